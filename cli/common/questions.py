@@ -7,6 +7,7 @@ import sys
 
 import click
 
+from facechain.cli.errors import RefusedError
 from facechain.cli.terminal_text import for_stderr
 
 
@@ -21,3 +22,16 @@ def confirm(question: str) -> bool:
     An empty answer means no. Without a terminal, nothing is asked or read, and the result is false.
     """
     return can_ask() and click.confirm(for_stderr(question), default=False, err=True)
+
+
+yes_option = click.option("--yes", "-y", is_flag=True, help="Ask no question, and go on after the warnings.")
+
+
+def confirm_signing(question: str, *, is_waived: bool) -> None:
+    """Ask before signing what has just been warned of, unless nobody can be asked or the question `is_waived`.
+
+    Raises:
+        RefusedError: the answer is no.
+    """
+    if not is_waived and can_ask() and not confirm(question):
+        raise RefusedError("nothing was signed, because you answered no")

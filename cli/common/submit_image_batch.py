@@ -3,23 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from facechain.cli.errors import CommandError, UsageError
+from facechain.cli.errors import CommandError, UsageError, changed_command
 
 from .key_files_and_passphrases import Passphrases, ledger_key_info, open_key
 from .options import bundle_options
-from .output import say, say_left_out
+from .output import say, say_command, say_left_out
 from .progress import Progress
 from .progress import bars as bars  # noqa: PLC0414 - exported
+from .questions import can_ask, confirm_signing
 
 if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
     from facechain.media.marks.generator_model import Model
     from facechain.node.client.batch.batch_reader import BatchFolder
     from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
+    from facechain.node.client.submitting.likely_mistakes import LikelyMistake
     from facechain.node.client.submitting.planning import DraftOptions
     from facechain.node.client.submitting.submitter import DeliveryOptions
     from facechain.node.settings.data_dir import DataDir
@@ -62,13 +65,16 @@ def submit_batch_folder(
     terms: str | None = None,
     publish_folder: bool = False,
     attach: Sequence[str] = (),
+    register: Sequence[str] = (),
     warn_of_model: bool = False,
+    may_ask: bool = False,
     on_receipt: Callable[[SubmissionReceipt], object] = lambda _: None,
 ) -> SubmissionReceipt:
     """Register the batch of images at `path` through a node, and return the receipt.
 
     With `encrypt` the batch is private, and its images are uploaded encrypted. With `warn_of_model`, the risks
-    of a published model are printed first.
+    of a published model are printed first. Likely mistakes are warned of, and with `may_ask`, a person at a terminal
+    is asked whether to go on.
 
     `on_receipt` is called with the receipt on success. It is also called after a failure, if the node had
     already acknowledged a part of the batch. That receipt lists what is missing.
@@ -84,15 +90,67 @@ def submit_batch_folder(
     options |= {"upload": with_objects, "model": model, "title": title, "terms": terms, "replaces": replaces}
     with bars() as progress:
         folder = read_folder(
-            path, progress, skip_damaged=skip_damaged, publish_folder=publish_folder, attach=attach
+            path,
+            progress,
+            skip_damaged=skip_damaged,
+            publish_folder=publish_folder,
+            attach=attach,
+            register=register,
         )
         if warn_of_model and any(PublishedModel.in_stage(stage.details) for stage in folder.stages):
             say(f"warning: {RISKS}")
         reporter = SubmissionReporter(target, progress, on_receipt)
+        author = ledger_key_info(target.data_dir, key).public
+        if mistakes := find_mistakes(folder, target, options, author, has_chosen=bool(attach or register)):
+            folder = replace(folder, warnings=(*folder.warnings, *(item.warning for item in mistakes)))
+            for mistake in mistakes:
+                reporter.warn(mistake.warning)
+            if may_ask and can_ask():
+                _ask_despite(mistakes)
         receipt = reporter.finish(_submit(folder, key, target, reporter.options, options))
     if reporter.failed_uploads:
         raise reporter.failed_uploads[0]
     return receipt
+
+
+def find_mistakes(
+    folder: BatchFolder,
+    target: SubmissionTarget,
+    options: DraftOptions,
+    author: bytes | None,
+    *,
+    has_chosen: bool,
+) -> list[LikelyMistake]:
+    """Return what the `author` has probably not meant about a batch. `has_chosen` is for --register and --attach."""
+    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.node.client.submitting.likely_mistakes import likely_mistakes
+    from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.planning import draft_batch
+    from facechain.node.settings.data_dir import known_network
+
+    if not folder.image_groups and options.get("replaces") is None:
+        return []
+    signed_by: DraftOptions = {"author": author or b"", "network": known_network(target.data_dir)}
+    (folder, draft), outbox = draft_batch(folder, **(options | signed_by)), Outbox.of(target.data_dir)
+    check = partial(likely_mistakes, outbox=outbox, folder=folder, draft=draft, has_chosen=has_chosen)
+    try:
+        return ask_node(target.api, target.data_dir, check)
+    except (CommandError, OSError, UnicodeError):  # a dry run needs no valid address or token
+        return []
+
+
+def say_meant_command(mistakes: Sequence[LikelyMistake]) -> None:
+    """Print the running command with the options that were probably meant, if any could be guessed."""
+    options: dict[str, str | None] = {}
+    for name, value in (option for mistake in mistakes for option in mistake.options):
+        options |= {f"{name}={value}": None} if name == "--attach" else {name: value}  # that one is repeated
+    if options:
+        say_command(f"If that is not what you mean, {changed_command(options)}")
+
+
+def _ask_despite(mistakes: Sequence[LikelyMistake]) -> None:
+    say_meant_command(mistakes)
+    confirm_signing("Sign the batch as it is? That cannot be undone.", is_waived=False)
 
 
 def _submit(
@@ -135,13 +193,19 @@ def read_folder(
     skip_damaged: bool,
     publish_folder: bool = False,
     attach: Sequence[str] = (),
+    register: Sequence[str] = (),
 ) -> BatchFolder:
     """Read a batch's images, and report on stderr which files were skipped."""
     from facechain.media.files.image_finder import LeftOut
     from facechain.node.client.submitting.planning import load_batch
 
     folder = load_batch(
-        path, progress, skip_damaged=skip_damaged, publish_folder=publish_folder, attach=attach
+        path,
+        progress,
+        skip_damaged=skip_damaged,
+        publish_folder=publish_folder,
+        attach=attach,
+        register=register,
     )
     say_left_out(LeftOut(path=path, others=folder.left_out, litter=folder.litter))
     for item in folder.damaged:
@@ -181,10 +245,11 @@ class SubmissionReporter:
             "timeout_seconds": target.timeout,
             "on_progress": progress,
             "on_failure": self._fail,
-            "on_warning": self._warn,
+            "on_warning": self.warn,
         }
 
-    def _warn(self, warning: str) -> None:
+    def warn(self, warning: str) -> None:
+        """Print a warning, unless it was printed before."""
         if warning not in self._warned:
             self._warned.add(warning)
             say(f"warning: {warning}")
@@ -203,7 +268,7 @@ class SubmissionReporter:
             self.failed_uploads.append(error)
             self._fail(error, receipt)
         for warning in receipt.warnings:
-            self._warn(warning)
+            self.warn(warning)
         if error is not None:
             return receipt
         self._on_receipt(receipt)

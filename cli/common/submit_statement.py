@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
+from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -18,8 +19,9 @@ from facechain.node.settings.data_dir import known_network
 from .hexadecimal import batch_id_of
 from .key_files_and_passphrases import Passphrases, open_key
 from .options import bundle_options, signing_options
-from .output import emit, facts, say
+from .output import emit, facts, say, say_command
 from .progress import bars
+from .questions import confirm_signing
 
 if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
@@ -28,6 +30,7 @@ if TYPE_CHECKING:
     from facechain.node.client.base.admin_approval_counts import Approvals
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.base.responses import StatementStatus
+    from facechain.node.client.submitting.shared_images import LossGuard
     from facechain.node.client.submitting.withdrawal_targets import WithdrawalTarget
     from facechain.node.settings.data_dir import DataDir
 
@@ -104,6 +107,20 @@ force_option = click.option(
     is_flag=True,
     help="Go on although the batch has a newer version, and other batches lose images.",
 )
+
+
+def loss_guard(question: str, *, instead: Sequence[str], force: bool, is_waived: bool) -> LossGuard:
+    """Return the guard that warns of the batches that lose images, and asks `question`. `instead` is advice for a whole batch."""
+    from facechain.node.client.submitting.shared_images import LossGuard
+
+    def before_loss(is_image: bool) -> None:  # noqa: FBT001 - a callback
+        for line in () if is_image else instead:
+            say_command(line)
+        confirm_signing(question, is_waived=is_waived or force)
+
+    return LossGuard(
+        force=force, on_warning=cache(lambda text: say(f"warning: {text}")), before_loss=before_loss
+    )
 
 
 def read_target(text: str) -> WithdrawalTarget:

@@ -13,7 +13,7 @@ from facechain.node.client.submitting.upload_result import ONLY_LIST_HELD, Uploa
 from .short_texts import author_text, images_text
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Sequence
     from pathlib import Path
 
     from facechain.media.dataset.file_list import FolderSummary
@@ -94,7 +94,16 @@ def public_folder_rows(folder: FolderSummary, *, is_uploaded: bool) -> Iterator[
         yield "attached", f"{names} ({folder.attachment_bytes:,} bytes)"
 
 
+def registered_row(counted: Sequence[tuple[str, int]]) -> tuple[str, str]:
+    """Say which images of a folder carry the author's claim."""
+    from facechain.media.dataset.image_groups import describe_groups
+
+    return "claim", f"registered as AI-generated: {describe_groups(counted)}"
+
+
 def _folder_rows(receipt: SubmissionReceipt) -> Iterator[tuple[str, object]]:
+    if len(receipt.registered) > 1 or (receipt.registered and receipt.folder is not None):
+        yield registered_row(receipt.registered)
     if receipt.model_file is not None:
         state = (
             "not uploaded"

@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-from functools import cache
-
 import click
 
 from facechain.cli.common.options import examples
-from facechain.cli.common.output import emit, say
+from facechain.cli.common.output import emit
+from facechain.cli.common.questions import yes_option
 from facechain.cli.common.submit_statement import (
     Signing,
     force_option,
+    loss_guard,
     receipt_json,
     receipt_lines,
     statement_options,
 )
+from facechain.cli.errors import ARGUMENTS, changed_command
 
 
 @click.command(
@@ -27,15 +28,18 @@ from facechain.cli.common.submit_statement import (
     help="Delete only the batch's file list, attachments, published model and labels, and keep its images.",
 )
 @force_option
+@yes_option
 @statement_options
-def erase(*, target: str, signing: Signing, attachments: bool = False, force: bool = False) -> None:
+def erase(
+    *, target: str, signing: Signing, attachments: bool = False, force: bool = False, yes: bool = False
+) -> None:
     """Delete the files of registered images from all nodes.
 
     Name one image, or a whole batch by its link or id. This cannot be undone. Nodes delete the file, its thumbnail, its C2PA
     manifest and the small copy used to recognise edits of it. They never accept or fetch the file again. The
     registration stays valid, and audits say that the file was erased. Sign with the key that first registered
     the file, or with an administrator's key. Other batches with the same files lose them too. Those of the same
-    author are named first.
+    author are named first, and at a terminal you are then asked.
 
     An image that still waits in the outbox of the data directory is never uploaded. It is registered all the
     same, and the erasure request is sent with it.
@@ -43,7 +47,6 @@ def erase(*, target: str, signing: Signing, attachments: bool = False, force: bo
     from facechain.node.client.marking.manage_queued_images import queued_images
     from facechain.node.client.submitting import erasure
     from facechain.node.client.submitting.outbox import Outbox
-    from facechain.node.client.submitting.shared_images import LossGuard
 
     if attachments:
         _erase_attachments(target, signing)
@@ -51,8 +54,9 @@ def erase(*, target: str, signing: Signing, attachments: bool = False, force: bo
     wanted, outbox = signing.read_target(target), Outbox.of(signing.data_dir)
     author = signing.author()
     queued = queued_images(outbox, wanted)
-    warn_once = cache(lambda warning: say(f"warning: {warning}"))
-    guard = LossGuard(force=force, on_warning=warn_once)
+    guard = loss_guard(
+        "Erase them for good?", instead=_milder_commands(), force=force, is_waived=yes or signing.as_json
+    )
     done = signing.ask(
         lambda client: erasure.erase(
             client,
@@ -66,7 +70,7 @@ def erase(*, target: str, signing: Signing, attachments: bool = False, force: bo
         )
     )
     for warning in done.warnings:
-        warn_once(warning)
+        guard.on_warning(warning)
     receipts = [receipt_json(status) for status in done.statements]
     content = {
         **(receipts[-1] if receipts else {}),
@@ -85,6 +89,16 @@ def erase(*, target: str, signing: Signing, attachments: bool = False, force: bo
             "its registration, by a marking client or by `facechain submit --resume`."
         )
     emit(content, as_json=signing.as_json, lines=lines)
+
+
+def _milder_commands() -> list[str]:
+    """Return the commands that take a batch back without deleting the images of its other versions."""
+    given = click.get_current_context().meta.get(ARGUMENTS, ())
+    retract = ["retract" if word == "erase" else word for word in given]
+    return [
+        f"To delete only the files that are no images, {changed_command({'--attachments': None})}",
+        f"To withdraw a later version and keep the earlier ones, {changed_command({'--reason': 'TEXT'}, retract)}",
+    ]
 
 
 def _erase_attachments(target: str, signing: Signing) -> None:

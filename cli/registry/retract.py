@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -15,9 +15,11 @@ from facechain.cli.common.key_files_and_passphrases import ledger_key_info
 from facechain.cli.common.options import LongNameOption, examples
 from facechain.cli.common.output import emit, say
 from facechain.cli.common.progress import bars
+from facechain.cli.common.questions import yes_option
 from facechain.cli.common.submit_statement import (
     Signing,
     force_option,
+    loss_guard,
     read_target,
     receipt_json,
     receipt_lines,
@@ -27,6 +29,11 @@ from facechain.node.client.base.hash_parsing import parse_hash, parse_short_id
 
 if TYPE_CHECKING:
     from facechain.node.client.submitting.withdrawal_targets import WithdrawalTarget
+
+_KEEP_BOTH: Final = (
+    "To keep their images, leave this batch as it is, and publish the right folder with: "
+    "facechain submit --batch FOLDER --replaces LINK"
+)
 
 
 @click.command(
@@ -45,8 +52,11 @@ if TYPE_CHECKING:
 )
 @click.option("--reason", required=True, help="Reason for the withdrawal. It is public on the chain.")
 @force_option
+@yes_option
 @statement_options
-def retract(*, target: str, record: int | None, reason: str, signing: Signing, force: bool = False) -> None:
+def retract(
+    *, target: str, record: int | None, reason: str, signing: Signing, force: bool = False, yes: bool = False
+) -> None:
     """Withdraw the registration of an image, a batch or a stage.
 
     TARGET is an image file, its hash, a batch's link, or the id of a batch or stage. Of a batch's id, the first
@@ -56,16 +66,18 @@ def retract(*, target: str, record: int | None, reason: str, signing: Signing, f
     stays on the chain, and audits report that it was withdrawn, and why. Nodes stop serving the file. To
     delete a file and keep its registration valid, use `facechain erase`.
 
-    Later batches with the same images lose them too. Those of the same author are named first.
+    Later batches with the same images lose them too. Those of the same author are named first, and at a
+    terminal you are then asked.
     """
     from facechain.node.client.submitting.attachment_erasure import attachment_warnings
     from facechain.node.client.submitting.outbox import Outbox
     from facechain.node.client.submitting.retraction import plan_retractions, send_retractions
-    from facechain.node.client.submitting.shared_images import LossGuard
 
     wanted, public = _read_target(target, signing), ledger_key_info(signing.data_dir, signing.key).public
     outbox, wait = Outbox.of(signing.data_dir), signing.wait
-    guard = LossGuard(force=force, on_warning=lambda warning: say(f"warning: {warning}"))
+    guard = loss_guard(
+        "Withdraw it all the same?", instead=[_KEEP_BOTH], force=force, is_waived=yes or signing.as_json
+    )
     payloads = signing.ask(
         lambda client: plan_retractions(
             client, outbox, wanted, key=public, record=record, reason=reason, guard=guard

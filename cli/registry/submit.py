@@ -26,17 +26,20 @@ from facechain.cli.common.options import (
 )
 from facechain.cli.common.output import emit, facts, plain, say
 from facechain.cli.common.progress import bars
+from facechain.cli.common.questions import yes_option
 from facechain.cli.common.submit_image_batch import (
     SubmissionTarget,
+    find_mistakes,
     read_folder,
     read_predecessor,
+    say_meant_command,
     submit_batch_folder,
     target_options,
 )
 from facechain.cli.common.submit_options import replaces_option, title_option, verbose_receipt_option
 from facechain.cli.errors import CommandError, ExitCode, UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
-from facechain.cli.output_formatting.submission import public_folder_rows, receipt_lines
+from facechain.cli.output_formatting.submission import public_folder_rows, receipt_lines, registered_row
 from facechain.consensus.base.exit_codes import ReportedError
 
 from .resume_submissions import resume_all
@@ -62,7 +65,7 @@ if TYPE_CHECKING:
             "--dry-run",
             "--skip-damaged",
         ],
-        "Your own data set": ["--publish-folder", "--attach", "--terms"],
+        "Your own data set": ["--publish-folder", "--register", "--attach", "--terms", "--yes"],
         "Privacy": ["--unpublished", "--private", "--encrypt", "--no-objects"],
         "Model": ["--model", "--model-version", "--model-weights"],
         "Node": ["--upload-only", "--api", "--timeout", "--passphrase-file", "--verbose"],
@@ -70,7 +73,7 @@ if TYPE_CHECKING:
     epilog=examples(
         "facechain submit --batch faces/ --title 'Test people' --wait 1",
         "facechain submit --batch outputs/ --key alice --unpublished --model sdxl --model-version 1.0",
-        "facechain submit --batch our-faces/ --publish-folder --attach masks --terms 'CC BY 4.0'",
+        "facechain submit --batch our-faces/ --publish-folder --register faces --terms 'CC BY 4.0'",
         "facechain submit --batch dataset.zip --upload-only",
     ),
 )
@@ -81,6 +84,13 @@ if TYPE_CHECKING:
     "--publish-folder",
     is_flag=True,
     help="Publish the folder as it is: also its paths, and its files that are no images. Hidden files stay out.",
+)
+@click.option(
+    "--register",
+    cls=ListOption,
+    metavar="PATTERN",
+    help="With --publish-folder: register only these images as AI-generated, such as 'faces' or '*.jpg', and attach "
+    "the others. Repeatable.",
 )
 @click.option(
     "--attach",
@@ -142,6 +152,7 @@ if TYPE_CHECKING:
     is_flag=True,
     help="Read and check the batch without signing or sending it.",
 )
+@yes_option
 @model_options
 @api_option
 @final_wait_options
@@ -172,11 +183,14 @@ def submit(
     attach: tuple[str, ...] = (),
     verbose: bool = False,
     upload_only: bool = False,
+    register: tuple[str, ...] = (),
+    yes: bool = False,
 ) -> ExitCode | None:
     """Register a batch of images on the chain.
 
     Give --batch, and --key if you have several. The key needs the role submitter or producer. The images
-    become public, with their metadata, unless you choose one of the privacy options.
+    become public, with their metadata, unless you choose one of the privacy options. They are registered as
+    AI-generated, which cannot be undone, so at a terminal you are asked before a likely mistake.
 
     The batch is saved in the outbox of the data directory before it is sent. If the node is down or the
     command is interrupted, continue with --resume. Submitting the same images again returns the existing
@@ -186,10 +200,12 @@ def submit(
     """
     options: DraftOptions = {"private": private or encrypt, "unpublished": unpublished}
     options |= {"upload": not no_objects, "model": model, "title": title, "terms": terms}
-    reading = _Reading(skip_damaged=skip_damaged, publish_folder=publish_folder, attach=attach)
+    reading = _Reading(
+        skip_damaged=skip_damaged, publish_folder=publish_folder, attach=attach, register=register
+    )
     if upload_only:
         copy = _check_upload_only(batch, options, resume=resume)
-        return upload_files(copy, target, attach=attach, dry_run=dry_run, as_json=as_json)
+        return upload_files(copy, target, attach=attach, register=register, dry_run=dry_run, as_json=as_json)
     _check_mode(batch, options, reading, resume=resume, dry_run=dry_run, replaces=replaces)
     options["replaces"] = read_predecessor(replaces, target)
     if batch is None:
@@ -198,7 +214,8 @@ def submit(
         _emit_plan(_plan(batch, key, target, options, reading), is_uploaded=not no_objects, as_json=as_json)
     else:
         options |= {"encrypt": encrypt, "wait": wait}
-        _send(batch, key, target, options, reading, show=partial(_emit, as_json=as_json, verbose=verbose))
+        show = partial(_emit, as_json=as_json, verbose=verbose)
+        _send(batch, key, target, options, reading, show=show, may_ask=not (yes or as_json))
     return None
 
 
@@ -208,6 +225,7 @@ class _Reading(TypedDict):
     skip_damaged: bool
     publish_folder: bool
     attach: tuple[str, ...]
+    register: tuple[str, ...]
 
 
 def _send(
@@ -218,6 +236,7 @@ def _send(
     reading: _Reading,
     *,
     show: Callable[[SubmissionReceipt], object],
+    may_ask: bool,
 ) -> None:
     submitted = submit_batch_folder(
         batch,
@@ -234,6 +253,7 @@ def _send(
         terms=options["terms"],
         warn_of_model=options["upload"] and not (options["private"] or options["encrypt"]),
         on_receipt=show,
+        may_ask=may_ask,
         **reading,
     )
     if options["wait"] is Wait.FINAL:
@@ -272,9 +292,9 @@ def _check_mode(
     check_folder_is_public(
         publish_folder=reading["publish_folder"], is_withheld=options["private"] or options["unpublished"]
     )
-    if resume and (reading["publish_folder"] or reading["attach"]):
+    if resume and (reading["publish_folder"] or reading["attach"] or reading["register"]):
         raise UsageError(
-            "--publish-folder and --attach cannot be used with --resume: a batch keeps its file list"
+            "--publish-folder, --register and --attach cannot be used with --resume: a batch keeps its file list"
         )
     if resume == (batch is not None):
         raise UsageError(f"give either --batch PATH or --resume{', not both' if resume else ''}")
@@ -304,9 +324,11 @@ def _plan(
 
     with bars() as progress:
         folder = read_folder(batch, progress, **reading)
+    has_chosen = bool(reading["attach"] or reading["register"])
+    mistakes = find_mistakes(folder, target, options, _author(key, target), has_chosen=has_chosen)
     folder, draft = draft_batch(folder, **options)
     genesis = _genesis(target)
-    plan = plan_batch(folder, draft, genesis)
+    plan = plan_batch(folder, draft, genesis).with_warnings([mistake.warning for mistake in mistakes])
     if genesis.params.max_author_day_bytes:
         check = partial(
             dry_run_warnings, author=_author(key, target), folder=folder, draft=draft, params=genesis.params
@@ -317,6 +339,7 @@ def _plan(
             plan = plan.with_warnings(run_offline(check(None)))
     for warning in plan.warnings:
         say(f"warning: {warning}")
+    say_meant_command(mistakes)
     return plan
 
 
@@ -339,9 +362,11 @@ def _emit_plan(plan: BatchPlan, *, is_uploaded: bool, as_json: bool) -> None:
         "replaces": plan.replaces or "nothing",
         "terms": plan.terms or "not stated",
     }
+    if plan.registered:
+        shown |= [registered_row(plan.registered)]
     if plan.folder is not None:
         shown |= public_folder_rows(plan.folder, is_uploaded=is_uploaded)
-    for name in ("width", "height", "left_out", "warnings", "folder"):
+    for name in ("width", "height", "left_out", "warnings", "folder", "registered"):
         del shown[name]
     emit(content, as_json=as_json, lines=facts((name, plain(value)) for name, value in shown.items()))
 

@@ -17,7 +17,13 @@ if TYPE_CHECKING:
 
 
 def upload_files(
-    path: Path, target: SubmissionTarget, *, attach: Sequence[str], dry_run: bool, as_json: bool
+    path: Path,
+    target: SubmissionTarget,
+    *,
+    attach: Sequence[str],
+    register: Sequence[str],
+    dry_run: bool,
+    as_json: bool,
 ) -> ExitCode:
     """Upload the files of the copy at `path`, print what the node has of each batch, and return the exit code."""
     from facechain.node.client.base.api_tokens import ask_node
@@ -27,7 +33,9 @@ def upload_files(
 
     async def upload(client: NodeApi) -> UploadedCopy:
         client, outbox = persistent_for(client, target.timeout), Outbox.of(target.data_dir)
-        return await upload_copy(client, outbox, path, attach=attach, dry_run=dry_run, on_progress=progress)
+        return await upload_copy(
+            client, outbox, path, attach=attach, register=register, dry_run=dry_run, on_progress=progress
+        )
 
     with bars() as progress:
         result = ask_node(target.api, target.data_dir, upload)
@@ -65,9 +73,7 @@ def _lines(batch: UploadedBatch, path: Path, *, dry_run: bool) -> Iterator[str]:
     if batch.lacking:
         rows.append(("lacking", f"{join_names(batch.lacking)}, which {path} does not have as signed"))
         if OWN_LIST in batch.lacking:
-            advice = (
-                "upload a fetched copy, or the folder exactly as it was published, with the same --attach"
-            )
+            advice = "upload a fetched copy, or the folder exactly as it was published, with the same --register and --attach"
         else:
             advice = (
                 "upload another copy that has these files; `fetch` gets a model only with --include-model"

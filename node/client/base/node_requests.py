@@ -42,7 +42,7 @@ EVENT_SECONDS: Final = 45.0
 """An event stream counts as dead after this long without data. A node sends a keep-alive every 15 s."""
 RETRY_SECONDS_MIN: Final = 0.5
 """Shortest delay before a retry, even if `Retry-After` asks for less."""
-DROP_DELAYS_SECONDS: Final = (0.0, 0.25, 0.5, 1.0, 4.0, 8.0, 10.0, 12.0)
+DROP_DELAYS_SECONDS: Final = (0.0, 0.25, 0.5, 1.0, 4.0, 8.0, 10.0, 10.0, 10.0)
 """The pauses after which a persistent session repeats a request that makes no progress. Then it gives up."""
 COMMAND_PATIENCE_SECONDS: Final = 10.0
 """How long a command keeps retrying a request that a reverse proxy answered with `Retry-After`."""

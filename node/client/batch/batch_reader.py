@@ -20,6 +20,7 @@ from facechain.consensus.image_records import NO_CLUSTER, RECORD_BYTES, Record, 
 from facechain.media.dataset import layout
 from facechain.media.dataset.batch_file import FORMAT, parse_batch_file
 from facechain.media.dataset.folder_damage import REPAIR_ADVICE
+from facechain.media.dataset.image_groups import ImageGroup, group_images
 from facechain.media.dataset.layout import (
     BATCH_FILE,
     MANIFEST_FILE,
@@ -131,6 +132,8 @@ class BatchFolder:
     """False if the author made up the seed from which the images were generated, and None if that is not recorded."""
     file_list: bytes | None = None
     """The paths, sizes and hashes of all files, if the folder is published as it is."""
+    image_groups: tuple[ImageGroup, ...] = ()
+    """The images by their paths. Empty unless they are from an ordinary folder, and are claimed to be AI-generated."""
 
     @property
     def omitted(self) -> tuple[str, ...]:
@@ -272,7 +275,10 @@ def read_plain_images(
         models = model_runs(images, replacement)
         return replace(folder, public=False, stages=replacement, model=replacement[0].label, models=models)
     kinds = tuple((len(list(run)), kind) for kind, run in groupby(image.is_composite for image in images))
-    return _with_marked_model(replace(folder, composites=kinds), {image.model for image in images})
+    groups = () if isinstance(source, ListedImages) else tuple(group_images(names))
+    return _with_marked_model(
+        replace(folder, composites=kinds, image_groups=groups), {image.model for image in images}
+    )
 
 
 def _records_of(images: Sequence[ImageFacts], indices: Sequence[int]) -> Records:

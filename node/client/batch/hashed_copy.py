@@ -26,7 +26,7 @@ from facechain.media.formats.identification import format_of
 
 from .batch_rejection import BatchRejected
 from .open_folder_or_archive import open_source
-from .published_folder import matching_names, open_tree
+from .published_folder import attached_names, open_tree
 
 
 @contextmanager
@@ -135,15 +135,21 @@ class HashedCopy:
         return (file for path, file in self._files.items() if path.rpartition("/")[2] in names)
 
     def rebuilt_list(
-        self, recorded: RecordedFile, registered: Sequence[bytes], attach: Sequence[str] = ()
+        self,
+        recorded: RecordedFile,
+        registered: Sequence[bytes],
+        attach: Sequence[str] = (),
+        register: Sequence[str] = (),
     ) -> bytes | None:
         """Write the file list that `submit --publish-folder` made of this folder. Return None if it has changed since.
 
         `registered` has the file hash of each record. The options of the submission are not known, so each form
-        that they could have given the list is compared with the `recorded` one. `attach` is the author's --attach.
+        that they could have given the list is compared with the `recorded` one. The patterns are the author's, if known.
         """
         counts = Counter(registered)
-        attached = matching_names(self.path, list(self._files), attach)
+        if self._tree is None:
+            return None
+        attached = attached_names(self.path, self._tree, list(self._files), attach=attach, register=register)
         for keeps_damaged, prefix, step in product((True, False), self._prefixes, (1, -1)):
             files = [
                 file

@@ -17,7 +17,7 @@ from facechain.media.dataset.file_list import LIST_BYTES_MAX, ListedFile, encode
 from facechain.media.dataset.layout import find_batches
 from facechain.media.errors import FileRejected, MissingPackageError
 from facechain.media.files.file_names import is_system_file
-from facechain.media.files.file_sources import FolderSource, ZipSource, check_size, unreadable
+from facechain.media.files.file_sources import FolderSource, Source, ZipSource, check_size, unreadable
 from facechain.media.files.image_finder import is_folder_or_archive, is_image, join_names
 from facechain.media.files.listed_paths import (
     clashing,
@@ -46,9 +46,16 @@ def open_tree(path: Path) -> Iterator[FolderSource | ZipSource]:
 
 
 def read_published_folder(
-    path: Path, attach: Sequence[str], on_progress: Callable[[str, int, int], None], *, skip_damaged: bool
+    path: Path,
+    attach: Sequence[str],
+    on_progress: Callable[[str, int, int], None],
+    *,
+    skip_damaged: bool,
+    register: Sequence[str] = (),
 ) -> BatchFolder:
-    """Read and check a folder, and return its batch with the file list. Images that match `attach` are attachments.
+    """Read and check a folder, and return its batch with the file list.
+
+    Images that match `attach` are attachments. If there are patterns to `register`, so are those that match none.
 
     Raises:
         BatchRejected: the batch is invalid, or a path or an attachment must not be published.
@@ -58,7 +65,7 @@ def read_published_folder(
         own = tuple(filter(is_own_name, source.names))
         names = sorted(name for name in source.names if not is_own_name(name))
         _check_paths(path, names)
-        chosen = matching_names(path, names, attach)
+        chosen = attached_names(path, source, names, attach=attach, register=register)
         others = [name for name in names if name in chosen or not is_image(source, name)]
         digests = _hash_attachments(source, others, partial(on_progress, "attach"))
         beside = frozenset((*own, *others))
@@ -100,7 +107,20 @@ def _check_paths(path: Path, names: Sequence[str]) -> None:
         )
 
 
-def matching_names(path: Path, names: Sequence[str], patterns: Sequence[str]) -> set[str]:
+def attached_names(
+    path: Path, source: Source, names: Sequence[str], *, attach: Sequence[str], register: Sequence[str]
+) -> set[str]:
+    """Return the files that the author's patterns keep from being registered."""
+    attached = matching_names(path, names, attach)
+    if not register:
+        return attached
+    registered = matching_names(path, names, register, option="--register")
+    return attached.union(name for name in names if name not in registered and is_image(source, name))
+
+
+def matching_names(
+    path: Path, names: Sequence[str], patterns: Sequence[str], *, option: str = "--attach"
+) -> set[str]:
     """Return the files that a pattern names, by themselves or through a folder above them, at any depth."""
     found: set[str] = set()
     for pattern in patterns:
@@ -109,7 +129,7 @@ def matching_names(path: Path, names: Sequence[str], patterns: Sequence[str]) ->
         rule = re.compile("|".join(map(fnmatch.translate, forms)))
         if not (matches := [name for name in names if rule.match(f"/{name}")]):
             raise BatchRejected(
-                f"--attach {pattern!r} matches no file in {path}",
+                f"{option} {pattern!r} matches no file in {path}",
                 advice="give a path inside that folder, in quotes, such as 'masks' or '*_seg.png'",
             )
         found.update(matches)

@@ -299,6 +299,8 @@ class SubmissionReceipt:
     """How many others are erased already."""
     folder: FolderSummary | None = None
     """The paths and attachments that are public. None unless the folder was published as it is."""
+    registered: tuple[tuple[str, int], ...] = ()
+    """The images of an ordinary folder, as patterns with their counts. Empty for a resumed submission."""
 
     @property
     def batch(self) -> bytes | None:
@@ -361,6 +363,7 @@ class SubmissionReceipt:
             "folder": None
             if self.folder is None
             else asdict(self.folder) | {"examples": list(self.folder.examples)},
+            "registered": [{"pattern": pattern, "images": count} for pattern, count in self.registered],
             "model_file": self.model_file,
             "link": self.link,
             "link_with_mirrors": self.link_with_mirrors,

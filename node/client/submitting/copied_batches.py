@@ -75,9 +75,16 @@ class CopiedBatch:
 class BatchSearch:
     """One search for the batches of a copy."""
 
-    def __init__(self, client: NodeApi, copy: HashedCopy, outbox: Outbox, attach: Sequence[str]) -> None:
-        """`attach` has the patterns with which the author published the folder, if the user gives them."""
-        self._client, self._copy, self._outbox, self._attach = client, copy, outbox, attach
+    def __init__(
+        self,
+        client: NodeApi,
+        copy: HashedCopy,
+        outbox: Outbox,
+        attach: Sequence[str],
+        register: Sequence[str],
+    ) -> None:
+        """`attach` and `register` have the patterns with which the author published the folder, if the user gives them."""
+        self._client, self._copy, self._outbox, self._patterns = client, copy, outbox, (attach, register)
         self._found: dict[bytes, CopiedBatch] = {}
         self._seen_parts: set[bytes] = set()
 
@@ -166,7 +173,7 @@ class BatchSearch:
             return await download_list(self._client, batch.parts[0], recorded)
         if not self._copy.images.issuperset(batch.images):
             return None
-        return await in_thread(self._copy.rebuilt_list, recorded, batch.images, self._attach)
+        return await in_thread(self._copy.rebuilt_list, recorded, batch.images, *self._patterns)
 
 
 async def _read_batch(client: NodeApi, parts: tuple[bytes, ...]) -> CopiedBatch | None:

@@ -103,6 +103,7 @@ async def upload_copy(
     path: Path,
     *,
     attach: Sequence[str] = (),
+    register: Sequence[str] = (),
     dry_run: bool = False,
     on_progress: Progress = lambda *_: None,
 ) -> UploadedCopy:
@@ -123,7 +124,7 @@ async def upload_copy(
         # 1. Find the batches.
         copy = await in_thread(stack.enter_context, open_copy(path, partial(on_progress, "read")))
         warnings = [f"these files cannot be read: {join_names(copy.unreadable)}"] if copy.unreadable else []
-        found = await BatchSearch(client, copy, outbox, attach).run()
+        found = await BatchSearch(client, copy, outbox, attach, register).run()
         if not found:
             raise await _no_batch(client, copy)
         # 2. Leave out what must not get the files.

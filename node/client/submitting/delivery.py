@@ -21,6 +21,7 @@ from facechain.consensus.audit.batch_versions import version_key
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.withhold_or_erase_requests import Erasure, Publication
 from facechain.media.dataset.attachments import ATTACHMENTS_RECORD
+from facechain.media.dataset.image_groups import counted_patterns
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import (
     CheckFailedError,
@@ -144,6 +145,7 @@ class BatchDelivery:
         self._open_key = open_key
         self._timeout_seconds = timeout_seconds
         self._folder = folder
+        self._registered_groups = () if folder is None else counted_patterns(folder.image_groups)
         self._on_progress = on_progress
         self._key: LedgerKey | None = None
         self._warnings: list[str] = []
@@ -411,6 +413,7 @@ class BatchDelivery:
             terms=self.draft.terms,
             model_file=None if (model := self.draft.published_model) is None else model.name,
             folder=None if self._upload.listed is None else self._upload.listed.summary,
+            registered=self._registered_groups,
             has_earlier_model=self.draft.has_earlier_model,
             replaces=self.draft.replaces,
             is_version=bool(self.draft.version_key),

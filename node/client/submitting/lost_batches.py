@@ -91,7 +91,7 @@ async def describe_lost(client: NodeApi, outbox: Outbox) -> tuple[str, str] | No
     for group in (*archived[::-1], *final[::-1], *lost):
         with suppress(*_UNREADABLE):
             name = (group.batch_id() or group.path.name)[:16]
-            if not _is_wholly_withdrawn(group):
+            if not is_wholly_withdrawn(group):
                 names.append(f"{name} from {group.draft().source}")
                 withdrawn += [name] if any(group.path.glob("*.withdrawn")) else []
     if not names:
@@ -118,7 +118,7 @@ def _advice_for_lost(withdrawn: Sequence[str], *, must_resume: bool) -> str:
     return "; ".join(steps)
 
 
-def _is_wholly_withdrawn(group: OutboxBatch) -> bool:
+def is_wholly_withdrawn(group: OutboxBatch) -> bool:
     """Return whether the user has withdrawn every part of a batch, so that nobody misses it."""
     parts = range(len((group.receipt() or {})["parts"]))
     return all((group.path / f"part-{index:04d}{_WHOLE}.withdrawn").exists() for index in parts)

@@ -71,6 +71,8 @@ class BatchPlan:
     terms: str | None = None
     folder: FolderSummary | None = None
     """The paths and attachments that would become public. None unless the folder is published as it is."""
+    registered: tuple[tuple[str, int], ...] = ()
+    """The images of an ordinary folder that would be registered as AI-generated, as patterns with their counts."""
 
     def with_warnings(self, further: Sequence[str]) -> BatchPlan:
         """Return the plan with further warnings."""
@@ -86,6 +88,7 @@ class BatchPlan:
             },
             "network_id": self.network_id.hex(),
             "sizes": [{"images": run[0], "width": run[1], "height": run[2]} for run in self.sizes],
+            "registered": [{"pattern": pattern, "images": count} for pattern, count in self.registered],
         }
 
 
@@ -96,6 +99,7 @@ def load_batch(
     skip_damaged: bool,
     publish_folder: bool = False,
     attach: Sequence[str] = (),
+    register: Sequence[str] = (),
 ) -> BatchFolder:
     """Read a folder, a zip archive or a list of images as one batch, and report the progress as the step "read"."""
     from facechain.node.client.batch.batch_reader import read_batch, read_images
@@ -103,17 +107,19 @@ def load_batch(
     def report_progress(done: int, total: int) -> None:
         on_progress("read", done, total)
 
-    if attach and not publish_folder:
+    if (attach or register) and not publish_folder:
         raise UsageError(
-            "--attach needs --publish-folder, which makes all paths and files of the folder public"
+            f"{'--attach' if attach else '--register'} needs --publish-folder, which makes all paths and files of the folder public"
         )
     if publish_folder:
         from facechain.node.client.batch.published_folder import read_published_folder
 
         if not isinstance(images, Path):
             raise UsageError("only the `Path` of a folder or a zip archive can be published as a folder")
-        patterns = [attach] if isinstance(attach, str) else attach
-        return read_published_folder(images, patterns, on_progress, skip_damaged=skip_damaged)
+        attach, register = ([given] if isinstance(given, str) else given for given in (attach, register))
+        return read_published_folder(
+            images, attach, on_progress, skip_damaged=skip_damaged, register=register
+        )
     if isinstance(images, Path):
         return read_batch(images, on_progress=report_progress, skip_damaged=skip_damaged)
     listed = [images] if isinstance(images, bytes | str) else list(images)
@@ -194,6 +200,7 @@ def _with_file_list(folder: BatchFolder, *, is_withheld: bool) -> BatchFolder:
 def plan_batch(folder: BatchFolder, draft: Draft, genesis: Genesis) -> BatchPlan:
     """Summarise what submitting a batch would register, including how it is split into statements on this network."""
     from facechain.media.dataset.file_list import FileList
+    from facechain.media.dataset.image_groups import counted_patterns
     from facechain.media.dataset.published_model import RISKS
     from facechain.media.marks.generator_model import name_for_programs
 
@@ -219,4 +226,5 @@ def plan_batch(folder: BatchFolder, draft: Draft, genesis: Genesis) -> BatchPlan
         replaces=None if draft.replaces is None else draft.replaces.hex(),
         terms=draft.terms,
         folder=None if folder.file_list is None else FileList.of(folder.file_list).summary(),
+        registered=counted_patterns(folder.image_groups),
     )

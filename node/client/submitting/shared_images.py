@@ -34,6 +34,11 @@ class LossGuard:
     force: bool = False
     """Whether to go on although the target is a version that was replaced."""
     on_warning: Callable[[str], object] = _log.warning
+    before_loss: Callable[[bool], object] = lambda _is_image: None
+    """Called after the warnings if other batches would lose images, with whether the target is a single image.
+
+    It may raise an error, and then nothing is signed.
+    """
 
     async def check(
         self, client: NodeApi, action: Action, targets: Sequence[tuple[bytes, int | None]], *, is_image: bool
@@ -47,16 +52,15 @@ class LossGuard:
         """
         try:
             warnings, is_replaced = await _consequences(client, action, targets, is_image=is_image)
+            has_losses = bool(warnings)
         except ClientError as error:  # for example, the node is still indexing its chain
             if not (is_image or self.force):
                 error.advice = (
                     "try again later, or add --force to skip the check for batches that would lose images"
                 )
                 raise
-            warnings, is_replaced = (
-                [f"it is not known whether other batches lose images: {error.message}"],
-                False,
-            )
+            warnings = [f"it is not known whether other batches lose images: {error.message}"]
+            is_replaced = has_losses = False
         if is_replaced and not (is_image or self.force):
             raise RefusedError(
                 f"this batch was replaced by a newer version, and other batches need its images: {'; '.join(warnings)}",
@@ -65,6 +69,8 @@ class LossGuard:
             )
         for warning in warnings:
             self.on_warning(warning)
+        if has_losses:
+            self.before_loss(is_image or any(record is not None for _, record in targets))
         return warnings
 
 

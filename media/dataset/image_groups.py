@@ -1,0 +1,162 @@
+"""Sorts the images of a folder into a few groups, such as `fake/*.jpg`, so that an author sees what is registered.
+
+Only paths and suffixes count. Images belong together unless their depth or their format differs, or a name says that
+they are something else, as `masks` does, or `teaser.png` among numbered files. So folders for people make one group.
+"""
+
+from __future__ import annotations
+
+import glob
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from functools import cache
+from itertools import takewhile
+from typing import Final
+
+GROUPS_SHOWN_MAX: Final = 8
+FOLDERS_NAMED_MAX: Final = 3
+"""Most like folders that are shown one by one. More are shown as one pattern."""
+_SIBLINGS_FEW: Final = 12
+"""Among more folders than this, a word in a longer name is probably part of a person's name."""
+_NAME_WORDS_MAX: Final = 3
+"""A file name with more words is a caption or a prompt, whose words say nothing about the kind of image."""
+_NUMBERED_SHARE: Final = 0.75
+"""If at least this share of the names at one place has digits, the others stand out."""
+
+_GENERATED_WORDS: Final = "fake synthetic synth syn generated gen"
+_OTHER_WORDS: Final = (
+    "real photo photograph original orig source src input reference ref target gt authentic genuine bonafide "
+    "ffhq celeba celebahq lfw casia webface vggface flickr "
+    "mask seg segmentation parsing label annotation landmark depth normal albedo alpha matte uv texture "
+    "preview thumb thumbnail grid asset doc figure fig logo icon banner teaser chart plot diagram screenshot static"
+)
+_GENERATED: Final = frozenset(_GENERATED_WORDS.split())
+_TELLING: Final = _GENERATED | frozenset(_OTHER_WORDS.split())
+_WORD: Final = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")
+_NUMBER: Final = re.compile(r"[0-9]+")
+_SAME_FORMAT: Final = {"jpeg": "jpg", "jpe": "jpg", "tiff": "tif", "heif": "heic"}
+
+_Kind = tuple[int, str, frozenset[str]]
+"""What like images have in common: the number of folders above them, their format, and their telling words."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ImageGroup:
+    """Images that are alike, as far as their paths show."""
+
+    pattern: str
+    """A pattern for their paths. It may match other files too."""
+    paths: tuple[str, ...]
+    words: frozenset[str]
+    """The words in their paths that set them apart, such as `mask`."""
+
+    @property
+    def seems_generated(self) -> bool:
+        return bool(self.words) and self.words <= _GENERATED
+
+
+def group_images(paths: Sequence[str]) -> list[ImageGroup]:
+    """Return the unlike groups among these images, the largest first. A plain set of faces has one."""
+    by_folder: dict[str, list[str]] = defaultdict(list)
+    for path in paths:
+        by_folder[path.rpartition("/")[0]].append(path)
+    folder_words, file_words = _folder_words(by_folder), cache(_file_words)
+    kinds: dict[_Kind, list[str]] = defaultdict(list)
+    for folder, inside in by_folder.items():
+        names = [_NUMBER.sub("0", path.rpartition("/")[2]) for path in inside]
+        odd = _unnumbered(names) if len(by_folder) <= _SIBLINGS_FEW else set()
+        for path, name in zip(inside, names, strict=True):
+            words = folder_words[folder] | file_words(name) | ({"unnumbered"} if name in odd else set())
+            kinds[path.count("/"), _format_of(name), words].append(path)
+    common = frozenset.intersection(*(words for _, _, words in kinds)) if kinds else frozenset()
+    groups = (
+        ImageGroup(pattern=_pattern_of(found), paths=tuple(found), words=words - common)
+        for (_, _, words), found in kinds.items()
+    )
+    return sorted(groups, key=lambda group: (-len(group.paths), group.pattern))
+
+
+def counted_patterns(groups: Iterable[ImageGroup]) -> tuple[tuple[str, int], ...]:
+    """Return each group's pattern with its number of images. A group of a few folders gets a pattern for each."""
+    counted: list[tuple[str, int]] = []
+    for group in groups:
+        by_folder: dict[str, list[str]] = defaultdict(list)
+        for path in group.paths:
+            by_folder[path.rpartition("/")[0]].append(path)
+        if len(by_folder) > FOLDERS_NAMED_MAX:
+            counted.append((group.pattern, len(group.paths)))
+        else:
+            counted += ((_pattern_of(paths), len(paths)) for _, paths in sorted(by_folder.items()))
+    return tuple(counted)
+
+
+def describe_groups(counted: Sequence[tuple[str, int]]) -> str:
+    """Return `counted_patterns` as text, such as `fake/*.jpg (5,000), logo.png (1)`."""
+    text = ", ".join(f"{pattern} ({count:,})" for pattern, count in counted[:GROUPS_SHOWN_MAX])
+    rest = sum(count for _, count in counted[GROUPS_SHOWN_MAX:])
+    return f"{text} and {rest:,} more" if rest else text
+
+
+def _folder_words(folders: Iterable[str]) -> dict[str, frozenset[str]]:
+    """Return the telling words of each folder, with those of the folders above it."""
+    children: dict[str, set[str]] = defaultdict(set)
+    for folder in folders:
+        child = folder
+        while child:
+            parent, _, name = child.rpartition("/")
+            children[parent].add(name)
+            child = parent
+    found = {"": frozenset[str]()}
+    for parent in sorted(children, key=len):
+        names = children[parent]
+        odd = _unnumbered(names)
+        for name in names:
+            is_plain_name = len(names) <= _SIBLINGS_FEW or name.isalpha()
+            words = {name.lower()} if name in odd else _telling_words(name) if is_plain_name else set()
+            found[f"{parent}/{name}" if parent else name] = found[parent] | words
+    return found
+
+
+def _file_words(name: str) -> frozenset[str]:
+    stem = name.rpartition(".")[0]
+    return frozenset(_telling_words(stem) if len(_WORD.findall(stem)) <= _NAME_WORDS_MAX else ())
+
+
+def _telling_words(name: str) -> set[str]:
+    words = (word.lower() for word in _WORD.findall(name))
+    return {form for word in words for form in (word, word.removesuffix("s")) if form in _TELLING}
+
+
+def _unnumbered(names: Iterable[str]) -> set[str]:
+    """Return the names without a digit, if most of the names have one."""
+    counts = Counter(names)
+    plain = {name for name in counts if not _NUMBER.search(name)}
+    is_rare = sum(counts[name] for name in plain) <= (1 - _NUMBERED_SHARE) * counts.total()
+    return plain if is_rare else set()
+
+
+def _format_of(name: str) -> str:
+    suffix = name.rpartition(".")[2].lower() if "." in name else ""
+    return _SAME_FORMAT.get(suffix, suffix)
+
+
+def _pattern_of(paths: Sequence[str]) -> str:
+    """Return a pattern for paths of one depth, which keeps the names that they share and the ends of their files."""
+    *folders, files = ({*names} for names in zip(*(path.split("/") for path in paths), strict=True))
+    parts = [glob.escape(min(names)) if len(names) == 1 else "*" for names in folders]
+    if len(files) == 1:
+        return "/".join((*parts, glob.escape(min(files))))
+    start = re.match(r"[^0-9]*[-_ ]|", _common_start(files))
+    shared_end = _common_start({name[::-1] for name in files})[::-1]
+    end = re.search(r"(?:[-_.][^0-9]*)?(?:\.\w+)?$", shared_end)
+    kept_start, kept_end = start[0] if start else "", end[0] if end else ""
+    if len(kept_start) + len(kept_end) > min(map(len, files)):
+        kept_start = ""
+    return "/".join((*parts, f"{glob.escape(kept_start)}*{glob.escape(kept_end)}"))
+
+
+def _common_start(names: set[str]) -> str:
+    pairs = zip(min(names), max(names), strict=False)
+    return "".join(first for first, _ in takewhile(lambda pair: pair[0] == pair[1], pairs))

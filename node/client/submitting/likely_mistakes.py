@@ -1,0 +1,226 @@
+"""Finds what an author has probably not meant, before a batch is signed: a registration cannot be undone.
+
+Nothing here refuses a batch. The command asks a person at a terminal, and a script gets the warnings. These checks
+guard against the author's own mistakes, so they take the node's word, and are skipped if it does not answer.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from facechain.consensus.audit.model_terms import TERMS
+from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
+from facechain.media.dataset.file_list import FileList
+from facechain.media.dataset.image_groups import ImageGroup, counted_patterns, describe_groups, group_images
+from facechain.media.dataset.title import safe_title, title_in
+from facechain.media.errors import FileRejected
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.attachment_download import download_list
+from facechain.node.client.base.errors import CheckFailedError, ClientError
+from facechain.node.client.base.links import batch_link
+from facechain.node.client.base.versions import newer_version
+from facechain.node.client.batch.published_folder import matching_names
+
+from .batch_parts import all_parts, clustering_details
+from .lost_batches import is_wholly_withdrawn
+from .predecessor import find_predecessor
+
+if TYPE_CHECKING:
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.batch.batch_reader import BatchFolder
+
+    from .outbox import Draft, Outbox, OutboxBatch
+
+IMAGES_LOOKED_UP: Final = 5
+"""How many images of a folder are looked up, to find out whether its author has published it before."""
+PATTERNS_MAX: Final = 8
+"""Most patterns in a suggested command."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LikelyMistake:
+    """Something about a batch that its author has probably not meant."""
+
+    warning: str
+    options: tuple[tuple[str, str], ...] = ()
+    """The options of `submit`, with their values, that were probably meant. Empty if that cannot be guessed."""
+
+
+async def likely_mistakes(
+    client: NodeApi, outbox: Outbox, folder: BatchFolder, draft: Draft, *, has_chosen: bool
+) -> list[LikelyMistake]:
+    """Return the likely mistakes of a batch that is about to be signed. One that is signed already has none.
+
+    `has_chosen` says that the author has chosen among the folder's images, with --register or --attach.
+    """
+    saved = await in_thread(_signed_batches, outbox, draft)
+    if any(_is_same(draft, earlier) for _, earlier in saved):
+        return []
+    found: list[LikelyMistake] = []
+    with suppress(ClientError):
+        if draft.replaces is not None:
+            found += await _dropped_from_predecessor(client, outbox, folder, draft)
+        elif link := await _earlier_link(client, folder, draft, saved):
+            warning = (
+                f"this folder was published before, as {link}. Without --replaces, that link does not lead to this "
+                "batch, and withdrawing the earlier one takes their common images from both"
+            )
+            found.append(LikelyMistake(warning=warning, options=(("--replaces", link),)))
+    is_advised = any(name == "--attach" for mistake in found for name, _ in mistake.options)
+    if not (has_chosen or is_advised) and len(folder.image_groups) > 1:
+        found.insert(0, await in_thread(_unlike_groups, folder))
+    return found
+
+
+def _signed_batches(outbox: Outbox, draft: Draft) -> list[tuple[OutboxBatch, Draft]]:
+    """Return the outbox's signed batches for the draft's network, oldest first."""
+    found = []
+    for group in outbox.groups():
+        with suppress(CheckFailedError, OSError):
+            if group.is_signed and draft.network in {None, (earlier := group.draft()).network}:
+                found.append((group, earlier))
+    return found
+
+
+def _is_same(draft: Draft, earlier: Draft) -> bool:
+    """Return whether submitting the draft only repeats an earlier submission."""
+    if (draft.manifest_hash, draft.file_list) != (earlier.manifest_hash, earlier.file_list):
+        return False
+    return draft.replaces == earlier.replaces
+
+
+def _unlike_groups(folder: BatchFolder) -> LikelyMistake:
+    """Name a folder's groups of images, and guess which of them are the faces."""
+    groups = folder.image_groups
+    faces = max(groups, key=lambda group: (group.seems_generated, not group.words, len(group.paths)))
+    warning = (
+        "the folder has unlike groups of images, and all of them are registered as AI-generated: "
+        f"{describe_groups(counted_patterns(groups))}"
+    )
+    if folder.file_list is None:
+        top = {path.partition("/")[0] for path in faces.paths if "/" in path}
+        is_apart = len(top) == 1 and sum(name.startswith(f"{min(top)}/") for name in folder.names) == len(
+            faces.paths
+        )
+        options = (("--batch", str(folder.path / min(top))),) if is_apart and folder.path.is_dir() else ()
+        return LikelyMistake(
+            warning=f"{warning}. If some are not, leave them out of the batch", options=options
+        )
+    warning += ". To register only some and attach the others, give --register PATTERN"
+    if matching_names(folder.path, folder.names, [faces.pattern]) == set(faces.paths):
+        return LikelyMistake(warning=warning, options=(("--register", faces.pattern),))
+    others = [group for group in groups if group is not faces]
+    return LikelyMistake(warning=warning, options=_attach_options(folder, others))
+
+
+def _attach_options(folder: BatchFolder, groups: Sequence[ImageGroup]) -> tuple[tuple[str, str], ...]:
+    """Return the options that attach exactly the images of these groups, or none if no few patterns do."""
+    wanted = {path for group in groups for path in group.paths}
+    for patterns in (
+        [group.pattern for group in groups],
+        [pattern for pattern, _ in counted_patterns(groups)],
+    ):
+        if len(patterns) <= PATTERNS_MAX and matching_names(folder.path, folder.names, patterns) == wanted:
+            return tuple(("--attach", pattern) for pattern in patterns)
+    return ()
+
+
+async def _dropped_from_predecessor(
+    client: NodeApi, outbox: Outbox, folder: BatchFolder, draft: Draft
+) -> list[LikelyMistake]:
+    """Return what the earlier version had and this one lacks: its title, its terms, and its choice of attachments."""
+    first = (await find_predecessor(client, outbox, draft.replaces or b"")).first_part
+    header = (await client.statement(first)).content.get("batch") or {}
+    details, found = await clustering_details(client, header), list[LikelyMistake]()
+    stated = {"title": safe_title(title_in(details) or ""), "terms": await _stated_terms(client, header)}
+    kept = {"title": draft.title is not None, "terms": draft.terms is not None or draft.has_earlier_model}
+    for name, value in stated.items():
+        if value and not kept[name]:
+            warning = f'the earlier version has the {name} "{value}", and this one has none'
+            found.append(LikelyMistake(warning=warning, options=((f"--{name}", value),)))
+    if (recorded := RecordedFile.in_stage(details, AttachmentKind.FILE_LIST)) is not None:
+        with suppress(ClientError, FileRejected):  # the list may be erased
+            files = FileList.of(await download_list(client, first, recorded))
+            found += await in_thread(_formerly_attached, folder, files)
+    return found
+
+
+async def _stated_terms(client: NodeApi, header: dict[str, Any]) -> str | None:
+    if not isinstance(model := header.get("model"), str):
+        return None
+    stage = (await client.statement(bytes.fromhex(model))).content.get("payload") or {}
+    terms = stage.get("details", {}).get(TERMS)
+    return terms if isinstance(terms, str) else None
+
+
+def _formerly_attached(folder: BatchFolder, earlier: FileList) -> list[LikelyMistake]:
+    """Name the images that the earlier version attached, under the same path or with the same bytes."""
+    paths, hashes = set[str](), set[bytes]()
+    for file in earlier.attachments():
+        paths.add(file.path)
+        hashes.add(file.digest)
+    hashes -= {file.digest for file in earlier if file.is_image}
+    named = zip(folder.names, folder.records.file_hashes(), strict=True)
+    if not (groups := group_images([name for name, digest in named if name in paths or digest in hashes])):
+        return []
+    warning = (
+        "the earlier version attached these images, and this one registers them as AI-generated: "
+        f"{describe_groups(counted_patterns(groups))}"
+    )
+    return [
+        LikelyMistake(warning=warning, options=_attach_options(folder, groups) if folder.file_list else ())
+    ]
+
+
+async def _earlier_link(
+    client: NodeApi, folder: BatchFolder, draft: Draft, saved: Sequence[tuple[OutboxBatch, Draft]]
+) -> str | None:
+    """Return the link of the newest version that the author has published of this folder, if there is one."""
+    if not folder.image_groups:  # it was produced, and never changes
+        return None
+    part = await in_thread(_saved_from_same_folder, folder, draft, saved)
+    if part is None and draft.file_list is not None:
+        part = await _registered_with_same_images(client, folder, draft)
+    if part is None:
+        return None
+    await client.statement(part)  # a batch that the node has lost cannot be replaced
+    newest = await newer_version(client, part)
+    return str(await batch_link(client, part)) if newest is None else newest.link
+
+
+def _saved_from_same_folder(
+    folder: BatchFolder, draft: Draft, saved: Sequence[tuple[OutboxBatch, Draft]]
+) -> bytes | None:
+    """Return the first part of the last batch from this folder. One that only reuses the folder's name does not count."""
+    for group, earlier in reversed(saved):
+        if (
+            Path(earlier.path).resolve() != folder.path.resolve()
+            or earlier.publication is not draft.publication
+        ):
+            continue
+        if group.batch_id() is None or is_wholly_withdrawn(group):
+            continue
+        if not set(group.records().file_hashes()).isdisjoint(folder.records.file_hashes()):
+            return bytes.fromhex((group.receipt() or {})["batches"][0])
+    return None
+
+
+async def _registered_with_same_images(client: NodeApi, folder: BatchFolder, draft: Draft) -> bytes | None:
+    """Return the first part of the author's batch that has most of a sample of the images, unless it is this very batch."""
+    hashes = folder.records.file_hashes()
+    sample, counts = hashes[:: -(-len(hashes) // IMAGES_LOOKED_UP)], Counter[bytes]()
+    for digest in sample:
+        claims = await client.file_registrations(digest)
+        own = {claim.batch for claim in claims if claim.author == draft.author and not claim.is_retracted}
+        counts.update({(await all_parts(client, part) or (part,))[0] for part in own if part is not None})
+    shared = [part for part, count in counts.items() if 2 * count > len(sample)]
+    for part in shared:
+        details = await clustering_details(client, (await client.statement(part)).content.get("batch") or {})
+        if RecordedFile.in_stage(details, AttachmentKind.FILE_LIST) == draft.file_list:
+            return None
+    return next(iter(shared), None)

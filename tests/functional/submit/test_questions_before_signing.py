@@ -1,0 +1,138 @@
+"""At a terminal, `submit`, `retract` and `erase` ask before a likely mistake. A script gets a warning."""
+
+import io
+import re
+import shlex
+import shutil
+import sys
+
+import pytest
+
+from facechain.cli.main import run
+from support.commands import output
+from support.folder_trees import image, read_tree, write_tree
+
+FACES = {f"fake/{number}.png": image(number) for number in range(3)} | {"README.md": b"Faces"}
+MIXED = FACES | {"real/0.png": image(5), "real/1.png": image(6), "logo.png": image(7)}
+SIGNED = ("--key", "sam", "--wait", "1")
+PLAIN = ("submit", "--batch", "ours", *SIGNED)
+PUBLISH = (*PLAIN, "--publish-folder")
+
+
+@pytest.fixture
+def typed(keeper, tmp_path, monkeypatch, capsys):
+    """Return a function that runs a command at a terminal, with an answer at hand, and returns what was printed."""
+    monkeypatch.chdir(tmp_path)
+
+    def command(*arguments, answer="", code=0):
+        height, keyboard = len(keeper.node.chain.tree.active), io.StringIO(f"{answer}\n")
+        keyboard.isatty = lambda: True
+        with monkeypatch.context() as terminal:
+            terminal.setattr(sys, "stdin", keyboard)
+            terminal.setattr(sys.stderr, "isatty", lambda: True)
+            found = run(list(arguments))
+        text = "".join(reversed(capsys.readouterr()))
+        assert found == code, text
+        if code:
+            assert (len(keeper.node.chain.tree.active), keeper.waiting()) == (height, [])
+        return text
+
+    return command
+
+
+def meant(text):
+    """Return the arguments of the first command that a text suggests."""
+    return shlex.split(re.search(r"run `facechain (.*)`", text)[1])
+
+
+def words(text):
+    return " ".join(text.split())
+
+
+def is_registered(capsys, path):
+    code = run(["audit", path])
+    capsys.readouterr()
+    return code == 0
+
+
+def test_unlike_groups_are_asked_about_and_the_suggestion_attaches_the_others(typed, capsys):
+    write_tree("ours", MIXED)
+    groups = "registered as AI-generated: fake/*.png (3), real/*.png (2), logo.png (1)"
+    assert groups in typed(*PUBLISH, "--dry-run")
+    assert meant(typed(*PLAIN, code=5))[-2:] == ["--batch", "ours/fake"]
+    asked = typed(*PUBLISH, code=5)
+    assert groups in words(asked)
+    receipt = typed(*meant(asked))
+    assert "registered as AI-generated: fake/*.png (3)\n" in receipt
+    assert [is_registered(capsys, f"ours/{name}") for name in ("fake/0.png", "real/0.png")] == [True, False]
+    output(capsys, "fetch", receipt.split()[-1], "--out", "theirs")
+    assert read_tree("theirs") == MIXED
+
+
+@pytest.mark.parametrize("options, answer", [((), "y"), (("--yes",), ""), (("--json",), "")])
+def test_yes_goes_on_and_the_same_command_is_not_asked_again(typed, options, answer):
+    write_tree("ours", MIXED)
+    assert "unlike groups" in words(typed(*PUBLISH, *options, answer=answer))
+    assert "unlike groups" not in words(typed(*PUBLISH))
+
+
+def test_script_gets_a_warning_and_a_plain_set_none(typed, capsys):
+    write_tree("ours", MIXED)
+    assert "unlike groups" in output(capsys, *PUBLISH)["warnings"][0]
+    write_tree("plain", {f"{name}/1.png": image(10 + number) for number, name in enumerate("abcde")})
+    assert "warning" not in typed("submit", "--batch", "plain", "--publish-folder", *SIGNED)
+
+
+def test_register_needs_a_published_folder_and_a_match(typed):
+    write_tree("ours", MIXED)
+    assert "--register needs --publish-folder" in typed(*PLAIN, "--register", "fake", code=3)
+    assert "--register 'faces' matches no file" in typed(*PUBLISH, "--register", "faces", code=3)
+    text = typed(*PUBLISH, "--register", "*.png", "--attach", "real", "--dry-run")
+    assert "AI-generated: fake/*.png (3), logo.png (1)\n" in text
+
+
+def test_version_that_forgets_title_terms_and_attachments_is_asked_about(typed, capsys):
+    write_tree("ours", MIXED)
+    first = output(capsys, *PUBLISH, "--register", "fake", "--title", "Our faces", "--terms", "CC BY 4.0")
+    write_tree("ours", {"README.md": b"Corrected"})
+    asked = typed(*PUBLISH, "--replaces", first["link"], code=5)
+    assert all(
+        text in words(asked) for text in ('"Our faces"', '"CC BY 4.0"', "real/*.png (2), logo.png (1)")
+    )
+    receipt = typed(*meant(asked))
+    assert all(text in receipt for text in ("Our faces", "CC BY 4.0", "AI-generated: fake/*.png (3)\n"))
+
+
+@pytest.mark.parametrize("has_outbox", [True, False])
+def test_changed_folder_without_replaces_is_asked_about(typed, capsys, data_dir, has_outbox):
+    write_tree("ours", FACES)
+    links = [output(capsys, *PUBLISH)["link"]]
+    for text in (b"second", b"third"):
+        if not has_outbox:
+            shutil.rmtree(data_dir / "outbox")
+        write_tree("ours", {"README.md": text})
+        command = meant(typed(*PUBLISH, code=5))
+        assert command[-2:] == ["--replaces", links[-1]]
+        links.append(typed(*command).split()[-1])
+
+
+def test_reused_folder_with_other_images_is_a_new_batch(typed):
+    for number in range(2):
+        write_tree("ours", {"1.png": image(number)})
+        assert "warning" not in typed(*PLAIN)
+
+
+def test_retract_and_erase_ask_before_other_batches_lose_images(typed, capsys):
+    write_tree("ours", FACES)
+    first = output(capsys, *PUBLISH)["link"]
+    write_tree("ours", {"staff.csv": b"salaries"})
+    second = output(capsys, *PUBLISH)["link"]
+    assert "would lose 3 images" in words(typed("retract", first, "--reason", "first try", *SIGNED, code=5))
+    asked = typed("erase", second, *SIGNED, code=5)
+    assert "facechain retract" in asked
+    assert "Erase them" not in typed(*meant(asked))
+    output(capsys, "fetch", first, "--out", "theirs")
+    assert read_tree("theirs") == FACES
+    typed("erase", "ours/fake/0.png", *SIGNED, answer="yes")
+    typed("erase", "ours/fake/1.png", *SIGNED, "--yes")
+    typed("erase", second, *SIGNED, "--force")
