@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -85,6 +85,7 @@ def submit_batch_folder(
             batches.
     """
     from facechain.media.dataset.published_model import RISKS, PublishedModel
+    from facechain.node.client.submitting.likely_mistakes import with_warnings
 
     options: DraftOptions = {"wait": wait, "private": private, "encrypt": encrypt, "unpublished": unpublished}
     options |= {"upload": with_objects, "model": model, "title": title, "terms": terms, "replaces": replaces}
@@ -102,7 +103,7 @@ def submit_batch_folder(
         reporter = SubmissionReporter(target, progress, on_receipt)
         author = ledger_key_info(target.data_dir, key).public
         if mistakes := find_mistakes(folder, target, options, author, has_chosen=bool(attach or register)):
-            folder = replace(folder, warnings=(*folder.warnings, *(item.warning for item in mistakes)))
+            folder = with_warnings(folder, mistakes)
             for mistake in mistakes:
                 reporter.warn(mistake.warning)
             if may_ask and can_ask():
@@ -125,14 +126,11 @@ def find_mistakes(
     from facechain.node.client.base.api_tokens import ask_node
     from facechain.node.client.submitting.likely_mistakes import likely_mistakes
     from facechain.node.client.submitting.outbox import Outbox
-    from facechain.node.client.submitting.planning import draft_batch
     from facechain.node.settings.data_dir import known_network
 
-    if not folder.image_groups and options.get("replaces") is None:
-        return []
-    signed_by: DraftOptions = {"author": author or b"", "network": known_network(target.data_dir)}
-    (folder, draft), outbox = draft_batch(folder, **(options | signed_by)), Outbox.of(target.data_dir)
-    check = partial(likely_mistakes, outbox=outbox, folder=folder, draft=draft, has_chosen=has_chosen)
+    options = options | {"author": author or b"", "network": known_network(target.data_dir)}
+    outbox = Outbox.of(target.data_dir)
+    check = partial(likely_mistakes, outbox=outbox, folder=folder, options=options, has_chosen=has_chosen)
     try:
         return ask_node(target.api, target.data_dir, check)
     except (CommandError, OSError, UnicodeError):  # a dry run needs no valid address or token

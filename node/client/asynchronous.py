@@ -60,6 +60,7 @@ if TYPE_CHECKING:
     from .base.events import Event
     from .base.image_responses import Registration
     from .base.responses import NodeStatus, StatementStatus
+    from .batch.batch_reader import BatchFolder
     from .compliance.report import Compliance
     from .decrypting import DecryptionKey, SavedImages
     from .fetching.results import FetchedBatch
@@ -481,6 +482,7 @@ class AsyncNodeClient:
         terms: str | None = None,
         publish_folder: bool = False,
         attach: Sequence[str] = (),
+        register: Sequence[str] = (),
         on_progress: Progress = lambda _step, _done, _total: None,
     ) -> SubmissionReceipt:
         """Register images under a key. Return once the node has stored them, or once `wait` blocks confirm them.
@@ -510,17 +512,25 @@ class AsyncNodeClient:
             terms: the images' terms of use, in one line.
             publish_folder: also publish the folder's paths, and its files that are no images.
             attach: with `publish_folder`, patterns for the images that are published without being registered.
+            register: with `publish_folder`, patterns for the only images to register. The others are attached.
             on_progress: called with the step's name, the count done and the total. While images are read, it
                 is called from another thread.
         """
         from .submitting.submitter import submit_batch
 
         predecessor = await self._replaced_id(replaces)
-        read = partial(load_batch, skip_damaged=skip_damaged, publish_folder=publish_folder, attach=attach)
+        read = partial(
+            load_batch,
+            skip_damaged=skip_damaged,
+            publish_folder=publish_folder,
+            attach=attach,
+            register=register,
+        )
         folder = await in_thread(read, images, on_progress)
         options: DraftOptions = {"author": key.public, "network": self._trusted, "wait": wait}
         options |= {"private": private, "encrypt": encrypt, "unpublished": unpublished, "upload": upload}
         options |= {"model": model, "title": title, "terms": terms, "replaces": predecessor}
+        folder = await self._with_likely_mistakes(folder, options, has_chosen=bool(attach or register))
         delivery: DeliveryOptions = {"timeout_seconds": timeout_seconds, "on_progress": on_progress}
         return await submit_batch(self.api, self._outbox(), folder, lambda: key, delivery, **options)
 
@@ -539,6 +549,7 @@ class AsyncNodeClient:
         terms: str | None = None,
         publish_folder: bool = False,
         attach: Sequence[str] = (),
+        register: Sequence[str] = (),
         author: bytes | None = None,
     ) -> BatchPlan:
         """Check images as `submit` does, and return what it would register, without registering anything.
@@ -553,18 +564,13 @@ class AsyncNodeClient:
             skip_damaged=skip_damaged,
             publish_folder=publish_folder,
             attach=attach,
+            register=register,
         )
-        folder, draft = draft_batch(
-            folder,
-            private=private,
-            encrypt=encrypt,
-            unpublished=unpublished,
-            upload=upload,
-            model=model,
-            title=title,
-            replaces=await self._replaced_id(replaces),
-            terms=terms,
-        )
+        options: DraftOptions = {"author": author or b"", "network": self._trusted, "upload": upload}
+        options |= {"private": private, "encrypt": encrypt, "unpublished": unpublished, "model": model}
+        options |= {"title": title, "terms": terms, "replaces": await self._replaced_id(replaces)}
+        folder = await self._with_likely_mistakes(folder, options, has_chosen=bool(attach or register))
+        folder, draft = draft_batch(folder, **options)
         genesis = await self.api.genesis()
         plan = await in_thread(plan_batch, folder, draft, genesis)
         return plan.with_warnings(await dry_run_warnings(self.api, author, folder, draft, genesis.params))
@@ -589,12 +595,13 @@ class AsyncNodeClient:
         copy: Path,
         *,
         attach: Sequence[str] = (),
+        register: Sequence[str] = (),
         dry_run: bool = False,
         on_progress: Progress = lambda _step, _done, _total: None,
     ) -> UploadedCopy:
         """Give the node the files that it lacks of a registered batch. This needs its token, and signs nothing.
 
-        `copy` is a fetched folder or zip archive, or the author's own folder. `attach` has the patterns with which
+        `copy` is a fetched folder or zip archive, or the author's own folder. `attach` and `register` have the patterns with which
         that was published; they are needed only if some attached images equal registered ones. If the copy lacks
         files too, no error is raised, so check the result's `exit_code`.
 
@@ -606,7 +613,23 @@ class AsyncNodeClient:
 
         client, outbox = self.api.persistent(), self._outbox()
         return await upload_copy(
-            client, outbox, Path(copy), attach=attach, dry_run=dry_run, on_progress=on_progress
+            client,
+            outbox,
+            Path(copy),
+            attach=attach,
+            register=register,
+            dry_run=dry_run,
+            on_progress=on_progress,
+        )
+
+    async def _with_likely_mistakes(
+        self, folder: BatchFolder, options: DraftOptions, *, has_chosen: bool
+    ) -> BatchFolder:
+        """Add to a batch's warnings what the command `submit` would ask about."""
+        from .submitting.likely_mistakes import likely_mistakes, with_warnings
+
+        return with_warnings(
+            folder, await likely_mistakes(self.api, self._outbox(), folder, options, has_chosen=has_chosen)
         )
 
     async def _replaced_id(self, given: BatchLink | Id | None) -> bytes | None:

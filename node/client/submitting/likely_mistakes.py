@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -28,6 +29,7 @@ from facechain.node.client.batch.published_folder import matching_names
 
 from .batch_parts import all_parts, clustering_details
 from .lost_batches import is_wholly_withdrawn
+from .planning import DraftOptions, draft_batch
 from .predecessor import find_predecessor
 
 if TYPE_CHECKING:
@@ -52,12 +54,15 @@ class LikelyMistake:
 
 
 async def likely_mistakes(
-    client: NodeApi, outbox: Outbox, folder: BatchFolder, draft: Draft, *, has_chosen: bool
+    client: NodeApi, outbox: Outbox, folder: BatchFolder, options: DraftOptions, *, has_chosen: bool
 ) -> list[LikelyMistake]:
     """Return the likely mistakes of a batch that is about to be signed. One that is signed already has none.
 
     `has_chosen` says that the author has chosen among the folder's images, with --register or --attach.
     """
+    if not folder.image_groups and options.get("replaces") is None:
+        return []
+    folder, draft = await in_thread(partial(draft_batch, folder, **options))
     saved = await in_thread(_signed_batches, outbox, draft)
     if any(_is_same(draft, earlier) for _, earlier in saved):
         return []
@@ -75,6 +80,11 @@ async def likely_mistakes(
     if not (has_chosen or is_advised) and len(folder.image_groups) > 1:
         found.insert(0, await in_thread(_unlike_groups, folder))
     return found
+
+
+def with_warnings(folder: BatchFolder, mistakes: Sequence[LikelyMistake]) -> BatchFolder:
+    """Return the batch with the warnings of these mistakes, which its plan and its receipt then have."""
+    return replace(folder, warnings=(*folder.warnings, *(mistake.warning for mistake in mistakes)))
 
 
 def _signed_batches(outbox: Outbox, draft: Draft) -> list[tuple[OutboxBatch, Draft]]:
@@ -184,7 +194,7 @@ async def _earlier_link(
     if not folder.image_groups:  # it was produced, and never changes
         return None
     part = await in_thread(_saved_from_same_folder, folder, draft, saved)
-    if part is None and draft.file_list is not None:
+    if part is None and draft.file_list is not None and draft.author:
         part = await _registered_with_same_images(client, folder, draft)
     if part is None:
         return None

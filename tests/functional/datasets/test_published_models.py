@@ -23,7 +23,7 @@ from facechain.gan.batch.only_copy import BatchContents
 from facechain.gan.provenance_records import make_record, read_stages, write_stages
 from facechain.media.dataset.attachments import PIECE_BYTES
 from facechain.media.dataset.published_model import PublishedModel
-from facechain.node.client import AsyncNodeClient, NodeApi
+from facechain.node.client import AsyncNodeClient, NodeApi, NodeRefused
 from facechain.node.client.base.errors import RefusedError
 from facechain.node.client.submitting.deletion import FolderGuard
 from facechain.node.client.submitting.outbox import Outbox
@@ -176,8 +176,8 @@ def test_lost_model_keeps_the_folder_and_is_uploaded_again(said, data_dir):
     assert not asyncio.run(reasons())
     stored()[0].unlink()
     Path("batch/generator.onnx").write_bytes(b"something else")
-    text = said(f"submit --batch batch {SIGNED}")
-    assert ("has changed" in text, "PUBLISHED" in text, stored()) == (True, False, [])
+    text = said(f"submit --batch batch {SIGNED}", 2)
+    assert ("have changed" in text, "PUBLISHED" in text, stored()) == (True, False, [])
 
 
 def test_fetch_neither_saves_a_wrong_model_nor_replaces_a_file_of_the_user(said, monkeypatch):
@@ -337,7 +337,7 @@ def test_producer_waits_only_for_a_refusal_that_may_pass(said, data_dir, monkeyp
 
     async def submit(answer):
         async def refuse(*_):
-            raise RefusedError(f"{answer}: no")
+            raise NodeRefused(answer, "no")
 
         monkeypatch.setattr(NodeApi, "missing_attachments", refuse)
         async with AsyncNodeClient(os.environ["FACECHAIN_API"]) as client:

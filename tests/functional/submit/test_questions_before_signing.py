@@ -9,6 +9,8 @@ import sys
 import pytest
 
 from facechain.cli.main import run
+from facechain.node.client import NodeClient
+from support.chain import SUBMITTER
 from support.commands import output
 from support.folder_trees import image, read_tree, write_tree
 
@@ -136,3 +138,11 @@ def test_retract_and_erase_ask_before_other_batches_lose_images(typed, capsys):
     typed("erase", "ours/fake/0.png", *SIGNED, answer="yes")
     typed("erase", "ours/fake/1.png", *SIGNED, "--yes")
     typed("erase", second, *SIGNED, "--force")
+
+
+def test_python_client_gets_the_warning_and_can_choose(typed):
+    folder = write_tree("ours", MIXED)
+    with NodeClient() as node:
+        assert "unlike groups" in node.dry_run(folder, publish_folder=True).warnings[0]
+        receipt = node.submit(folder, key=SUBMITTER, publish_folder=True, register=["fake"])
+    assert (receipt.registered, receipt.warnings) == ((("fake/*.png", 3),), ())
