@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from facechain.cli.common.options import examples
-from facechain.cli.common.output import emit
+from facechain.cli.common.output import emit, say
 from facechain.cli.common.questions import yes_option
 from facechain.cli.common.submit_statement import (
     Signing,
@@ -114,6 +114,7 @@ def _erase_attachments(target: str, signing: Signing) -> None:
             wanted,
             wait=signing.wait,
             timeout_seconds=signing.timeout,
+            on_warning=lambda warning: say(f"warning: {warning}"),
         )
     )
     effect = "Each node deletes the batch's file list, attachments, model and labels when it has that block. The images stay."

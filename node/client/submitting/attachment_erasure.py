@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
+import logging
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import aclosing, suppress
 from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.base.hashing import sha256
@@ -15,8 +16,15 @@ from facechain.media.dataset.attachments import (
     RecordedFile,
     recorded_files,
 )
+from facechain.media.dataset.file_list import FileList
+from facechain.media.errors import FileRejected
+from facechain.media.files.image_finder import join_names
+from facechain.media.system.command_lines import quote_url
 from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.attachment_download import download_list
 from facechain.node.client.base.errors import ClientError, NotFoundError, RefusedError, UsageError
+from facechain.node.client.base.links import batch_link
+from facechain.node.client.base.versions import versions_of
 
 from .batch_parts import all_parts
 from .outbox_archive import with_archived
@@ -30,6 +38,8 @@ if TYPE_CHECKING:
     from .outbox import Outbox, OutboxBatch
     from .statement_signing import Author
     from .withdrawal_targets import WithdrawalTarget
+
+_log = logging.getLogger(__name__)
 
 _STILL_LISTED: Final = (
     "the file list and the attachments of batch {batch} may still mention what is {done}. "
@@ -57,12 +67,74 @@ async def erase_attachments(
     *,
     wait: int,
     timeout_seconds: float,
+    on_warning: Callable[[str], object] = _log.warning,
 ) -> StatementStatus:
-    """Ask nodes to delete a batch's file list, attachments and published labels, and no image."""
+    """Ask nodes to delete a batch's file list, attachments and published labels, and no image.
+
+    `on_warning` is told of each other version that has some of these files too, and goes on serving them.
+    """
     request = await _plan(client, target, author.key.public)
+    with suppress(ClientError):  # the request does not depend on these remarks
+        for warning in await _copies_that_stay(client, outbox, request.batch):
+            on_warning(warning)
     sent = await author.say(client, Kind.CANCEL, request.payload(), wait=0, timeout=0)
     await in_thread(_remember, outbox, request, sent.id)
     return await client.wait(sent.id, confirmations=wait, timeout_seconds=timeout_seconds) if wait else sent
+
+
+async def _copies_that_stay(client: NodeApi, outbox: Outbox, batch: bytes) -> list[str]:
+    """Name the other batches that have attachments of this one. If its own list is gone already, any may have."""
+    own, warnings = await _attached_files(client, outbox, batch), []
+    for other in await _related_batches(client, batch):
+        files = await _attached_files(client, None, other) or {}
+        if names := sorted(name for digest, name in files.items() if own is None or digest in own):
+            link = quote_url(str(await batch_link(client, other)))
+            warnings.append(
+                f"batch {other.hex()} keeps its own attachments, and still has {join_names(names)}. "
+                f"To delete those too, run `facechain erase {link} --attachments`"
+            )
+    return warnings
+
+
+async def _related_batches(client: NodeApi, batch: bytes) -> list[bytes]:
+    """Return the first parts of a batch's other versions, and of its author's other batches with its first image."""
+    versions = await versions_of(client, batch)
+    found = [item.hash("id") for name in ("earlier", "later") for item in versions.objects(name)]
+    async with aclosing(client.batch_images(batch)) as images:
+        first = await anext(images, None)
+    for claim in () if first is None else await client.file_registrations(first.file_hash):
+        if claim.batch is not None and claim.author == versions.hash("author"):
+            found += (await all_parts(client, claim.batch))[:1]
+    return [other for other in dict.fromkeys(found) if other != batch]
+
+
+async def _attached_files(client: NodeApi, outbox: Outbox | None, batch: bytes) -> dict[bytes, str] | None:
+    """Return the names of a batch's attached files by hash, or None if the node no longer hands them out.
+
+    With an `outbox`, a file list is also looked for there.
+    """
+    names: dict[bytes, str] = {}
+    for kind, recorded in (await _recorded(client, batch)).items():
+        try:
+            if kind is AttachmentKind.FILE_LIST:
+                saved = None if outbox is None else await in_thread(_saved_list, outbox, batch)
+                listed = FileList.of(saved or await download_list(client, batch, recorded))
+                files = await in_thread(list, listed.attachments())
+                names |= {file.digest: file.path for file in files if file.size_bytes}
+            else:
+                await client.missing_attachments(batch, [recorded])
+                names[recorded.digest] = "the labels" if kind is AttachmentKind.LABELS else "the model"
+        except (NotFoundError, RefusedError, FileRejected):
+            return None
+    return names
+
+
+def _saved_list(outbox: Outbox, batch: bytes) -> bytes | None:
+    for group in outbox.groups():
+        with suppress(ClientError):
+            if batch.hex() in (group.receipt() or {}).get("batches", ()):
+                return group.file_list()
+    return None
 
 
 def erasure_name(group: OutboxBatch) -> bytes:

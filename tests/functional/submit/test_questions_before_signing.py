@@ -140,6 +140,17 @@ def test_retract_and_erase_ask_before_other_batches_lose_images(typed, capsys):
     typed("erase", second, *SIGNED, "--force")
 
 
+@pytest.mark.parametrize("is_version", [True, False])
+def test_erasing_attachments_names_the_versions_that_still_have_them(typed, capsys, is_version):
+    write_tree("ours", FACES | {"staff.csv": b"salaries"})
+    first = output(capsys, *PUBLISH)["link"]
+    write_tree("ours", {"README.md": b"Corrected"})
+    second = output(capsys, *PUBLISH, *(("--replaces", first) if is_version else ()))["link"]
+    text = words(typed("erase", second, "--attachments", *SIGNED))
+    assert ("still has staff.csv." in text, meant(text)) == (True, ["erase", first, "--attachments"])
+    assert "warning" not in typed(*meant(text), *SIGNED)
+
+
 def test_python_client_gets_the_warning_and_can_choose(typed):
     folder = write_tree("ours", MIXED)
     with NodeClient() as node:
