@@ -101,12 +101,19 @@ def warn_if_unfinished(loaded: "LoadedGenerator", checkpoint: Path | None) -> No
     """Warn if the generator at `checkpoint` comes from a training run that was stopped early."""
     if checkpoint is None or not loaded.missing_images:
         return
+    from facechain.gan.faces.load_generator import run_folder
+    from facechain.gan.model.checkpoints import checkpoint_folder, newest_state
+
     if loaded.config.privacy.active:
         from facechain.gan.training.dp.secret_noise import SecretFolder
 
         if SecretFolder.of(checkpoint).read() is None:
             return  # the run cannot be resumed: its privacy budget is spent, or its folder is missing
     seen, all_images = loaded.images_seen, loaded.images_seen + loaded.missing_images
+    newest = newest_state(run_folder(loaded.path))
+    if newest is not None and newest.parent != checkpoint_folder(newest.parents[2], seen):
+        say(f"the generator is an earlier checkpoint: it has seen {seen:,} of {all_images:,} images")
+        return
     say(
         f"the generator is unfinished: it has seen {seen:,} of {all_images:,} images (continue with "
         "`facechain train --resume`)"

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 from facechain.consensus.audit.model_terms import TRAINED_FROM, trained_from
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import MAX_NAME_BYTES
-from facechain.gan.errors import CheckpointError
+from facechain.gan.errors import CheckpointError, ProducerError
 from facechain.gan.json_files import DOCUMENT_BYTES_MAX
 from facechain.gan.provenance_records import StageRecord, make_details, make_record, read_stages, write_stages
 from facechain.media.built_in_generators import (
@@ -55,14 +55,22 @@ _PICKLE_STARTS: Final = (b"\x80", b"PK")
 def open_generator(checkpoint: Path | None) -> tuple[LoadedGenerator, tuple[StageRecord, ...]]:
     """Load a PyTorch generator, and the records of how it was made, from a file or the folder of a training run.
 
-    If `checkpoint` is None, `celeba-32` is loaded.
+    If `checkpoint` is None, `celeba-32` is loaded. The records always name the hash of the loaded file.
     """
     from facechain.gan.model.checkpoints import load_generator
+
+    from .checkpoint_records import records_of_checkpoint
 
     path = ASSETS if checkpoint is None else checkpoint
     if path.is_dir():
         path = path / SAFETENSORS_FILE
-    return load_generator(path), read_stages(path.with_name(STAGE_FILE))
+    loaded, stages, run = load_generator(path), read_stages(path.with_name(STAGE_FILE)), run_folder(path)
+    if run != path.parent.resolve() and not _names(stages, loaded.digest):
+        with suppress(ProducerError, OSError):  # a file of this name may be another program's
+            stages = read_stages(run / STAGE_FILE)
+    if not _names(stages, loaded.digest):
+        stages = records_of_checkpoint(loaded, run, stages)
+    return loaded, records_naming(loaded, stages)
 
 
 def open_any_generator(
@@ -70,8 +78,8 @@ def open_any_generator(
 ) -> tuple[AnyGenerator, tuple[StageRecord, ...]]:
     """Load a generator of any kind, and the records of how it was made. `find_generator` explains `source`.
 
-    An ONNX file gets the records beside it only if they name its hash, and otherwise one that has its name.
-    So does any file that was trained from a built-in generator, whose terms it keeps.
+    A file gets the records beside it only if they name its hash. A checkpoint gets records that are derived from
+    those of its run. Any other file gets one record with its name, and keeps the terms of a built-in ancestor.
     `load_onnx_generator` explains `any_range`.
 
     Raises:
@@ -79,8 +87,7 @@ def open_any_generator(
     """
     path = find_generator(source)
     if not _is_onnx(path):
-        trained, stages = open_generator(path)
-        return trained, records_naming(trained, stages) if built_in_ancestor(trained) else stages
+        return open_generator(path)
     loaded = load_onnx_generator(path, any_range=any_range)
     return loaded, records_naming(loaded, read_stages(path.with_name(STAGE_FILE)))
 

@@ -1,0 +1,124 @@
+"""Derive the provenance records of a checkpoint from those of its training run.
+
+A run's `stage.json` names the run's last generator. An earlier checkpoint learned from the same data, from the same
+starting weights and on the same terms, so it keeps those. It gets its own hash and length, and none of the
+evaluations and privacy measurements, which were made of other weights.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from facechain.consensus.audit.model_terms import BUILT_IN_NAMES, TERMS, TRAINED_FROM
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.gan.data.training_files import DATASET_FILE
+from facechain.gan.errors import ProducerError
+from facechain.gan.json_files import DOCUMENT_BYTES_MAX, read_bounded, read_document
+from facechain.gan.model.checkpoints import GENERATOR_FILE, checkpoint_folder
+from facechain.gan.model.config import from_json
+from facechain.gan.provenance_records import StageRecord, make_details, make_record, training_record
+
+if TYPE_CHECKING:
+    from facechain.gan.model.checkpoints import LoadedGenerator
+
+CONFIG_FILE: Final = "config.json"
+_DATA_FACTS: Final = (
+    *("images", "identities", "training_images", "heldout_images", "heldout_share", "resolution", "resizer"),
+)
+"""The fields of a run's `dataset.json` that the record of its data set states."""
+_OF_THE_RUN: Final = frozenset(
+    {TERMS, TRAINED_FROM, "config_sha256", "generator_parameters", "discriminator_parameters"}
+)
+"""The details of a run's training record that hold for each of its checkpoints, beside those in their files."""
+
+
+def records_of_checkpoint(
+    loaded: LoadedGenerator, run: Path, stages: tuple[StageRecord, ...]
+) -> tuple[StageRecord, ...]:
+    """Return the records of a generator that came from the folder `run`, or none if it came from elsewhere.
+
+    `stages` are the run's records, which name another generator. A run that has never ended has none.
+    """
+    saved = _saved_digest(run, loaded.images_seen)
+    is_saved_there = saved == loaded.digest
+    if saved is not None and not is_saved_there:
+        return ()
+    if not is_saved_there and not _has_settings_of(run, loaded):  # the user may have moved it
+        return ()
+    trained = training_record(stages)
+    if trained is None:
+        return _of_unfinished_run(loaded, run)
+    recorded = dict(trained.details)
+    is_covered = is_saved_there and _covers(recorded, loaded)
+    kept = {name: text for name, text in recorded.items() if is_covered or name in _OF_THE_RUN}
+    details = make_details(kept | training_facts(loaded))
+    before = [record for record in stages[: stages.index(trained)] if record.stage_type is StageType.DATASET]
+    labels = {record.label for record in stages} - {record.label for record in before}
+    inputs = tuple(name for name in trained.inputs if name not in labels)
+    return (*before, replace(trained, artifact=loaded.digest, inputs=inputs, details=details))
+
+
+def training_facts(loaded: LoadedGenerator) -> dict[str, object]:
+    """Return the details of a training record that a generator's file states by itself."""
+    config = loaded.config
+    start = {
+        "start_sha256": config.start_sha256,
+        "start_parts": config.start_parts,
+        TRAINED_FROM: loaded.ancestor,
+    }
+    return {
+        "preset": config.preset,
+        "images_seen": loaded.images_seen,
+        "steps": loaded.images_seen // config.batch,
+        "batch": config.batch,
+        "seed": config.seed,
+        **{name: text for name, text in start.items() if text},
+        **({} if config.privacy.active else {"privacy": "none"}),
+    }
+
+
+def model_name(preset: str) -> str:
+    """Return the name of a model that was trained with this preset. It is never that of a built-in generator."""
+    return f"custom-{preset}" if preset in BUILT_IN_NAMES.values() else preset
+
+
+def _covers(recorded: dict[str, str], loaded: LoadedGenerator) -> bool:
+    """Return whether a run's record is at least as late as a checkpoint, so that its privacy guarantee covers it."""
+    seen = recorded.get("images_seen", "")
+    return seen.isdecimal() and int(seen) >= loaded.images_seen
+
+
+def _saved_digest(run: Path, images_seen: int) -> bytes | None:
+    """Return the hash of the run's checkpoint of this length, or None if that is gone."""
+    with suppress(OSError):
+        return hashlib.sha256((checkpoint_folder(run, images_seen) / GENERATOR_FILE).read_bytes()).digest()
+    return None
+
+
+def _has_settings_of(run: Path, loaded: LoadedGenerator) -> bool:
+    with suppress(OSError, ValueError, ProducerError):  # a file of this name may be another program's
+        return from_json(read_bounded(run / CONFIG_FILE, DOCUMENT_BYTES_MAX).decode()) == loaded.config
+    return False
+
+
+def _of_unfinished_run(loaded: LoadedGenerator, run: Path) -> tuple[StageRecord, ...]:
+    """Return the records of a checkpoint whose run was killed or still goes on. Private data is not named."""
+    data = () if loaded.config.privacy.active else _data_record(run)
+    name, source = model_name(loaded.config.preset), data[0].label if data else None
+    training = make_record(
+        StageType.TRAINING, name, training_facts(loaded), source=source, artifact=loaded.digest
+    )
+    return (*data, training)
+
+
+def _data_record(run: Path) -> tuple[StageRecord, ...]:
+    """Return the record of a run's data set, or none if its `dataset.json` is missing or damaged."""
+    with suppress(OSError, KeyError, ValueError, ProducerError):
+        known = read_document(run / DATASET_FILE) or {}
+        facts, digest = {name: known[name] for name in _DATA_FACTS}, bytes.fromhex(str(known["digest"]))
+        return (make_record(StageType.DATASET, str(known["source"]), facts, source=None, artifact=digest),)
+    return ()
