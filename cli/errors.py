@@ -38,6 +38,7 @@ __all__ = (
     "EXIT_CODES_BY_CLASS",
     "EXTRAS",
     "GOT_CHARACTERS_MAX",
+    "GPU_OUT_OF_MEMORY",
     "CheckFailedError",
     "CommandError",
     "ExitCode",
@@ -114,8 +115,11 @@ _BEFORE_ADVICE: Final = re.compile(
 )
 """Where the advice begins in the errors of a node's store, settings and sockets, which have only a message."""
 
+GPU_OUT_OF_MEMORY: Final = r"CUDA (error: )?out of memory|(CUBLAS|CUDNN)_STATUS_\w*ALLOC\w*_FAILED"
+"""A pattern for the messages with which PyTorch reports a full GPU."""
+
 _GPU_ADVICE: Final = {
-    r"CUDA (error: )?out of memory|(CUBLAS|CUDNN)_STATUS_\w*ALLOC\w*_FAILED": (
+    GPU_OUT_OF_MEMORY: (
         "the GPU is out of memory",
         "lower --micro-batch or the training batch, or use --device cpu",
     ),

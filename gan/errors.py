@@ -31,6 +31,10 @@ class TrainingDivergedError(ProducerError):
     exit_code = FAILED
 
 
+class CollapseError(TrainingDivergedError):
+    """The generator draws nearly the same face for every latent vector."""
+
+
 class FilterError(ProducerError):
     """The filter that rejects generated images resembling a training face cannot be built or calibrated."""
 

@@ -2,7 +2,10 @@
 
 import dataclasses
 import os
-from contextlib import contextmanager, nullcontext
+import sys
+import time
+from contextlib import closing, contextmanager, nullcontext
+from datetime import timedelta
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -26,13 +29,14 @@ from facechain.cli.common.options import (
     json_option,
     path_option,
 )
-from facechain.cli.common.output import say
+from facechain.cli.common.output import say, say_command
 from facechain.cli.common.progress import progress_bar
 from facechain.cli.common.stop_signals import exit_code_of, stop_on_signals
 from facechain.cli.errors import ExitCode
 from facechain.cli.help_pages import USUAL, SectionedCommand
 
 from .privacy_report import dp_options, made_private, with_privacy
+from .training_advice import TrainingAdvice, explaining_lack_of_memory
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -43,6 +47,7 @@ if TYPE_CHECKING:
     from facechain.gan.training.distributed import ProcessGroup
     from facechain.gan.training.loop import Tick
     from facechain.gan.training.resumed_settings import ResumedSettings
+    from facechain.gan.training.run_verdict import RunVerdict
     from facechain.gan.training.starting_weights import StartingWeights
     from facechain.gan.training.train_generator import RunResult, TrainingRun
 
@@ -57,6 +62,9 @@ SETTINGS = (
     "dp_unit",
 )
 """The command-line options that affect the trained weights. With `--resume`, their saved values are used instead."""
+
+LINE_SECONDS = 30.0
+"""Without a terminal, the first progress report after this long is printed. Reports come at least every 20 seconds."""
 
 PRESETS = (
     "ppsa-plus",
@@ -197,7 +205,8 @@ def train(
 ) -> int:
     """Train a generator on real faces.
 
-    Give --data and --out. `facechain produce --generator` takes the run folder afterwards.
+    Give --data and --out. `facechain produce --generator` takes the run folder afterwards. Without a terminal, the
+    command prints the losses and the time left at each checkpoint, and at least once a minute.
 
     Ctrl-C and SIGTERM finish the current step, write a checkpoint and exit with 130. With --resume, the run
     then continues, on a CPU exactly as if it had not been interrupted. For several GPUs, start it as
@@ -221,15 +230,44 @@ def train(
     _check_weights(config)
     if data is None or out is None:
         raise click.UsageError("training needs --data FACES and --out RUN (except with --dry-run).")
+    with _group(out, device) as group:
+        advice = TrainingAdvice(
+            config=config,
+            data=data,
+            out=out,
+            start=start,
+            holdout_share=holdout_share,
+            checkpoint_images=checkpoint_images,
+            detector=detector,
+            device=device,
+            processes=group.size,
+        )
+        run, faces = _open_run(advice, group, weights, resume=resume, compiled=compiled)
+        finished = _finish(run, faces, advice, evaluate, as_json=as_json)
+    return exit_code_of(finished=finished, quiet=not group.leads)
+
+
+def _open_run(
+    options: TrainingAdvice,
+    group: "ProcessGroup",
+    weights: "StartingWeights | None",
+    *,
+    resume: bool,
+    compiled: bool,
+) -> "tuple[TrainingRun, FaceSet]":
+    """Load the faces, and open a new or resumed run on them."""
     from facechain.gan.device import open_device
 
-    with _group(out, device) as group:
-        where = open_device(device, bf16=config.bf16, number=group.local_rank)
+    config, out, data = options.config, options.out, options.data
+    if not resume:
+        options.refuse_to_overwrite_finished_run()
+    with explaining_lack_of_memory():
+        where = open_device(options.device, bf16=config.bf16, number=group.local_rank)
         faces = load_faces(data, config.generator.resolution, people=config.people, quiet=not group.leads)
-        make_run = _run_maker(config, out, data, faces, detector, device=where, group=group, resume=resume)
-        run = make_run(holdout_share=holdout_share, compiled=compiled, start=weights)
-        finished = _finish(run, faces, checkpoint_images, evaluate, as_json=as_json)
-    return exit_code_of(finished=finished, quiet=not group.leads)
+        make_run = _run_maker(
+            config, out, data, faces, options.detector, device=where, group=group, resume=resume
+        )
+        return make_run(holdout_share=options.holdout_share, compiled=compiled, start=weights), faces
 
 
 def _run_maker(
@@ -280,24 +318,42 @@ def _group(out: Path, device: str) -> "Iterator[ProcessGroup]":
 
 
 def _finish(
-    run: "TrainingRun", faces: "FaceSet", checkpoint_images: int, evaluate: int, *, as_json: bool
+    run: "TrainingRun", faces: "FaceSet", advice: TrainingAdvice, evaluate: int, *, as_json: bool
 ) -> bool:
     """Train the generator, print the results, and return False if training was interrupted.
 
     In distributed training, only the first process prints.
     """
     announced = _announce(run, faces) if run.group.leads else ()
-    result = _run(run, checkpoint_images)
-    run.close()
-    if run.group.leads:
-        distances = _evaluate(run, evaluate) if evaluate and result.finished else {}
-        person = run.person_guarantee()
-        warnings = {"warnings": list(dict.fromkeys((*announced, *person.warnings)))} if as_json else {}
-        show({**_facts(run, result), **person.facts, **distances, **warnings}, as_json=as_json)
-        for warning in person.warnings:
-            if warning not in announced:
-                say(f"warning: {warning}")
+    with advice.after_failure(), closing(run):
+        result = _run(run, advice.checkpoint_images)
+    if not run.group.leads:
+        return result.finished
+    distances = _evaluate(run, evaluate) if evaluate and result.finished else {}
+    person, verdict = run.person_guarantee(), run.verdict()
+    content = {**_facts(run, result), **person.facts, **distances}
+    warnings = [*announced, *person.warnings]
+    if result.finished and not verdict.is_varied:
+        warnings.append(verdict.describe_variety())
+    if as_json:
+        content |= {"variety": verdict.variety, "losses_settled": verdict.has_settled}
+        content["warnings"] = list(dict.fromkeys(warnings))
+    show(content, as_json=as_json)
+    for warning in warnings:
+        if warning not in announced:
+            say(f"warning: {warning}")
+    if result.finished:
+        _say_verdict(verdict, advice)
     return result.finished
+
+
+def _say_verdict(verdict: "RunVerdict", advice: TrainingAdvice) -> None:
+    """Say how a finished run came out, and what the user can run next."""
+    if verdict.is_varied:
+        say(verdict.describe_variety())
+    say(verdict.describe_losses())
+    for step in filter(None, (advice.generate(), advice.train_further())):
+        say_command(step)
 
 
 def _report_ignored_options(
@@ -393,14 +449,32 @@ def _run(run: "TrainingRun", checkpoint_images: int) -> "RunResult":
         progress_bar(run.config.total_images, "train", quiet=not run.group.leads) as advance,
     ):
         advance(run.trainer.images_seen)
-        seen = run.trainer.images_seen
+        seen, printed_at = run.trainer.images_seen, time.monotonic()
+        prints_lines = run.group.leads and not sys.stderr.isatty()
 
         def on_tick(tick: "Tick") -> None:
-            nonlocal seen
+            nonlocal seen, printed_at
             advance(tick.images_seen - seen)
             seen = tick.images_seen
+            if prints_lines and (tick.is_checkpoint or time.monotonic() - printed_at >= LINE_SECONDS):
+                say(_progress_line(run, tick))
+                printed_at = time.monotonic()
 
         return run.run(on_tick=on_tick, stop=stopped, checkpoint_images=checkpoint_images)
+
+
+def _progress_line(run: "TrainingRun", tick: "Tick") -> str:
+    """Return the line that takes the progress bar's place in a log."""
+    from facechain.gan.training.run_verdict import LOSSES
+
+    total, rate = run.trainer.last_step * run.config.batch, run.images_per_second or tick.images_per_second
+    parts = [
+        f"{tick.images_seen:,} of {total:,} images",
+        *(f"{what} {tick.values[name]:.4g}" for name, what in LOSSES.items() if tick.values.get(name)),
+        f"{rate:,.1f} images/s",
+        f"{timedelta(seconds=round((total - tick.images_seen) / rate))} left",
+    ]
+    return ", ".join(parts) + ("; writing a checkpoint" if tick.is_checkpoint else "")
 
 
 def _evaluate(run: "TrainingRun", count: int) -> dict[str, object]:

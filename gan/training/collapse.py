@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 from numpy.typing import NDArray
 
-from facechain.gan.errors import TrainingDivergedError
+from facechain.gan.errors import CollapseError
 
 COLLAPSED_SHARE = 0.05
 """Generated images show mode collapse if they vary less than this fraction of how much real faces vary."""
@@ -39,16 +39,16 @@ class CollapseWatch:
         A result of 1 means that they differ from each other as much as real faces do.
 
         Raises:
-            TrainingDivergedError: the samples were too similar to each other at several checkpoints in a row.
+            CollapseError: the samples were too similar to each other at several checkpoints in a row.
         """
         share = variety(samples) / max(self._real_variety, 1e-9)
         low = share < COLLAPSED_SHARE and images_seen > self._grace_images
         self._collapsed = self._collapsed + 1 if low else 0
         if self._collapsed >= COLLAPSED_CHECKPOINTS:
-            raise TrainingDivergedError(
+            raise CollapseError(
                 f"the generator collapsed by image {images_seen}: its faces have only {share:.2%} of the "
                 f"variety of real ones, at {self._collapsed} checkpoints in a row",
-                hint="resume from an earlier checkpoint with a lower learning rate or a higher penalty",
+                hint="start a new run from an earlier checkpoint, with a lower learning rate or a higher penalty",
             ).with_values(
                 expected=f"at least {COLLAPSED_SHARE:.0%} of the variety of real faces",
                 got=f"{share:.2%} at {self._collapsed} checkpoints in a row",

@@ -9,6 +9,8 @@ from dataclasses import dataclass
 from .step import Trainer
 
 TICK_STEPS = 50
+TICK_SECONDS = 20.0
+"""Progress is reported every `TICK_STEPS` steps, and after this long if the steps are slow."""
 MIN_SECONDS = 1e-9
 
 
@@ -22,6 +24,8 @@ class Tick:
     """Wall time spent training since the previous progress report."""
     images_per_second: float
     values: Mapping[str, float]
+    is_checkpoint: bool = False
+    """Whether a checkpoint is written right after this report."""
 
 
 def train(
@@ -44,14 +48,14 @@ def train(
     while trainer.step < trainer.last_step and not trainer.group.agree(stop(), where):
         trainer.run_step()
         if trainer.step % every == 0:
-            meter.tick()
+            meter.tick(is_checkpoint=True)
             on_checkpoint()
             saved_step = trainer.step
             meter.restart()
-        elif trainer.step % TICK_STEPS == 0:
+        elif trainer.step % TICK_STEPS == 0 or trainer.group.agree(meter.is_due(), where):
             meter.tick()
     if saved_step != trainer.step:
-        meter.tick()
+        meter.tick(is_checkpoint=True)
         on_checkpoint()
 
 
@@ -66,7 +70,10 @@ class _Meter:
     def restart(self) -> None:
         self._step, self._time = self._trainer.step, time.monotonic()
 
-    def tick(self) -> None:
+    def is_due(self) -> bool:
+        return time.monotonic() - self._time >= TICK_SECONDS
+
+    def tick(self, *, is_checkpoint: bool = False) -> None:
         """Report the steps since the last report, if there were any. This may raise `TrainingDivergedError`."""
         trainer = self._trainer
         steps = trainer.step - self._step
@@ -82,6 +89,7 @@ class _Meter:
                 seconds=seconds,
                 images_per_second=steps * trainer.config.batch / max(seconds, MIN_SECONDS),
                 values=values,
+                is_checkpoint=is_checkpoint,
             )
         )
         self.restart()

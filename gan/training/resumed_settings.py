@@ -9,6 +9,7 @@ from pathlib import Path
 from facechain.gan.data.identities import PeopleRule
 from facechain.gan.errors import ConfigError
 from facechain.gan.json_files import DOCUMENT_BYTES_MAX, read_bounded, read_document
+from facechain.gan.model.checkpoints import newest_state
 from facechain.gan.model.config import TrainingConfig, from_json, override
 
 from .train_generator import CONFIG_FILE, DATASET_FILE, DEFAULT_HOLDOUT_SHARE
@@ -62,3 +63,14 @@ def read_resumed_settings(run: Path) -> ResumedSettings | None:
         ) from error
     share = (read_document(run / DATASET_FILE) or {}).get("heldout_share", DEFAULT_HOLDOUT_SHARE)
     return ResumedSettings(config=config, holdout_share=float(share))
+
+
+def read_finished_settings(run: Path) -> ResumedSettings | None:
+    """Return the settings of the run in a folder if its newest checkpoint is its last, and else None."""
+    newest = newest_state(run)
+    if newest is None or not newest.parent.name.isdecimal():
+        return None
+    own = read_resumed_settings(run)
+    if own is None or int(newest.parent.name) < own.config.steps * own.config.batch:
+        return None
+    return own

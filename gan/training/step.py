@@ -284,7 +284,7 @@ class Trainer:
             raise TrainingDivergedError(
                 f"training diverged at image {self.images_seen}: {', '.join(broken)}, "
                 f"but losses must be finite and at most {MOMENT_MAX:g}",
-                hint="resume from the last checkpoint with a lower learning rate",
+                hint="start a new run with a lower learning rate",
             ).with_values(expected=f"finite losses up to {MOMENT_MAX:g}", got=", ".join(broken))
         for total in self._sums.values():
             total.zero_()

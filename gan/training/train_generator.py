@@ -30,7 +30,7 @@ import torch
 from numpy.typing import NDArray
 from PIL import Image
 
-from facechain.consensus.audit.model_terms import BUILT_IN_NAMES, TRAINED_FROM
+from facechain.consensus.audit.model_terms import TRAINED_FROM
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.data.dataset_comparison import FILES, describe_split_fault, differences
 from facechain.gan.data.datasets import FaceSet, Pixels, split_by_identity
@@ -40,6 +40,8 @@ from facechain.gan.data.person_folders import check_folders_are_people
 from facechain.gan.data.training_files import write_training_list
 from facechain.gan.device import Device
 from facechain.gan.errors import ConfigError, PrivacyError
+from facechain.gan.faces.checkpoint_records import CONFIG_FILE as CONFIG_FILE  # noqa: PLC0414 - released under this path
+from facechain.gan.faces.checkpoint_records import model_name
 from facechain.gan.faces.contact_sheets import sample_grid
 from facechain.gan.faces.generation import quantize
 from facechain.gan.json_files import canonical_json, read_document, read_rows, write_rows
@@ -76,13 +78,13 @@ from .dp.secret_noise import SecretFolder
 from .fine_tune_on_feature_sums import AdaptingTrainer
 from .loop import Tick, train
 from .moment_matching import MatchingTrainer
+from .run_verdict import RunVerdict
 from .starting_weights import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - part of this folder's layout
 from .starting_weights import StartingWeights, keep_ancestor, kept_ancestor
 from .step import Trainer
 from .tensorboard_log import FOLDER as EVENTS
 from .tensorboard_log import EventLog
 
-CONFIG_FILE = "config.json"
 STATS_FILE = "stats.jsonl"
 LOSSES_FILE = "losses.png"
 VARIETY_FILE = "variety.json"
@@ -172,6 +174,7 @@ class TrainingRun:
         self.trainer = self._make_trainer(config, device, compiled=compiled)
         self.config = self.trainer.config
         self._collapse = CollapseWatch(self._real_variety(), grace_images=grace_images)
+        self._variety = 0.0
         if newest is None:
             self.trainer.start_from(start)
         self._prepare(newest)
@@ -364,11 +367,16 @@ class TrainingRun:
         drop_old_states(self.folder)
         samples = self._samples()
         grid = sample_grid(samples, columns=SAMPLE_COLUMNS)
+        make_folders(self.folder / SAMPLES)  # the user may have deleted it
         write_file(self.folder / SAMPLES / f"{seen:0{NAME_DIGITS}d}.png", grid)
         events.write_grid(np.asarray(Image.open(io.BytesIO(grid))), images_seen=seen)
         loss_curves(read_stats(self.folder), self.folder / LOSSES_FILE)
-        share = self._collapse.look(samples, images_seen=seen)
-        write_file(folder / VARIETY_FILE, canonical_json({"share_of_real_faces": round(share, 4)}))
+        self._variety = round(self._collapse.look(samples, images_seen=seen), 4)
+        write_file(folder / VARIETY_FILE, canonical_json({"share_of_real_faces": self._variety}))
+
+    def verdict(self) -> RunVerdict:
+        """Judge the run by its last checkpoint and its statistics. Only the first process can, after `run`."""
+        return RunVerdict.of(self._variety, read_stats(self.folder))
 
     def _samples(self) -> Pixels:
         latents = torch.from_numpy(self._sample_latents())
@@ -431,9 +439,8 @@ class TrainingRun:
             "discriminator_parameters": parameter_count(self.trainer.discriminator),
             **self.privacy_facts(),
         }
-        prefix = "custom-" if self.config.preset in BUILT_IN_NAMES.values() else ""
         training = make_record(
-            StageType.TRAINING, prefix + self.config.preset, facts, source=dataset.label, artifact=model
+            StageType.TRAINING, model_name(self.config.preset), facts, source=dataset.label, artifact=model
         )
         return (dataset, training)
 

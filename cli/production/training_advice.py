@@ -1,0 +1,164 @@
+"""Turns the end of a training run into the command that the user can run next."""
+
+from __future__ import annotations
+
+import itertools
+import re
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from facechain.cli.errors import GPU_OUT_OF_MEMORY, RefusedError, changed_command
+from facechain.media.system.command_lines import join_words
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from facechain.gan.model.config import TrainingConfig
+    from facechain.gan.training.next_run import NextRun
+
+_SMALLER: Final = "train smaller networks, or on fewer faces"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TrainingAdvice:
+    """The options of a run that its configuration does not record, from which the next command is built."""
+
+    config: TrainingConfig
+    data: Path
+    out: Path
+    start: tuple[str, ...]
+    holdout_share: float
+    checkpoint_images: int
+    detector: Path | None
+    device: str
+    processes: int
+
+    @property
+    def _named_out(self) -> Path:
+        """The run folder, spelled with its name even if the user gave `.`."""
+        return self.out.resolve() if self.out.name in {"", ".."} else self.out
+
+    @contextmanager
+    def after_failure(self) -> Iterator[None]:
+        """Give a divergence, a collapse or a lack of memory in the `with` block a command as its next step."""
+        from facechain.gan.errors import CollapseError, TrainingDivergedError
+        from facechain.gan.training import next_run
+
+        try:
+            yield
+        except TrainingDivergedError as error:
+            plan = next_run.after_collapse if isinstance(error, CollapseError) else next_run.after_divergence
+            error.hint = self._restart(plan(self.out, self.config), "with other settings")
+            raise
+        except (MemoryError, RuntimeError) as error:
+            if (cause := _lack_of_memory(error)) is None:
+                raise
+            smaller = next_run.after_lack_of_memory(self.out, self.config, processes=self.processes)
+            advice = _SMALLER
+            if smaller is not None:
+                advice = self._restart(smaller, "with a smaller batch")
+            raise RefusedError(cause, advice=advice) from error
+
+    def refuse_to_overwrite_finished_run(self) -> None:
+        """Raise ConfigError if `out` has a finished run, which `--resume` would not continue."""
+        from facechain.gan.errors import ConfigError
+        from facechain.gan.training.resumed_settings import read_finished_settings
+
+        if (own := read_finished_settings(self.out)) is not None:
+            further = replace(self, config=own.config, holdout_share=own.holdout_share).train_further()
+            hint = "choose another --out" + ("" if further is None else f"; {further}")
+            raise ConfigError(f"{self.out} already contains a training run, which is finished", hint=hint)
+
+    def train_further(self) -> str | None:
+        """Return how to go on training a finished run, or None if its privacy budget forbids that."""
+        from facechain.gan.training.next_run import after_end
+
+        plan = after_end(self.out, self.config)
+        return None if plan is None else f"to train further, run `{self._command(plan)}`"
+
+    def generate(self) -> str:
+        """Return how to see faces of the trained generator."""
+        faces = _unused(self._named_out.with_name(f"{self._named_out.name}-faces"))
+        words = ["generate", "--generator", _as_path(self.out), "--count", "64", "--out", str(faces)]
+        return f"to make faces, run `{join_words(['facechain', *words])}`"
+
+    def _restart(self, plan: NextRun, how: str) -> str:
+        where = "again" if plan.start is None else f"from {plan.start}"
+        spent = "; its ε adds to what this run has spent" if self.config.privacy.active else ""
+        return f"start {where} {how}{spent}: run `{self._command(plan)}`"
+
+    def _command(self, plan: NextRun) -> str:
+        from facechain.gan.data.identities import PeopleRule
+        from facechain.gan.model.checkpoints import newest_state
+        from facechain.gan.training.train_generator import DEFAULT_CHECKPOINT_IMAGES, DEFAULT_HOLDOUT_SHARE
+
+        config = plan.config
+        out = self.out if newest_state(self.out) is None else _unused(self._named_out)
+        words = ["train", "--data", str(self.data), "--out", str(out), "--preset", config.preset]
+        for name in self._original_start() if plan.start is None else (_as_path(plan.start),):
+            words += ["--from", name]
+        words += ["--images", str(config.total_images)]
+        for option, value, default in (
+            ("--seed", config.seed, 0),
+            ("--holdout-share", self.holdout_share, DEFAULT_HOLDOUT_SHARE),
+            ("--checkpoint-images", self.checkpoint_images, DEFAULT_CHECKPOINT_IMAGES),
+            ("--detector", self.detector, None),
+            ("--device", self.device, "auto"),
+        ):
+            words += [] if value == default else [option, str(value)]
+        if config.people in {PeopleRule.TABLES_OR_FOLDERS, PeopleRule.FOLDERS_BY_FILE}:
+            words.append("--folders-are-people")
+        for assignment in plan.assignments():
+            words += ["--set", assignment]
+        several = ["torchrun", "--nproc-per-node", str(self.processes), "-m", "facechain.cli"]
+        return join_words([*(several if self.processes > 1 else ["facechain"]), *words])
+
+    def _original_start(self) -> tuple[str, ...]:
+        """Return the values of --from with which this run began. A resumed run knows only their hash."""
+        from facechain.gan.faces.load_generator import find_built_in
+
+        if not self.config.start_sha256:
+            return ()
+        if self.start:
+            return self.start
+        return (str(find_built_in(bytes.fromhex(self.config.start_sha256)) or "GENERATOR"),)
+
+
+@contextmanager
+def explaining_lack_of_memory() -> Iterator[None]:
+    """Explain a lack of memory while the networks and all faces are loaded, which no smaller batch cures."""
+    try:
+        yield
+    except (MemoryError, RuntimeError) as error:
+        if (cause := _lack_of_memory(error)) is None:
+            raise
+        is_gpu = re.search(GPU_OUT_OF_MEMORY, str(error))
+        raise RefusedError(
+            cause, advice=changed_command({"--device": "cpu"}) if is_gpu else _SMALLER
+        ) from error
+
+
+def _lack_of_memory(error: Exception) -> str | None:
+    """Return a sentence on which memory ran out, or None for another error. PyTorch raises RuntimeError for both."""
+    detail = ". ".join(str(error).strip().partition("\n")[0].split(". ")[:2]).rstrip(".")
+    if re.search(GPU_OUT_OF_MEMORY, str(error)):
+        return f"the GPU is out of memory ({detail})"
+    if isinstance(error, MemoryError) or re.search("DefaultCPUAllocator|bad_alloc", str(error)):
+        return "this machine is out of memory"
+    return None
+
+
+def _unused(folder: Path) -> Path:
+    """Return `folder` if it does not exist, and else its name with the first free number."""
+    numbered = (folder.with_name(f"{folder.name}-{number}") for number in itertools.count(2))
+    return next(path for path in itertools.chain((folder,), numbered) if not path.exists())
+
+
+def _as_path(folder: Path) -> str:
+    """Return a folder's name so that it is not taken for that of a built-in generator."""
+    from facechain.gan.faces.load_generator import BUILT_IN
+    from facechain.gan.training.starting_weights import EMBEDDED
+
+    return f"./{folder}" if str(folder) in {*BUILT_IN, EMBEDDED} else str(folder)

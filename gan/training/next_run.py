@@ -1,0 +1,147 @@
+"""Plan the run that follows one which diverged, collapsed, ran out of memory or is finished.
+
+A resumed run keeps its settings, so other settings need a new run. That starts from the last checkpoint that looks
+sound. A differentially private run starts from its original weights again, because its own are not public.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Final
+
+from facechain.gan.json_files import read_document
+from facechain.gan.model.checkpoints import CHECKPOINTS, GENERATOR_FILE, newest_state
+from facechain.gan.model.config import Family, TrainingConfig, to_json
+from facechain.gan.model.json_fields import flat_fields
+from facechain.gan.model.presets import PRESETS
+
+from .run_verdict import LOW_VARIETY
+from .step import MOMENTS
+from .train_generator import VARIETY_FILE, read_stats
+
+SOUND_MOMENT_MAX: Final = 100.0
+"""Once a loss or score has exceeded this, later checkpoints are no place to start from."""
+LEAD_IMAGES: Final = 15_000
+"""For so many images a new discriminator trains alone, but for at most a tenth of the run."""
+_NOT_ASSIGNED: Final = frozenset({"preset", "total_images", "seed", "start_sha256", "start_parts", "people"})
+"""The fields that `facechain train` takes through options of their own."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NextRun:
+    """The settings and the starting weights of a new run."""
+
+    config: TrainingConfig
+    start: Path | None = None
+    """The earlier run's folder or checkpoint to start from. None means whatever that run started from."""
+
+    def assignments(self) -> list[str]:
+        """Return the arguments of `--set` that turn the preset into `config`."""
+        preset, own = (flat_fields(json.loads(to_json(item))) for item in (_preset(self.config), self.config))
+        return [
+            f"{name}={value if isinstance(value, str) else json.dumps(value, separators=(',', ':'))}"
+            for name, value in own.items()
+            if name not in _NOT_ASSIGNED and value != preset[name]
+        ]
+
+
+def after_divergence(run: Path, config: TrainingConfig) -> NextRun:
+    """Plan a run with a lower learning rate."""
+    plan = _from_sound_checkpoint(run, config)
+    return replace(
+        plan, config=_slower(plan.config if plan.start else _with_preset_recipe(config), than=config)
+    )
+
+
+def after_collapse(run: Path, config: TrainingConfig) -> NextRun:
+    """Plan a run with a lower learning rate. If the faces were never varied, first undo the changes to the recipe."""
+    plan = _from_sound_checkpoint(run, config)
+    if plan.start is None and _with_preset_recipe(config) != config:
+        return NextRun(config=_with_preset_recipe(config))
+    return replace(plan, config=_slower(plan.config, than=config))
+
+
+def after_lack_of_memory(run: Path, config: TrainingConfig, *, processes: int) -> NextRun | None:
+    """Plan a run with a smaller batch, which the `processes` share evenly. Return None if there is no smaller one."""
+    batch = min(config.batch // 2, _preset(config).batch) // processes * processes
+    if not batch:
+        return None
+    newest = newest_state(run)
+    smaller = replace(config, batch=batch)
+    if newest is None or config.privacy.active:
+        return NextRun(config=_with_noise_unset(smaller))
+    return _continued(run, smaller, newest.parent)
+
+
+def after_end(run: Path, config: TrainingConfig) -> NextRun | None:
+    """Plan as long a run again, or the preset's length if that is more. A private run has spent its budget."""
+    if config.privacy.active:
+        return None
+    length = max(config.total_images, _preset(config).total_images - config.total_images)
+    return NextRun(config=replace(config, total_images=length, discriminator_lead_images=0), start=run)
+
+
+def _preset(config: TrainingConfig) -> TrainingConfig:
+    return PRESETS.get(config.preset, config)
+
+
+def _with_noise_unset(config: TrainingConfig) -> TrainingConfig:
+    """Let a private run compute its noise anew, since that depends on the batch."""
+    return replace(config, privacy=replace(config.privacy, noise_multiplier=0.0))
+
+
+def _with_preset_recipe(config: TrainingConfig) -> TrainingConfig:
+    """Return `config` with the preset's values for how the networks learn. Their shapes stay."""
+    preset = _preset(config)
+    fits = preset.discriminator.family is config.discriminator.family and not config.privacy.active
+    return replace(
+        config,
+        optimizer=preset.optimizer,
+        loss=preset.loss if fits else config.loss,
+        ema_half_life_images=preset.ema_half_life_images,
+        ema_ramp=preset.ema_ramp,
+        discriminator_lead_images=config.discriminator_lead_images if config.start_sha256 else 0,
+    )
+
+
+def _slower(config: TrainingConfig, *, than: TrainingConfig) -> TrainingConfig:
+    """Return `config` with half the learning rates of `than`, and with at most the preset's."""
+    failed, usual = than.optimizer, _preset(config).optimizer
+    optimizer = replace(
+        config.optimizer,
+        learning_rate=min(failed.learning_rate / 2, usual.learning_rate),
+        learning_rate_end=min(failed.learning_rate_end / 2, usual.learning_rate_end),
+    )
+    return replace(config, optimizer=optimizer)
+
+
+def _from_sound_checkpoint(run: Path, config: TrainingConfig) -> NextRun:
+    """Plan the rest of a run from its last checkpoint with moderate losses and varied faces, or else all of it."""
+    if config.privacy.active:
+        return NextRun(config=config)
+    wild = (
+        row for row in read_stats(run) if any(abs(row.get(name, 0)) > SOUND_MOMENT_MAX for name in MOMENTS)
+    )
+    limit = min((row["images_seen"] for row in wild), default=config.total_images)
+    for file in sorted((run / CHECKPOINTS).glob(f"[0-9]*/{GENERATOR_FILE}"), reverse=True):
+        if not file.parent.name.isdecimal() or int(file.parent.name) >= limit:
+            continue
+        variety = read_document(file.with_name(VARIETY_FILE)) or {}
+        if variety.get("share_of_real_faces", 0) >= LOW_VARIETY:
+            return _continued(run, config, file.parent)
+    return NextRun(config=config)
+
+
+def _continued(run: Path, config: TrainingConfig, checkpoint: Path) -> NextRun:
+    """Plan the images that remain after a checkpoint. Only the run's newest one brings its discriminator along."""
+    length = max(config.total_images - int(checkpoint.name), config.batch)
+    newest = newest_state(run)
+    is_newest = newest is not None and newest.parent == checkpoint
+    needs_lead = not (is_newest or config.matching_side or config.generator.family is Family.PORTRAIT)
+    lead = min(LEAD_IMAGES, length // 10) if needs_lead else 0
+    return NextRun(
+        config=replace(config, total_images=length, discriminator_lead_images=lead),
+        start=run if is_newest else checkpoint,
+    )

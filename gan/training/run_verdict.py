@@ -1,0 +1,81 @@
+"""Judge a finished run: how varied its faces are, and whether its losses have settled.
+
+The second is the equilibrium check that ends algorithm 1 of the PPSA-GAN paper, which does not define it. Neither
+shows that the faces are good, only whether something is plainly wrong or unfinished.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from statistics import fmean
+from typing import Final, Self
+
+LOW_VARIETY: Final = 0.4
+"""Faces are far less varied than real ones below this share. One face drawn 64 times had 0.17, and real ones have 1."""
+LOSSES: Final = {"d_loss": "discriminator loss", "g_loss": "generator loss"}
+"""The losses in a run's statistics, and what messages call them. A run may lack the first."""
+PARTS: Final = 5
+"""The last of this many parts of a run is compared with the part before it."""
+REPORTS_MIN: Final = 2
+"""Each of those two parts needs this many progress reports."""
+SETTLED_SHARE: Final = 0.1
+SETTLED_DIFFERENCE: Final = 0.02
+"""A loss has settled if its mean changed by at most `SETTLED_SHARE` of its size or, near zero, by at most this."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RunVerdict:
+    """What the samples and the statistics say about a run."""
+
+    variety: float
+    """How much the generated faces differ from each other, as a share of how much real faces do."""
+    losses: Mapping[str, tuple[float, float]]
+    """Each loss's mean in the last part but one, and in the last part. Empty if the run is too short for that."""
+
+    @classmethod
+    def of(cls, variety: float, stats: Sequence[Mapping[str, float]]) -> Self:
+        """Judge a run by the `variety` of its last samples and the rows of its `stats.jsonl`."""
+        length = stats[-1]["images_seen"] if stats else 0
+        before, last = (
+            [row for row in stats if part * length < row["images_seen"] * PARTS <= (part + 1) * length]
+            for part in (PARTS - 2, PARTS - 1)
+        )
+        if min(len(before), len(last)) < REPORTS_MIN:
+            return cls(variety=variety, losses={})
+        names = [name for name in LOSSES if any(row.get(name) for row in last)]
+        means = {
+            name: (fmean(row[name] for row in before), fmean(row[name] for row in last)) for name in names
+        }
+        return cls(variety=variety, losses=means)
+
+    @property
+    def is_varied(self) -> bool:
+        """Whether the faces are not far less varied than real ones."""
+        return self.variety >= LOW_VARIETY
+
+    @property
+    def has_settled(self) -> bool | None:
+        """Whether all losses have stopped changing, or None if the run is too short to tell."""
+        if not self.losses:
+            return None
+        return all(
+            abs(last - before) <= max(SETTLED_SHARE * abs(before), SETTLED_DIFFERENCE)
+            for before, last in self.losses.values()
+        )
+
+    def describe_variety(self) -> str:
+        """Return a sentence on the variety."""
+        text = f"the faces have {self.variety:.0%} of the variety of real ones"
+        return text if self.is_varied else f"{text}, so they are much alike"
+
+    def describe_losses(self) -> str:
+        """Return a sentence on the equilibrium, with the figures behind it."""
+        if self.has_settled is None:
+            return "the run is too short to tell whether its losses have settled"
+        changes = ", and ".join(
+            f"the {LOSSES[name]} went from {before:.3g} to {last:.3g}"
+            for name, (before, last) in self.losses.items()
+        )
+        state = "have settled (equilibrium)" if self.has_settled else "have not settled (no equilibrium yet)"
+        return f"the losses {state}: over the last two fifths of the run, {changes}"

@@ -1,0 +1,191 @@
+"""What `facechain train` says while it runs and when it ends, and that the commands which it advises work."""
+
+import json
+import re
+import shlex
+import shutil
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+import torch
+
+from facechain.cli.main import run
+from facechain.cli.production import train as train_command
+from facechain.gan.model.config import override
+from facechain.gan.model.presets import PRESETS, TINY
+from facechain.gan.training import collapse, loop, next_run
+from facechain.gan.training.resumed_settings import read_resumed_settings
+from facechain.gan.training.step import Trainer
+from facechain.gan.training.train_generator import TrainingRun
+from support.faces import made_faces, write_zip
+
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("cpu")]
+
+TRAIN = ("train", "--data", "my faces.zip", "--out", "run", "--preset", "tiny", "--device", "cpu")
+
+
+@pytest.fixture(autouse=True)
+def _faces(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write_zip(made_faces(people=12, per_person=3), tmp_path / "my faces.zip")
+
+
+def train(capsys, *options, code=0):
+    found = run([*TRAIN, *map(str, options)])
+    said = capsys.readouterr().err
+    assert found == code, said
+    return said
+
+
+def rates(value):
+    return "--set", f"optimizer.learning_rate={value}", "--set", f"optimizer.learning_rate_end={value}"
+
+
+def follow(said, verb="train"):
+    """Run the advised command, which must succeed, and return its words."""
+    words = shlex.split(re.search(rf"`facechain ({verb} .*?)`", said)[1])
+    assert run(words) == 0
+    return words
+
+
+def config_of(words):
+    return read_resumed_settings(Path(words[words.index("--out") + 1])).config
+
+
+def before_step(monkeypatch, action):
+    """Call `action` with the trainer before each step."""
+    run_step = Trainer.run_step
+    monkeypatch.setattr(Trainer, "run_step", lambda trainer: (action(trainer), run_step(trainer)))
+
+
+def test_without_a_terminal_each_checkpoint_has_a_line(capsys):
+    lines = [line for line in train(capsys, "--checkpoint-images", 24).splitlines() if "left" in line]
+    assert [line.partition(" images,")[0] for line in lines] == ["24 of 64", "48 of 64", "64 of 64"]
+    assert re.search(r"discriminator loss [\d.]+, generator loss [\d.]+, .* 0:00:00 left", lines[-1])
+
+
+def test_slow_steps_are_reported_between_checkpoints_and_change_no_weights(capsys, monkeypatch):
+    train(capsys, "--out", "fast")
+    monkeypatch.setattr(loop, "TICK_SECONDS", 0)
+    monkeypatch.setattr(train_command, "LINE_SECONDS", 0)
+    assert train(capsys).count(" left") == TINY.steps
+    assert Path("run/generator.safetensors").read_bytes() == Path("fast/generator.safetensors").read_bytes()
+
+
+def test_a_finished_run_is_judged_and_leads_on(capsys):
+    assert run([*TRAIN, "--set", "batch=4", "--json"]) == 0
+    printed = capsys.readouterr()
+    result = json.loads(printed.out)
+    assert re.search(r"warning: the faces have \d+% of the variety of real ones", printed.err)
+    assert (result["variety"] < 0.4, "much alike" in result["warnings"][-1]) == (True, True)
+    assert (result["losses_settled"], "too short to tell" in printed.err) == (None, True)
+    follow(printed.err, "generate")
+    assert len(list(Path("run-faces").rglob("*.png"))) >= 64
+    further = config_of(follow(printed.err))
+    assert (further.batch, bool(further.start_sha256)) == (4, True)
+    capsys.readouterr()
+    again = "--out run-3 --preset tiny --from run"
+    assert again in train(capsys, code=3)
+    assert again in train(capsys, "--resume", "--images", 128)
+
+
+def test_the_advice_after_too_high_a_learning_rate_works(capsys):
+    first = train(capsys, "--images", 160, "--checkpoint-images", 8, "--seed", 3, *rates(0.5), code=2)
+    said = train(capsys, "--resume", code=2)
+    assert said.splitlines()[-1].startswith(first.splitlines()[-1].partition(" --checkpoint-images")[0])
+    config = config_of(follow(said))
+    assert (config.optimizer.learning_rate, config.seed) == (TINY.optimizer.learning_rate, 3)
+
+
+def test_a_late_divergence_goes_on_from_the_last_sound_checkpoint(capsys, monkeypatch):
+    def spoil(trainer):
+        if trainer.step == 5 and not trainer.config.start_sha256:
+            next(trainer.discriminator.parameters()).data.fill_(float("nan"))
+
+    before_step(monkeypatch, spoil)
+    monkeypatch.setattr(next_run, "LOW_VARIETY", 0)
+    words = follow(train(capsys, "--checkpoint-images", 16, code=2))
+    config = config_of(words)
+    assert words[words.index("--from") + 1] == "run"
+    assert (config.total_images, config.optimizer.learning_rate) == (32, TINY.optimizer.learning_rate / 2)
+
+
+@pytest.fixture
+def _no_grace(monkeypatch):
+    monkeypatch.setitem(TrainingRun.__init__.__kwdefaults__, "grace_images", 32)
+
+
+@pytest.mark.usefixtures("_no_grace")
+def test_the_advice_after_a_generator_that_never_learned_works(capsys, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(
+            collapse, "COLLAPSED_SHARE", 0.3
+        )  # this small generator begins with more than the usual limit
+        said = train(capsys, "--checkpoint-images", 16, *rates(1e-9), code=2)
+    assert "collapsed by image 64" in said
+    assert config_of(follow(said)).optimizer == TINY.optimizer
+
+
+@pytest.mark.usefixtures("_no_grace")
+def test_a_late_collapse_goes_on_from_the_last_varied_checkpoint(capsys, monkeypatch):
+    def flatten(trainer):
+        if trainer.images_seen >= 32 and not trainer.config.start_sha256:
+            for weights in (*trainer.generator.parameters(), *trainer.average.module.parameters()):
+                weights.data.zero_()
+
+    before_step(monkeypatch, flatten)
+    monkeypatch.setattr(next_run, "LOW_VARIETY", 0.05)
+    words = follow(train(capsys, "--checkpoint-images", 16, code=2))
+    assert words[words.index("--from") + 1] == "run/checkpoints/000000032"
+    assert config_of(words).discriminator_lead_images == 3
+
+
+@pytest.mark.parametrize("step, memory", [(0, "GPU"), (3, "machine")])
+def test_the_advice_after_a_lack_of_memory_works(capsys, monkeypatch, step, memory):
+    def allocate(trainer):
+        if trainer.step == step and trainer.config.batch == TINY.batch:
+            if memory == "GPU":
+                raise torch.cuda.OutOfMemoryError("CUDA out of memory. Tried to allocate 2.00 GiB")
+            torch.empty(2**60, dtype=torch.uint8)
+
+    before_step(monkeypatch, allocate)
+    said = train(capsys, "--checkpoint-images", 16, code=5)
+    assert f"{memory} is out of memory" in said
+    config = config_of(follow(said))
+    assert (config.batch, config.total_images) == (4, 48 if step else 64)
+
+
+def test_a_private_run_starts_again_from_no_weights_of_its_own(capsys, monkeypatch):
+    def fail_once(_run):
+        monkeypatch.setattr(TrainingRun, "_finish", finish)
+        raise MemoryError
+
+    finish = TrainingRun._finish
+    monkeypatch.setattr(TrainingRun, "_finish", fail_once)
+    said = train(capsys, "--dp-epsilon", 10, code=5)
+    assert "discriminator loss" not in said
+    assert "its ε adds to what this run has spent" in said
+    config = config_of(follow(said))
+    assert (config.privacy.epsilon, config.start_sha256) == (10, "")
+    assert "train further" not in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("preset", PRESETS)
+def test_the_advised_assignments_give_the_planned_settings(preset, tmp_path):
+    plan = next_run.after_divergence(tmp_path, replace(PRESETS[preset], batch=6, bf16=False))
+    assert override(PRESETS[preset], plan.assignments()) == plan.config
+
+
+def test_a_run_resumes_without_its_samples(capsys, monkeypatch):
+    def stop(trainer):
+        if trainer.step == 3:
+            monkeypatch.setattr(Trainer, "run_step", run_step)
+            raise KeyboardInterrupt
+
+    run_step = Trainer.run_step
+    before_step(monkeypatch, stop)
+    train(capsys, "--checkpoint-images", 16, code=130)
+    shutil.rmtree("run/samples")
+    train(capsys, "--resume")
+    assert Path("run/samples/000000064.png").exists()
