@@ -17,9 +17,11 @@ from pathlib import Path
 
 from facechain.media.system.file_access import (
     allow_rename,
+    name_new_file,
     set_modified,
     sync_descriptor,
     sync_folder,
+    sync_name,
     sync_path,
     write_unnamed,
 )
@@ -56,7 +58,7 @@ def staged(path: Path) -> Iterator[Path]:
         yield temporary
         sync_path(temporary)
         temporary.replace(path)
-    sync_folder(path.parent)
+    sync_name(path)
 
 
 def write_file(
@@ -92,11 +94,11 @@ def write_file(
             if replace:
                 os.replace(temporary, path)
             else:
-                os.link(temporary, path)  # unlike a rename, this never replaces a file
+                name_new_file(temporary, path)
     except OSError as error:
         raise OSError(error.errno, error.strerror, str(path)) from error
     if durability >= Durability.NAME:
-        sync_folder(Path(folder))
+        sync_name(Path(path))
 
 
 def _write_all(content: bytes, modified_s: int | None, path: str, descriptor: int) -> None:

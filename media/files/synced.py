@@ -20,6 +20,8 @@ from facechain.media.system.file_access import sync_file_system, sync_folder, sy
 
 SYNCED_SINGLY_MAX: Final = 16
 """Up to this many files are synced one by one, because a sync of the file system also waits for other programs' data."""
+SYNCS_AT_ONCE: Final = 16
+"""Where each file needs its own sync, this many wait together, so that they share the disk's or the network's delay."""
 
 
 def make_folders(path: Path, *, mode: int = 0o777) -> None:
@@ -63,14 +65,29 @@ def _entries(folder: str) -> Iterator[os.DirEntry[str]]:
 def _sync_group(files: Iterable[Path | str], folders: Collection[str]) -> None:
     rest = iter(files)
     first = list(islice(rest, SYNCED_SINGLY_MAX + 1))
-    if len(first) > SYNCED_SINGLY_MAX and _sync_file_systems(folders):
+    if len(first) <= SYNCED_SINGLY_MAX:
+        for file in first:
+            _sync_file(file)
+    elif _sync_file_systems(folders):
         return
-    for file in chain(first, rest):
-        with suppress(FileNotFoundError, PermissionError):  # deleted, or another user's
-            sync_path(Path(file), flush_drive=False)
+    else:
+        _sync_in_threads(chain(first, rest))
     for folder in folders:
         with suppress(FileNotFoundError):
             sync_folder(Path(folder))
+
+
+def _sync_file(file: Path | str) -> None:
+    with suppress(FileNotFoundError, PermissionError):  # deleted, or another user's
+        sync_path(Path(file), flush_drive=False)
+
+
+def _sync_in_threads(files: Iterator[Path | str]) -> None:
+    from concurrent.futures import ThreadPoolExecutor
+
+    with ThreadPoolExecutor(SYNCS_AT_ONCE) as pool:
+        while step := list(islice(files, SYNCS_AT_ONCE * SYNCS_AT_ONCE)):
+            list(pool.map(_sync_file, step))
 
 
 def _sync_file_systems(folders: Iterable[str]) -> bool:

@@ -20,7 +20,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
-from facechain.media.system.file_access import allow_rename, open_descriptor
+from facechain.media.system.file_access import open_descriptor
 from facechain.media.system.file_locks import mark_in_use, taking_abandoned
 
 _NAME: Final = re.compile(r"\.facechain-[0-9a-f]{16}\.tmp")
@@ -46,16 +46,19 @@ def temporary_file(parent: str, *, mode: int = 0o600) -> Iterator[tuple[str, int
                 yield path, descriptor
                 return
         finally:
-            with suppress(OSError):
-                allow_rename(descriptor)
-                os.unlink(path)
-            os.close(descriptor)
+            try:
+                os.close(descriptor)
+            finally:  # only now, because `rclone mount` creates a file when it is closed
+                with suppress(OSError):
+                    os.unlink(path)
 
 
 @contextmanager
 def temporary_folder(parent: Path | None = None) -> Iterator[Path]:
     """Create a hidden folder that only its owner can enter, by default in the system's temporary directory."""
-    with temporary_file(tempfile.gettempdir() if parent is None else str(parent)) as (path, _):
+    with temporary_file(tempfile.gettempdir() if parent is None else str(parent)) as (path, descriptor):
+        with suppress(OSError):  # `rclone mount` finishes an empty file late, even after its removal
+            os.write(descriptor, b"\n")
         folder = Path(path + _FOLDER_SUFFIX)
         folder.mkdir(mode=0o700)
         try:

@@ -8,8 +8,9 @@ import errno
 import os
 import re
 import sys
-from collections.abc import Callable
-from contextlib import suppress
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
@@ -22,7 +23,22 @@ NO_LINK_OR_WAIT: Final[int] = getattr(os, "O_NOFOLLOW", 0) | getattr(os, "O_NONB
 
 _BINARY: Final[int] = getattr(os, "O_BINARY", 0)
 _UNNAMED: Final[int] = getattr(os, "O_TMPFILE", 0)
-_SYNC_UNAVAILABLE: Final = {errno.EACCES, errno.EPERM, errno.EINVAL, errno.ENOSYS, errno.ENOTSUP}
+_REFUSED: Final = {errno.EACCES, errno.EPERM, errno.EINVAL, errno.ENOSYS, errno.ENOTSUP}
+"""The errors with which a file system says that it lacks a call, or does not allow it to this user."""
+_NO_HARD_LINKS: Final = _REFUSED | {errno.EMLINK, errno.EXDEV, errno.EIO}
+"""The errors of link(2) on file systems without hard links. `rclone mount` answers with EIO."""
+_HONOURS_SYNCFS: Final = {
+    0xEF53: "ext4",
+    0x58465342: "xfs",
+    0x9123683E: "btrfs",
+    0xF2F52010: "f2fs",
+    0x2FC12FC1: "zfs",
+    0x794C7630: "overlay",
+    0x01021994: "tmpfs",
+}
+"""The file systems on which syncfs(2) waits for the disk, by their type in statfs(2). On FUSE, it only reports success."""
+_STATFS_BYTES_MAX: Final = 512
+_NAMING: Final = threading.Lock()
 _INVALID_ON_WINDOWS: Final = (
     r'(?i)[\x00-\x1f<>:"|?*\\]|[. ]\Z|\A(?=(CON|CONIN\$|CONOUT\$|PRN|AUX|NUL|(COM|LPT)[\d¹²³]) *(\.|\Z)).'
 )
@@ -55,6 +71,17 @@ def sync_path(path: Path, *, flush_drive: bool = True) -> None:
         (sync_descriptor if flush_drive else os.fsync)(file.fileno())
 
 
+def sync_name(path: Path) -> None:
+    """Make the name of a file durable, after it was created or renamed.
+
+    Many FUSE file systems ignore the sync of a folder. Syncing the file again makes the disk below commit the name.
+    """
+    sync_folder(path.parent)
+    if IS_LINUX and not _honours_syncfs(path.parent):
+        with suppress(FileNotFoundError, PermissionError):
+            sync_path(path)
+
+
 def sync_folder(folder: Path) -> None:
     """Make new names and renames in a folder durable.
 
@@ -67,7 +94,17 @@ def sync_folder(folder: Path) -> None:
 
 def sync_file_system(folder: Path | str) -> bool:
     """Write all changed files of a folder's file system to the disk. Return False if this system cannot do that."""
-    return IS_LINUX and _sync_open_folder(folder, _syncfs)
+    return IS_LINUX and _honours_syncfs(folder) and _sync_open_folder(folder, _syncfs)
+
+
+def _honours_syncfs(folder: Path | str) -> bool:
+    """Call statfs(2), which Python lacks, and look up the type with which its answer begins."""
+    import ctypes
+
+    answer = ctypes.create_string_buffer(_STATFS_BYTES_MAX)
+    if ctypes.CDLL(None).statfs(os.fsencode(folder), answer):
+        return False
+    return ctypes.c_ulong.from_buffer(answer).value in _HONOURS_SYNCFS
 
 
 def _sync_open_folder(folder: Path | str, sync: Callable[[int], None]) -> bool:
@@ -78,7 +115,7 @@ def _sync_open_folder(folder: Path | str, sync: Callable[[int], None]) -> bool:
         finally:
             os.close(descriptor)
     except OSError as error:
-        if error.errno in _SYNC_UNAVAILABLE:
+        if error.errno in _REFUSED:
             return False
         raise OSError(error.errno, error.strerror, str(folder)) from error
     return True
@@ -112,8 +149,38 @@ def allow_rename(descriptor: int) -> None:
 
 
 def set_modified(path: str, descriptor: int, seconds: int) -> None:
-    """Set the modification time of the file `path`, which is open as `descriptor`, in Unix seconds."""
-    os.utime(descriptor if IS_POSIX else path, (seconds, seconds))
+    """Set the modification time of the file `path`, which is open as `descriptor`, in Unix seconds.
+
+    Nothing is done where the file system refuses that, as a share of another owner does.
+    """
+    with unless_refused():
+        os.utime(descriptor if IS_POSIX else path, (seconds, seconds))
+
+
+@contextmanager
+def unless_refused() -> Iterator[None]:
+    """Ignore that a file system does not let this user set a file's time or mode."""
+    try:
+        yield
+    except OSError as error:
+        if error.errno not in _REFUSED:
+            raise
+
+
+def name_new_file(temporary: str, path: Path | str) -> None:
+    """Give a temporary file the name `path`, or raise FileExistsError. The caller must remove `temporary` if it remains.
+
+    Without hard links, another process could take the name between the check and the rename.
+    """
+    try:
+        os.link(temporary, path)  # unlike a rename, this never replaces a file
+    except OSError as error:
+        if error.errno not in _NO_HARD_LINKS:
+            raise
+        with _NAMING:
+            if os.path.lexists(path):
+                raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST), str(path)) from error
+            Path(temporary).rename(path)
 
 
 def write_unnamed(folder: str, path: Path | str, mode: int, write: Callable[[str, int], None]) -> bool:

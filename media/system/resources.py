@@ -160,7 +160,8 @@ def free_bytes(folder: Path) -> int | None:
 
     if os.name == "nt" or hasattr(os, "statvfs"):
         with suppress(OSError):  # some network shares do not answer
-            return shutil.disk_usage(folder).free
+            usage = shutil.disk_usage(folder)
+            return usage.free if usage.total else None  # a FUSE mount that does not know reports zeros
     return None
 
 

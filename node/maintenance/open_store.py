@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Final, Self
 
@@ -11,6 +12,7 @@ import lmdb
 
 from facechain.consensus.base.kv import Bucket
 from facechain.media.system.new_file_owner import creating_files
+from facechain.node.store.backup_marker import BackupState, read_marker
 from facechain.node.store.errors import StoreCorrupt, StoreSchema
 from facechain.node.store.instance_lock import InstanceLock
 from facechain.node.store.lmdb_errors import translated_errors
@@ -74,16 +76,24 @@ class ReadOnlyStore:
         """
         path = require_store(folder)
         check_file(folder)
-        size = path.stat().st_size
+        open_environment = partial(
+            lmdb.Environment,
+            str(folder),
+            map_size=2 * path.stat().st_size + SPARE_MAP_BYTES,
+            readonly=True,
+            create=False,
+            max_readers=READERS_MAX,
+            max_dbs=DATABASES_MAX,
+        )
         with translated_errors(folder), creating_files(folder, "lock.mdb"):
-            environment = lmdb.Environment(
-                str(folder),
-                map_size=2 * size + SPARE_MAP_BYTES,
-                readonly=True,
-                create=False,
-                max_readers=READERS_MAX,
-                max_dbs=DATABASES_MAX,
-            )
+            try:
+                environment = open_environment()
+            except lmdb.Error:
+                marker = read_marker(folder)
+                if marker is None or marker.state is BackupState.IN_USE:
+                    raise
+                # Some mounts cannot map LMDB's lock file into memory. Nothing writes to a backup, so it needs none.
+                environment = open_environment(lock=False)
         try:
             return cls(folder, environment, _databases(folder, environment, oldest))
         except BaseException:

@@ -5,7 +5,6 @@ The caller must hold the store's instance lock.
 
 from __future__ import annotations
 
-import os
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -13,7 +12,8 @@ from pathlib import Path
 from typing import Final
 
 from facechain.media.files.atomic_write import sync_folder
-from facechain.media.system.file_access import open_descriptor, sync_descriptor
+from facechain.media.system.file_access import sync_path, unless_refused
+from facechain.media.system.resources import free_bytes
 from facechain.media.system.users import set_mode
 from facechain.node.store.backup_marker import release_backup
 from facechain.node.store.errors import INTACT
@@ -63,8 +63,8 @@ def compact(folder: Path) -> None:
 
 def require_disk_space(folder: Path, size_bytes: int) -> None:
     """Raise MaintenanceRefused if the disk of `folder` has less than `size_bytes` free."""
-    free = shutil.disk_usage(folder).free
-    if free < size_bytes:
+    free = free_bytes(folder)
+    if free is not None and free < size_bytes:
         raise MaintenanceRefused(
             f"{folder} has {free:,} bytes free, but the new file needs {size_bytes:,}; free some space"
         )
@@ -72,9 +72,6 @@ def require_disk_space(folder: Path, size_bytes: int) -> None:
 
 def sync_file(path: Path) -> None:
     """Flush a file to disk, and make it accessible only to its owner."""
-    descriptor = open_descriptor(path, os.O_RDWR)
-    try:
-        set_mode(descriptor, FILE_MODE)
-        sync_descriptor(descriptor)
-    finally:
-        os.close(descriptor)
+    with path.open("rb") as file, unless_refused():
+        set_mode(file.fileno(), FILE_MODE)
+    sync_path(path)

@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from facechain.node.client.submitting.delivery import Progress
 
     from .results import FetchedBatch
+    from .written_files import WrittenFiles
 
 _NUMBERED: Final = f"so the images are numbered in {IMAGES}/, without the author's paths and attachments"
 
@@ -59,7 +60,9 @@ class NoList:
         return replace(found, warnings=warnings, missing_attachments=missing)
 
 
-async def find_authors_folder(nodes: FetchNodes, folder: Path) -> AuthorsFolder | NoList:
+async def find_authors_folder(
+    nodes: FetchNodes, folder: Path, written: WrittenFiles
+) -> AuthorsFolder | NoList:
     """Get and check a batch's file list: from the folder of an earlier run, or else from a node.
 
     Raises:
@@ -89,7 +92,7 @@ async def find_authors_folder(nodes: FetchNodes, folder: Path) -> AuthorsFolder 
             is_missing=True,
         )
     try:
-        return await in_thread(AuthorsFolder, folder, batch, data)
+        return await in_thread(AuthorsFolder, folder, batch, data, written)
     except FileRejected as error:
         raise CheckFailedError(
             f"nothing is fetched, because {error.message}", advice=error.hint or None
@@ -127,12 +130,12 @@ def _earlier_list(path: Path, recorded: RecordedFile) -> bytes | None:
 class AuthorsFolder:
     """One fetch of a batch with a valid file list. Call `claim`, `image_files` and `finish`, in this order."""
 
-    def __init__(self, folder: Path, batch: RegisteredBatch, data: bytes) -> None:
+    def __init__(self, folder: Path, batch: RegisteredBatch, data: bytes, written: WrittenFiles) -> None:
         """Check the list, which blocks. Raises FileRejected."""
         self._folder, self._batch, self._data = folder, batch, data
         self._files = FileList.of(data)
         self._paths = self._files.paths_in(batch)
-        self._tree = TreeWriter(folder, batch.provenance.block_time_ms, self._files)
+        self._tree = TreeWriter(folder, batch.provenance.block_time_ms, self._files, written)
         self._warnings: list[str] = []
 
     def claim(self, link: str | None, on_progress: Progress) -> None:
@@ -143,6 +146,7 @@ class AuthorsFolder:
             self._check_adoption(on_progress)
         write_registration(folder, registration, OWN_REGISTRATION)
         write_file(folder / OWN_LIST, self._data)
+        self._tree.begin()
 
     def _check_adoption(self, on_progress: Progress) -> None:
         """A folder may lack listed files or have others, but not both: it could then be an unrelated project."""
@@ -153,7 +157,7 @@ class AuthorsFolder:
                 lacking += 1
             elif not self._tree.has(file.path, file.digest):
                 changed.append(file.path)
-            others.discard(file.path)
+            others.difference_update((file.path, self._tree.name_on_disk(file.path)))
             on_progress("compare", total - len(others), total)
         unlisted = f"it has files that are not on the batch's list: {join_names(sorted(others))}"
         if changed:

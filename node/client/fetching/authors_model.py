@@ -20,9 +20,12 @@ if TYPE_CHECKING:
 
     from .fetch_nodes import FetchNodes
     from .results import FetchedBatch
+    from .written_files import WrittenFiles
 
 
-async def with_model(nodes: FetchNodes, fetched: FetchedBatch, on_progress: Progress) -> FetchedBatch:
+async def with_model(
+    nodes: FetchNodes, fetched: FetchedBatch, written: WrittenFiles, on_progress: Progress
+) -> FetchedBatch:
     """Add a batch's generator to its fetched folder, and return the result with what became of that."""
     batch = nodes.batch
     if (model := PublishedModel.of(batch.provenance)) is None:
@@ -30,7 +33,8 @@ async def with_model(nodes: FetchNodes, fetched: FetchedBatch, on_progress: Prog
         is_built_in = named is not None and built_in_generator(named.stage.artifact) is not None
         why = "it comes with facechain" if is_built_in else "the author has not published it with this batch"
         return replace(fetched, warnings=(*fetched.warnings, f"the model was not fetched, because {why}"))
-    tree = TreeWriter(fetched.path, batch.provenance.block_time_ms, [model.entry])
+    tree = TreeWriter(fetched.path, batch.provenance.block_time_ms, [model.entry], written)
+    await in_thread(tree.begin)
     total = model.content.size_bytes
     files = AttachmentFiles(nodes, tree, lambda done: on_progress("attached bytes", done, total))
     await files.gather(lambda: [model.entry], ())

@@ -62,6 +62,7 @@ from .folder_name import default_folder
 from .image_files import ImageFiles, Match, Origin
 from .image_sources import gather_images
 from .results import WRONG_FILE, FetchedBatch
+from .written_files import WrittenFiles
 
 if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch
@@ -163,20 +164,28 @@ async def _fetch(
     await _refuse_withdrawn(folder, batch, nodes.client)
     # 2. Claim the folder.
     link = str(await batch_link(nodes.client, batch.id))
-    tree = await find_authors_folder(nodes, folder)
-    claim = partial(tree.claim, on_progress=on_progress) if isinstance(tree, AuthorsFolder) else None
-    await in_thread(_prepare, folder, batch, link, count, claim)
-    # 3. Remember the source.
-    warnings = await in_thread(_remember, trust, replace(source, batch=batch.id, folder=folder))
-    # 4. Fill the folder.
-    if isinstance(tree, AuthorsFolder):
-        fetched = await _fill_tree(folder, nodes, tree, count=count, on_progress=on_progress)
-    else:
-        fetched = tree.added_to(
-            await _fill(folder, batch, nodes, link=link, count=count, on_progress=on_progress)
+    with closing(
+        WrittenFiles(None if trust.data_dir is None else trust.data_dir.fetched, batch.id)
+    ) as written:
+        tree = await find_authors_folder(nodes, folder, written)
+        claim = partial(tree.claim, on_progress=on_progress) if isinstance(tree, AuthorsFolder) else None
+        await in_thread(_prepare, folder, batch, link, count, claim)
+        # 3. Remember the source.
+        warnings = await in_thread(_remember, trust, replace(source, batch=batch.id, folder=folder))
+        # 4. Fill the folder.
+        if isinstance(tree, AuthorsFolder):
+            fetched = await _fill_tree(folder, nodes, tree, count=count, on_progress=on_progress)
+        else:
+            fetched = tree.added_to(
+                await _fill(folder, batch, nodes, link=link, count=count, on_progress=on_progress)
+            )
+        if request.include_model:
+            fetched = await with_model(nodes, fetched, written, on_progress)
+    if written.error is not None:
+        warnings.append(
+            f"cannot record which files were written ({written.error.strerror}), so a later fetch will take them "
+            "for yours, and will not delete withdrawn images; to avoid that, name a writable folder with --data-dir"
         )
-    if request.include_model:
-        fetched = await with_model(nodes, fetched, on_progress)
     newer = await newer_version(nodes.client, batch.parts[0].id)
     return replace(fetched, warnings=(*fetched.warnings, *warnings), newer_version=newer)
 

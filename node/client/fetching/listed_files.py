@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import IO, TYPE_CHECKING
+from typing import TYPE_CHECKING
 
 from facechain.consensus.base.hashing import sha256
-from facechain.media.dataset.attachments import PIECE_BYTES, RecordedFile, in_requests, pieces_of
+from facechain.media.dataset.attachments import PIECE_BYTES, RecordedFile, in_requests
 from facechain.media.files.synced import sync_tree
 from facechain.media.formats.identification import MAX_FILE_BYTES
 from facechain.node.client.base.asyncio_bridge import in_thread
@@ -56,7 +56,7 @@ class ListedImageFiles(ImageFiles):
             data = self._tree.read(path, MAX_FILE_BYTES)
             if sha256(data) == image.record.file_hash:
                 yield image, data
-            elif not self._tree.is_own(path):
+            elif not self._tree.may_repair(path):
                 self.failed[image.stem] = IN_THE_WAY
 
     def remove(self, image: BatchMember) -> None:
@@ -150,7 +150,7 @@ class AttachmentFiles:
             if self._tree.has(file.path, file.digest):
                 self._tree.drop_partial(file.digest)
                 self._present.add(file.path)
-            elif self._tree.exists(file.path) and not self._tree.is_own(file.path):
+            elif self._tree.exists(file.path) and not self._tree.may_repair(file.path):
                 self.failed[file.path] = IN_THE_WAY
             elif file.digest in self._nodes.stopped:
                 self._missing.append(file)
@@ -175,12 +175,13 @@ class AttachmentFiles:
             self.failed[file.path] = IN_THE_WAY
 
     async def _get_large(self, client: NodeApi, file: ListedFile) -> None:
+        is_whole, start = False, await in_thread(self._tree.partial_bytes, file.digest)
         try:
-            with await in_thread(self._tree.open_partial, file.digest) as stream:
-                start = min(stream.seek(0, os.SEEK_END), file.size_bytes)
-                is_whole = await self._complete(client, file, stream, start)
-                if start and not is_whole:  # a power cut may have damaged the earlier pieces
-                    is_whole = await self._complete(client, file, stream, 0)
+            if start:
+                with suppress(OSError):  # some mounts cannot append to a file; any other cause recurs below
+                    is_whole = await self._complete(client, file, start)
+            if not is_whole:  # a power cut may have damaged the earlier pieces
+                is_whole = await self._complete(client, file, 0)
         except (NotFoundError, RefusedError):
             await in_thread(self._tree.drop_partial, file.digest)
             raise
@@ -190,10 +191,10 @@ class AttachmentFiles:
             self.failed[file.path] = WRONG_FILE
         await in_thread(self._tree.drop_partial, file.digest)
 
-    async def _complete(self, client: NodeApi, file: ListedFile, stream: IO[bytes], start: int) -> bool:
-        stream.truncate(stream.seek(start))
-        async for piece in download_pieces(client, self._batch, file.content, start):
-            await in_thread(partial(stream.write, piece))
-            self._on_bytes(self._done_bytes + stream.tell())
-        stream.seek(0)
-        return await in_thread(RecordedFile.of_pieces, pieces_of(stream)) == file.content
+    async def _complete(self, client: NodeApi, file: ListedFile, start: int) -> bool:
+        with await in_thread(partial(self._tree.open_partial, file.digest, is_new=not start)) as stream:
+            size_bytes = start
+            async for piece in download_pieces(client, self._batch, file.content, start):
+                size_bytes += await in_thread(partial(stream.write, piece))
+                self._on_bytes(self._done_bytes + size_bytes)
+        return await in_thread(self._tree.partial_content, file.digest) == file.content

@@ -1,21 +1,21 @@
 """Writes the files of a stranger's list into a folder that may hold a user's only copies.
 
 Nothing is written through a link, and a new file never takes a name that is in use, however the file system compares
-names. All files get one particular time of modification. That marks a file as written here by `fetch` and unchanged
-since, and only such a file is ever repaired or deleted.
+names. Only a file that `fetch` wrote here, and that is unchanged since, is ever repaired or deleted. The module
+`written_files` knows those. Release 0.9.0 marked them by their time of modification instead, which is still recognised.
 """
 
-# ruff: noqa: PTH102, PTH104, PTH106, PTH108, PTH112, PTH123, PTH208 - paths as objects would double the time for small files
+# ruff: noqa: PTH102, PTH106, PTH108, PTH112, PTH123, PTH208 - paths as objects would double the time for small files
 
 from __future__ import annotations
 
 import errno
 import os
 import stat
-import threading
+import unicodedata
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 from pathlib import Path
 from typing import IO, Final
 
@@ -26,7 +26,15 @@ from facechain.media.files.bounded_read import read_file
 from facechain.media.files.cut_short import is_cut_short
 from facechain.media.files.listed_paths import clashing, with_folders
 from facechain.media.files.synced import sync_files
-from facechain.media.system.file_access import NO_LINK_OR_WAIT, is_too_long, open_descriptor, valid_file_name
+from facechain.media.system.file_access import (
+    NO_LINK_OR_WAIT,
+    is_too_long,
+    name_new_file,
+    open_descriptor,
+    valid_file_name,
+)
+
+from .written_files import WrittenFiles
 
 IN_THE_WAY: Final = (
     "a changed file, a link or a name that clashes or is illegal here is in the way, and was left as it is; "
@@ -36,32 +44,47 @@ IN_THE_WAY: Final = (
 _TEMPORARY_NAME_CHARACTERS: Final = 31
 _DAY_SECONDS: Final = 86_400
 _BAD_NAME: Final = frozenset({errno.EEXIST, errno.EINVAL, errno.EILSEQ, errno.ENAMETOOLONG})
-_NO_HARD_LINKS: Final = frozenset({errno.EPERM, errno.ENOTSUP, errno.ENOSYS, errno.EINVAL})
 
 
 class TreeWriter:
     """Reads and writes below one folder, by the paths of a valid file list. Threads may share it."""
 
-    def __init__(self, root: Path, time_ms: int, files: Iterable[ListedFile]) -> None:
+    def __init__(
+        self, root: Path, time_ms: int, files: Iterable[ListedFile], written: WrittenFiles | None = None
+    ) -> None:
         """`time_ms` is the time of the batch's block, and `files` is its list."""
         self._root = os.path.realpath(root)
         self._block_time_s, self._files = time_ms // 1_000, files
-        self._folders = {""}
-        """The folders that are known to be real ones inside the root."""
-        self._naming = threading.Lock()
+        self._written = written or WrittenFiles()
+        self._folders = {"": self._root}
+        """Where the folders are that are known to be real ones inside the root."""
+
+    def begin(self) -> None:
+        """Read which files are from earlier runs, and record which may be written now. The root must exist."""
+        absent = (file.path for file in self._files if self._is_absent_or_short(file))
+        self._written.open(self._root, absent, self._state)
+
+    def _is_absent_or_short(self, file: ListedFile) -> bool:
+        state = self._state(file.path)
+        return state is None or (state.st_size < file.size_bytes and self.may_repair(file.path))
 
     @cached_property
-    def _time_s(self) -> int:
-        """A zip has only even seconds, and a copy of the folder has another inode, so their files are the user's."""
-        return (self._block_time_s - 1 - Path(self._root).stat().st_ino * 2 % _DAY_SECONDS) | 1
+    def _mark_of_release_0_9_ns(self) -> int:
+        """A zip has only even seconds, and a copy of the folder has another inode, so their files lack this time."""
+        return ((self._block_time_s - 1 - Path(self._root).stat().st_ino * 2 % _DAY_SECONDS) | 1) * 10**9
 
     @cached_property
     def _clashing(self) -> frozenset[str]:
         return frozenset(clashing(file.path for file in self._files))
 
-    def _may_repair(self, path: str) -> bool:
-        """Where names clash, a file that seems short may be another one of the list."""
-        return self.is_own(path) and path not in self._clashing
+    def may_repair(self, path: str) -> bool:
+        """Return whether a file may be completed if it is short. Where names clash, it may be another one of the list."""
+        state = self._state(path)
+        if state is None or not stat.S_ISREG(state.st_mode):
+            return False
+        if not (self.is_own(path) or self._written.may_be_written(path, state)):
+            return False
+        return path not in self._clashing
 
     def _place(self, path: str, *, create: bool = False) -> str | None:
         """Return where a file is, or None if the way there is not through real folders. `create` makes missing ones."""
@@ -75,8 +98,20 @@ class TreeWriter:
                 _unless_bad_name(lambda: os.mkdir(above))
             if not _is_real_folder(above):
                 return None
-            self._folders.add(folder)
-        return f"{self._root}/{path}"
+            self._folders[folder] = above
+        place = f"{self._folders[folder]}/{name}"
+        if name.isascii() or os.path.lexists(place) or path in self._clashing:
+            return place
+        # A Mac may have stored the name with its accents in the other Unicode form.
+        others = (f"{self._folders[folder]}/{unicodedata.normalize(form, name)}" for form in ("NFD", "NFC"))
+        return next(filter(os.path.lexists, others), place)
+
+    def _on_disk(self, path: str) -> str:
+        return self._place(path) or f"{self._root}/{path}"
+
+    def name_on_disk(self, path: str) -> str:
+        """Return a path as the folder spells it."""
+        return self._on_disk(path).removeprefix(f"{self._root}/")
 
     def _is_too_long(self, path: str) -> bool:
         """A file is first written under a temporary name in its folder, which must fit too."""
@@ -85,7 +120,7 @@ class TreeWriter:
 
     def unsupported(self, paths: Iterable[str]) -> dict[str, str]:
         """Given paths that could not be written, return those that this system cannot have, each with the reason."""
-        names_in = cache(lambda folder: frozenset(os.listdir(f"{self._root}/{folder}")))
+        names_in = cache(lambda folder: frozenset(os.listdir(self._folders[folder])))
 
         def is_taken(path: str) -> bool:
             folder, _, name = path.rpartition("/")
@@ -118,20 +153,22 @@ class TreeWriter:
     def is_own(self, path: str) -> bool:
         """Return whether `fetch` wrote a file, and nobody has changed it."""
         state = self._state(path)
-        return state is not None and stat.S_ISREG(state.st_mode) and state.st_mtime_ns == self._time_s * 10**9
+        if state is None or not stat.S_ISREG(state.st_mode):
+            return False
+        return self._written.is_written(path, state) or state.st_mtime_ns == self._mark_of_release_0_9_ns
 
     def _is_file(self, path: str) -> bool:
         return (state := self._state(path)) is not None and stat.S_ISREG(state.st_mode)
 
     def read(self, path: str, max_bytes: int) -> bytes:
         """Return a regular file, cut soon after `max_bytes`. Anything else gives no bytes."""
-        return read_file(f"{self._root}/{path}", max_bytes) if self._is_file(path) else b""
+        return read_file(self._on_disk(path), max_bytes) if self._is_file(path) else b""
 
     def has(self, path: str, digest: bytes) -> bool:
         """Return whether a regular file with this hash is there."""
         if not self._is_file(path):
             return False
-        with open(f"{self._root}/{path}", "rb", buffering=0) as file:
+        with open(self._on_disk(path), "rb", buffering=0) as file:
             return RecordedFile.of_pieces(pieces_of(file)).digest == digest
 
     def write(self, path: str, data: bytes) -> bool:
@@ -139,28 +176,38 @@ class TreeWriter:
         if (place := self._place(path, create=True)) is None:
             return False
 
-        def put(*, replace: bool) -> None:
-            write_file(place, data, durability=Durability.NONE, replace=replace, modified_s=self._time_s)
-
-        if self._create(place, lambda: put(replace=False), lambda: put(replace=True)):
-            return True
-        found = self.read(path, len(data))
-        if is_cut_short(found, data) and self._may_repair(path):
+        put = partial(write_file, place, data, durability=Durability.NONE)
+        if not _unless_bad_name(lambda: put(replace=False)):
+            found = self.read(path, len(data))
+            if not (is_cut_short(found, data) and self.may_repair(path)):
+                return self._is_file(path) and found == data
             put(replace=True)
-            return True
-        return self._is_file(path) and found == data
+        self._written.add(path, os.lstat(place))
+        return True
 
     def _partial(self, digest: bytes) -> str:
         return f"{self._root}/.facechain-{digest.hex()}.part"
 
-    def open_partial(self, digest: bytes) -> IO[bytes]:
-        """Open the hidden file in which a large download grows, and which the next run continues."""
+    def partial_bytes(self, digest: bytes) -> int:
+        """Return the size of the hidden file in which a large download grows, and which the next run continues."""
         place = self._partial(digest)
         with suppress(FileNotFoundError):
             state = os.lstat(place)
-            if not stat.S_ISREG(state.st_mode) or state.st_nlink > 1:
-                os.unlink(place)
-        return open(open_descriptor(place, os.O_RDWR | os.O_CREAT | NO_LINK_OR_WAIT), "r+b")
+            if stat.S_ISREG(state.st_mode) and state.st_nlink <= 1:
+                return state.st_size
+            os.unlink(place)
+        return 0
+
+    def open_partial(self, digest: bytes, *, is_new: bool) -> IO[bytes]:
+        """Open that file for writing at its end. It is never read meanwhile, because some mounts do not allow that."""
+        if is_new:
+            self.drop_partial(digest)
+        flags = os.O_CREAT | os.O_EXCL if is_new else os.O_APPEND
+        return open(open_descriptor(self._partial(digest), os.O_WRONLY | NO_LINK_OR_WAIT | flags), "wb")
+
+    def partial_content(self, digest: bytes) -> RecordedFile:
+        with open(open_descriptor(self._partial(digest), os.O_RDONLY | NO_LINK_OR_WAIT), "rb") as file:
+            return RecordedFile.of_pieces(pieces_of(file))
 
     def drop_partial(self, digest: bytes) -> None:
         with suppress(FileNotFoundError):
@@ -168,41 +215,28 @@ class TreeWriter:
 
     def finish_partial(self, digest: bytes, path: str) -> bool:
         """Sync a verified download and give it its path. Return False if anything is in the way."""
-        partial = self._partial(digest)
-        os.utime(partial, (self._time_s, self._time_s))
-        sync_files([partial])
+        download = self._partial(digest)
+        sync_files([download])
         if (place := self._place(path, create=True)) is None:
             return False
-        return self._create(place, lambda: os.link(partial, place), lambda: os.rename(partial, place))
-
-    def _create(self, place: str, link: Callable[[], None], rename: Callable[[], None]) -> bool:
-        """Name a new file with `link`, which never replaces one. `rename` is for file systems without hard links."""
-
-        def name_it() -> None:
-            try:
-                link()
-            except OSError as error:
-                if error.errno not in _NO_HARD_LINKS:
-                    raise
-                with self._naming:
-                    if os.path.lexists(place):
-                        raise FileExistsError(errno.EEXIST, place) from error
-                    rename()
-
-        return _unless_bad_name(name_it)
+        if not _unless_bad_name(lambda: name_new_file(download, place)):
+            return False
+        self.drop_partial(digest)
+        self._written.add(path, os.lstat(place))
+        return True
 
     def remove(self, path: str, digest: bytes) -> bool:
         """Delete a file if `fetch` wrote it, with the folders that this empties. Call it while nothing is written."""
         if not self.is_own(path):
             return False
-        is_emptied = not self.read(path, 0) and self._may_repair(path)
+        is_emptied = not self.read(path, 0) and self.may_repair(path)
         if not is_emptied and not self.has(path, digest):
             return False
-        os.unlink(f"{self._root}/{path}")
+        os.unlink(self._on_disk(path))
         with suppress(OSError):  # `ImageFolder` fails on an empty folder
             while path := path.rpartition("/")[0]:
-                os.rmdir(f"{self._root}/{path}")
-                self._folders.discard(path)
+                os.rmdir(self._on_disk(path))
+                self._folders.pop(path, None)
         return True
 
 

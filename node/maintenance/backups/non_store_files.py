@@ -21,6 +21,7 @@ from facechain.media.files.atomic_write import Durability, staged, sync_folder, 
 from facechain.media.files.cut_short import is_cut_short
 from facechain.media.files.synced import sync_files, sync_tree
 from facechain.media.files.temporary import is_temporary, temporary_folder
+from facechain.media.system.file_access import unless_refused
 from facechain.node.image_store.attached_files import FOLDER as ATTACHED_FOLDER
 from facechain.node.image_store.attached_files import has_hash
 from facechain.node.image_store.combined_store import FETCHED
@@ -376,7 +377,8 @@ def _copy_file(item: BackupItem, file: Path, copy: Path, reading: Access, shared
                 temporary.touch(mode | 0o200)
                 with temporary.open("wb") as written:
                     shutil.copyfileobj(stream, written)
-                os.utime(temporary, (time_s, time_s))
+                with unless_refused():
+                    os.utime(temporary, (time_s, time_s))
             return state.st_size
         content = stream.read()
     # Longer votes replace shorter ones, which a power cut must not take along.
@@ -435,6 +437,11 @@ def _repairs(file: Path, copy: Path, reading: Access) -> bool:
     return is_cut_short(found, content) or sha256(content).hex() == file.name
 
 
+def _back_up_database(source: sqlite3.Connection, copy: Path) -> None:
+    with closing(sqlite3.connect(copy)) as target:
+        source.backup(target)
+
+
 def _copy_database(file: Path, copy: Path, reading: Access) -> int:
     """Copy an SQLite database consistently with its backup API, and return the copy's size in bytes."""
     copy.parent.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
@@ -445,7 +452,18 @@ def _copy_database(file: Path, copy: Path, reading: Access) -> int:
                 uri = f"{file.absolute().as_uri()}?mode=ro"
                 source = stack.enter_context(closing(sqlite3.connect(uri, uri=True)))
                 source.execute("PRAGMA schema_version")  # opens the write-ahead log too
-            source.backup(stack.enter_context(closing(sqlite3.connect(copy))))
+            try:
+                _back_up_database(source, copy)
+            except sqlite3.OperationalError:  # some mounts can write a file only from its start to its end
+                for part in (
+                    copy,
+                    *(copy.with_name(f"{copy.name}-{end}") for end in ("journal", "wal", "shm")),
+                ):
+                    part.unlink(missing_ok=True)
+                local = stack.enter_context(temporary_folder()) / copy.name
+                _back_up_database(source, local)
+                copy.touch(mode=0o600)
+                shutil.copyfile(local, copy)
     except sqlite3.Error as error:
         raise OSError(f"{file} could not be copied: {error}") from error
     return copy.stat().st_size

@@ -6,7 +6,8 @@ hashed: whatever its name, it is never read as a card, a table, an archive or an
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import unicodedata
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -86,7 +87,9 @@ class ListMatcher:
         paths = files.paths_in(batch)
         self.members = {member.stem: member for member in batch.images()}
         self._paths = dict(zip(self.members, paths, strict=True))
-        self.places = {stem: path for stem, path in self._paths.items() if path in contents.names}
+        self._spellings = _other_spellings(files, contents.names)
+        spelled = ((stem, self._name_of(path)) for stem, path in self._paths.items())
+        self.places = {stem: name for stem, name in spelled if name in contents.names}
         self.found: set[str] = set()
         """The images that need not be reported as missing."""
         self.strays: list[Stray] = []
@@ -96,6 +99,10 @@ class ListMatcher:
 
     def path_of(self, member: BatchMember) -> str:
         return self._paths[member.stem]
+
+    def _name_of(self, path: str) -> str:
+        """Return the name that a listed path has in the folder."""
+        return self._spellings.get(path, path)
 
     def matches(self) -> Iterator[Match]:
         """Yield a match for each image that is anywhere in the folder, and compare all other files. Each step blocks."""
@@ -129,7 +136,7 @@ class ListMatcher:
                 self._note(name, ImageProblem.FOREIGN, _OTHER_PIXELS)
                 self._causes[name] = _OTHER_PIXELS
             else:
-                is_in_place = name == self._paths[stem]
+                is_in_place = name == self._name_of(self._paths[stem])
                 yield Match(
                     member=member,
                     name=name,
@@ -143,13 +150,14 @@ class ListMatcher:
         """Compare the attachments that are in their places, and return the paths of the others by their hashes."""
         absent: dict[bytes, list[str]] = {}
         for file in self._files.attachments():
-            if file.path not in unlisted:
+            name = self._name_of(file.path)
+            if name not in unlisted:
                 absent.setdefault(file.digest, []).append(file.path)
-            elif self._hash(file.path) == file.digest:
+            elif self._hash(name) == file.digest:
                 self._attachments += 1
             else:
-                self._note(file.path, ImageProblem.CHANGED, _CHANGED)
-            unlisted.discard(file.path)
+                self._note(name, ImageProblem.CHANGED, _CHANGED)
+            unlisted.discard(name)
         return absent
 
     def _match_unlisted(self, names: set[str], attachments: dict[bytes, list[str]]) -> dict[str, str]:
@@ -220,7 +228,7 @@ class ListMatcher:
             for file in self._files:
                 if line == file.checksum_line():
                     line = next(lines, None)
-                elif file.path in self.contents.names and file.digest not in gone:
+                elif self._name_of(file.path) in self.contents.names and file.digest not in gone:
                     return False
             return line is None
         return False
@@ -237,6 +245,28 @@ class ListMatcher:
             is_misnamed=is_misnamed(self.contents, self._batch),
             why_not_exact=NOT_EXACT,
         )
+
+
+def _other_spellings(files: FileList, names: Collection[str]) -> dict[str, str]:
+    """Map listed paths to the folder's names that differ only in how accents are encoded, as after a copy on a Mac.
+
+    Where the list or the folder has two such forms of one path, only the exact name counts.
+    """
+    in_folder = _by_composed_form(names)
+    listed = _by_composed_form(file.path for file in files) if in_folder else {}
+    return {
+        paths[0]: in_folder[form][0]
+        for form, paths in listed.items()
+        if len(paths) == 1 and len(in_folder.get(form, ())) == 1
+    }
+
+
+def _by_composed_form(paths: Iterable[str]) -> dict[str, list[str]]:
+    found: dict[str, list[str]] = {}
+    for path in paths:
+        if not path.isascii():
+            found.setdefault(unicodedata.normalize("NFC", path), []).append(path)
+    return found
 
 
 def _is_pointer(contents: Contents, name: str) -> bool:

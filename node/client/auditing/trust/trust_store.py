@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import time
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -46,6 +47,8 @@ class TrustStore:
         self._checkpoint_file = folder / f"{network_id.hex()}.link"
         self._headers = folder / f"{network_id.hex()}.headers"
         self._cached_headers: tuple[tuple[int, int], LightClient] | None = None
+        self._unsaved: dict[Path, bytes] = {}
+        """What could not be written, as in a read-only home. It holds for as long as this instance is used."""
 
     def own(self, genesis: Genesis | None = None) -> TrustAnchors:
         """Load what earlier audits verified: the newest checkpoint and, if `genesis` is given, the block headers."""
@@ -59,7 +62,20 @@ class TrustStore:
     def remember(self, seen: SeenLink | None) -> None:
         """Store the newest verified checkpoint, if it differs from the stored one."""
         if seen is not None and seen != self._read_link():
-            write_durably(self._checkpoint_file, seen.encode())
+            self._save(self._checkpoint_file, seen.encode())
+
+    def _save(self, file: Path, content: bytes) -> None:
+        """Write a file, or else warn. The present answer does not depend on it."""
+        try:
+            write_durably(file, content)
+        except OSError as error:
+            self._unsaved[file] = content
+            _warn_once(file.parent, error.strerror)
+        else:
+            self._unsaved.pop(file, None)
+
+    def _read(self, file: Path) -> bytes:
+        return self._unsaved.get(file) or file.read_bytes()
 
     async def follow(self, node: NodeApi, digest: bytes | None, genesis: Genesis) -> TrustAnchors:
         """Download and validate the node's new block headers, save them, and return all that the auditor now trusts.
@@ -86,7 +102,7 @@ class TrustStore:
             with suppress(ClientError):
                 chain = HeaderChain(genesis, headers)
                 await chain.follow(node, now_ms=time.time_ns() // 1_000_000, progress=lambda _: None)
-            write_durably(self._headers, headers.keep(HEADERS_KEPT).encode())
+            self._save(self._headers, headers.keep(HEADERS_KEPT).encode())
             self._cached_headers = self._headers_file_version(), headers
         self.remember(seen)
         return TrustAnchors(network_id=self.network_id, headers=headers, seen=seen)
@@ -99,14 +115,16 @@ class TrustStore:
         try:
             version = self._headers_file_version()
             if self._cached_headers is None or self._cached_headers[0] != version:
-                kept = SavedHeaders.decode(self._headers.read_bytes())
+                kept = SavedHeaders.decode(self._read(self._headers))
                 self._cached_headers = version, LightClient.from_kept(genesis, kept)
-        except (FileNotFoundError, ConsensusError):
+        except (FileNotFoundError, NotADirectoryError, ConsensusError):
             return None  # a damaged file is rebuilt from the node's headers
         return self._cached_headers[1]
 
     def _headers_file_version(self) -> tuple[int, int]:
         """Return the inode and modification time of the headers file, which change when it is replaced."""
+        if self._headers in self._unsaved:
+            return 0, 0
         found = self._headers.stat()
         return found.st_ino, found.st_mtime_ns
 
@@ -115,8 +133,8 @@ class TrustStore:
         from facechain.consensus.base.errors import DecodeError
 
         try:
-            return SeenLink.decode(self._checkpoint_file.read_bytes())
-        except FileNotFoundError:
+            return SeenLink.decode(self._read(self._checkpoint_file))
+        except (FileNotFoundError, NotADirectoryError):
             return None
         except DecodeError as error:
             # Without the stored checkpoint a forged chain might pass, so the user must decide.
@@ -126,6 +144,17 @@ class TrustStore:
                 got=error.got,
                 advice="restore the file, or remove it to start again from the genesis",
             ) from error
+
+
+@cache
+def _warn_once(folder: Path, cause: str | None) -> None:
+    import logging
+
+    logging.getLogger(__name__).warning(
+        "warning: cannot write to %s (%s), so the newest checkpoint is not remembered for later checks",
+        folder,
+        cause,
+    )
 
 
 def trusted_network(named: Path | bytes | None, data_dir: DataDir | None) -> bytes | None:
