@@ -13,9 +13,11 @@ from __future__ import annotations
 import errno
 import hashlib
 import logging
+import math
 import os
 import re
 import threading
+import time
 from collections.abc import Callable, Collection, Generator, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, suppress
 from itertools import islice
@@ -28,6 +30,7 @@ from facechain.media.files.file_sources import HEAD_BYTES
 from facechain.media.files.synced import make_folders, sync_files
 from facechain.media.files.temporary import remove_abandoned
 from facechain.media.formats.identification import format_of
+from facechain.node.bounded_dict import put_bounded
 
 from .hashed_files import FILE_MODE, FOLDER_MODE, read_checked
 from .upload_list import UploadList
@@ -35,6 +38,9 @@ from .upload_list import UploadList
 FOLDER: Final = "labels"
 """Name of the subfolder inside the folder of uploads. Released nodes have their published labels there."""
 PARTIAL_SUFFIX: Final = ".part"
+UPLOAD_PAUSE_SECONDS: Final = 300.0
+"""After a longer pause between two pieces, an upload counts as abandoned."""
+UPLOADS_REMEMBERED: Final = 256
 
 _NAME: Final = re.compile(r"[0-9a-f]{64}")
 
@@ -58,6 +64,7 @@ class AttachedFiles:
         self._listed = listed
         self._lock = threading.Lock()
         self._assembling = threading.Lock()
+        self._uploaded_at: dict[Path, float] = {}
         self._is_measured = False
         self.size_bytes = 0
         self.changes = 0
@@ -104,7 +111,7 @@ class AttachedFiles:
     def survey(self) -> Iterator[None]:
         """Correct the list and the size by the files that are there. It yields after each short step.
 
-        Only the files that are not listed as intact are hashed. `rehash` checks the others.
+        Only the files that are not listed as intact are hashed. The module `rehashing` checks the others.
         """
         shared: set[bytes] = set()
         for batch in {*self.batches(), *self._listed.attaching_batches()}:
@@ -114,17 +121,12 @@ class AttachedFiles:
                 if self._listed.is_attachment_lost(batch, digest) is not False or not self.size_of(
                     batch, digest
                 ):
-                    yield from (None for _ in self._check_in_steps(batch, digest, shared))
+                    yield from (None for _ in self.check_in_steps(batch, digest, shared))
                 yield
         yield from self.measure()
 
-    def rehash(self, first: int) -> Iterator[int]:
-        """Check the listed files whose hashes start with the byte `first`. Yield the bytes that each step has read."""
-        shared: set[bytes] = set()
-        for batch, digest in self._listed.attachments_starting_with(first):
-            yield from self._check_in_steps(batch, digest, shared)
-
-    def _check_in_steps(self, batch: bytes, digest: bytes, shared: set[bytes]) -> Iterator[int]:
+    def check_in_steps(self, batch: bytes, digest: bytes, shared: set[bytes]) -> Iterator[int]:
+        """Do what `check` does, and yield the bytes that each step has read. `shared` is as in `_hash_in_steps`."""
         if (yield from _hash_in_steps(self.path(batch, digest), digest, shared)):
             self._note(batch, digest, is_lost=False)
         else:
@@ -231,16 +233,27 @@ class AttachedFiles:
         """Return how much has arrived of a file that comes in pieces."""
         return _size(self._partial(batch, digest))
 
+    def is_being_uploaded(self, batch: bytes, digest: bytes) -> bool:
+        """Return whether a client has lately sent a piece of a file. Pieces from peers must not be mixed into it."""
+        sent_at = self._uploaded_at.get(self._partial(batch, digest), -math.inf)
+        return time.monotonic() - sent_at < UPLOAD_PAUSE_SECONDS
+
     def remove_unfinished(self, batch: bytes, digest: bytes) -> None:
         """Delete the pieces that have arrived of a file."""
         with self._assembling, self._lock:
             self._unlink(self._partial(batch, digest))
 
-    def add_piece(self, batch: bytes, file: RecordedFile, offset: int, data: bytes) -> None:
+    def add_piece(
+        self, batch: bytes, file: RecordedFile, offset: int, data: bytes, *, from_peer: bool = False
+    ) -> None:
         """Store a piece at an offset up to `received_bytes`. The last one completes the file, or raises WrongContentError."""
         partial, end = self._partial(batch, file.digest), offset + len(data)
         with self._assembling:
             with self._lock:
+                if not from_peer:
+                    put_bounded(
+                        self._uploaded_at, partial, time.monotonic(), UPLOADS_REMEMBERED, refresh=True
+                    )
                 self._make_folder(batch)
                 self._unsynced.add(partial)
                 partial.touch(FILE_MODE)
@@ -281,6 +294,8 @@ class AttachedFiles:
 
     def share(self, source: bytes, batch: bytes, digest: bytes) -> bool:
         """Give a batch the file of the batch `source`, and return whether that worked. Call `acknowledge` afterwards."""
+        if source == batch:  # an upload and the mirror may store the same file at once
+            return self.check(batch, digest)
         if self.check(source, digest):
             with self._lock, suppress(OSError):  # without hard links, the author uploads the file again
                 self._vacate(batch, digest).hardlink_to(self.path(source, digest))

@@ -54,7 +54,7 @@ class MissingAttachments:
             batches += self._take_recorded(heights)
             yield []
         uploaded = self._folders.uploaded
-        listed = set(uploaded.listed.attaching_batches())
+        listed = set(uploaded.listed.attaching_batches()) - uploaded.listed.mirrored_batches()
         uploaders = {item.author for item in batches if item.id in listed and not is_mirrored(item.author)}
         authors = self._folders.own_keys() | uploaders
         elsewhere = []

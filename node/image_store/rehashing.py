@@ -7,7 +7,9 @@ the repairs follow from that. Images in an S3 bucket are left to the bucket's ow
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Final
 
 from .combined_store import ImageFolders
@@ -19,6 +21,8 @@ SMALLEST_FILE_BYTES: Final = 32 << 10
 SECTIONS: Final = 256
 STEP_BYTES: Final = 2 << 20
 """The node rests after this much."""
+
+_log = logging.getLogger(__name__)
 
 
 def rehash(folders: ImageFolders) -> Iterator[int]:
@@ -37,8 +41,21 @@ def rehash(folders: ImageFolders) -> Iterator[int]:
 
 
 def _rehash_section(folders: ImageFolders, section: int) -> Iterator[int]:
-    for digest in folders.uploaded.section(section):
-        yield folders.uploaded.check(digest)
+    uploads, shared = folders.uploaded, set[bytes]()
+    for digest in uploads.section(section):
+        with _skipped_if_unreadable():
+            yield uploads.check(digest)
     for digest in folders.fetched.section(section):
-        yield len(folders.fetched.get(digest) or b"")
-    yield from folders.uploaded.attached.rehash(section)
+        with _skipped_if_unreadable():
+            yield len(folders.fetched.get(digest) or b"")
+    for batch, digest in uploads.listed.attachments_starting_with(section):
+        with _skipped_if_unreadable():
+            yield from uploads.attached.check_in_steps(batch, digest, shared)
+
+
+@contextmanager
+def _skipped_if_unreadable() -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        _log.warning("a stored file could not be checked: %s", error)

@@ -47,6 +47,7 @@ CREATE INDEX IF NOT EXISTS lost_attachments ON attachments (batch) WHERE is_lost
 INSERT OR REPLACE INTO attachments SELECT * FROM labels;
 DELETE FROM labels WHERE batch IS NOT NULL;
 CREATE TABLE IF NOT EXISTS rehashing_1 (id INTEGER PRIMARY KEY, section INTEGER NOT NULL);
+CREATE TABLE IF NOT EXISTS mirrored_1 (batch BLOB PRIMARY KEY) WITHOUT ROWID;
 """
 """Release 0.8.0 has only `labels`, which it fills again by itself. It ignores other tables, so the version stays."""
 # Without recursive triggers, a row that INSERT OR REPLACE deletes would stay in the totals.
@@ -188,6 +189,13 @@ class UploadList:
 
     def note_rehash_section(self, first: int) -> None:
         self._change("INSERT OR REPLACE INTO rehashing_1 VALUES (0, ?)", [(first,)])
+
+    def note_mirrored(self, batch: bytes) -> None:
+        """Note that a batch's attached files came from a peer, so its author does not count as a client of this node."""
+        self._change("INSERT OR IGNORE INTO mirrored_1 VALUES (?)", [(batch,)])
+
+    def mirrored_batches(self) -> set[bytes]:
+        return {row[0] for row in self._rows("SELECT batch FROM mirrored_1")}
 
     def attaching_batches(self) -> list[bytes]:
         """Return the ids of the batches that have attached files."""

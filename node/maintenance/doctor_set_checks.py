@@ -15,6 +15,7 @@ _REASONS: Final = {
     "oversized": "it has an image above this node's size limit",
     "lost": "this node has lost some of its files",
     "unavailable": "no peer hands out the missing files",
+    "no-peer": "no connected peer can pass on whole sets",
     "waiting": "the missing files have not arrived yet",
     "pruned": "its block is pruned on this node",
     "not-uploaded": "no peer has its files, so its author may host them elsewhere",
@@ -22,14 +23,15 @@ _REASONS: Final = {
     "not-mirrored": "this node does not mirror its author",
 }
 _CURES: Final = {
-    "no-room": "free disk space beyond 1 GiB, or raise uploaded_images_mib; the node deletes nothing to make room",
+    "no-room": "raise uploaded_images_mib, or free disk space, of which the node leaves 1 GiB unused; it deletes nothing to make room",
     "oversized": "raise max_image_mib, and restart the node",
     "lost": f"the node asks its peers; if none has the files, restore a backup, or {PUT_BACK}",
     "unavailable": (
         "add a peer that has them; if that peer's API is closed to visitors, it must name this node in mirror_peers; "
         f"or {PUT_BACK}"
     ),
-    "waiting": "wait, or add a peer that has them; a peer of release 0.9.0 or earlier passes on only images of up to 4 MiB",
+    "waiting": "if that lasts, add a peer that has them, or ask the author to name this node in mirror_peers",
+    "no-peer": "add a peer that has the files; one of release 0.9.0 or earlier passes on only images of up to 4 MiB",
     "pruned": "start the mirror with an empty data directory, so that it gets the whole chain",
 }
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from enum import StrEnum
 from functools import partial
 from typing import Final, TypeVar
@@ -16,24 +16,24 @@ from facechain.node.sync.image_fetch import BAD_FILE
 from facechain.node.sync.set_download import SetDownload, SoughtFile
 
 from .contents import FileGroup, SetContents, SetFacts
-from .keeping import ForgedFileError, NoRoomError, SetKeeper, UnfinishedFiles
+from .keeping import ForgedFileError, NoRoomError, SetKeeper
 from .sources import SetSource
+from .unfinished import UnfinishedFiles
 
 T = TypeVar("T")
 
-SLICE_SECONDS: Final = 10.0
-SLICE_FACTOR: Final = 20
-"""While other sets wait, an attempt downloads for `SLICE_SECONDS`, and this many times as long as it has searched.
-
-The next attempt has to search the set again, which is slow for a million files.
-"""
+SHARE_SECONDS: Final = 10.0
+"""While other work waits, an attempt is interrupted after so long, plus `SEARCH_FACTOR` times its search time."""
+SEARCH_FACTOR: Final = 20
+"""The next attempt has to search the set again, which is slow for a million files."""
 
 
 class Obstacle(StrEnum):
     """Why the last attempt left a set incomplete."""
 
     WAITING = "waiting"
-    """No peer could be asked, or one did not answer in time."""
+    """The download is under way, or a peer did not answer in time."""
+    NO_PEER = "no-peer"
     UNAVAILABLE = "unavailable"
     """The peers answered that they lack the files."""
     NO_ROOM = "no-room"
@@ -47,10 +47,11 @@ class SetProgress:
     obstacle: Obstacle = Obstacle.WAITING
     needed_bytes: int = 0
     """With `NO_ROOM`, the room that the next attempt needs."""
-    unfinished: UnfinishedFiles = field(default_factory=UnfinishedFiles)
+    first_group: int = 0
+    """After an interruption, the number of the group of files at which the next attempt downloads first."""
 
 
-class _SliceEndedError(Exception):
+class _InterruptedError(Exception):
     """The attempt has used its time, and another set is due."""
 
 
@@ -62,12 +63,13 @@ class Attempt:
         contents: SetContents,
         progress: SetProgress,
         *,
+        unfinished: UnfinishedFiles,
         sources: Mapping[PeerId, SetSource],
         perform: Callable[[Iterable[Action]], None],
         must_yield: Callable[[], bool],
     ) -> None:
         """`must_yield` returns whether other work is waiting."""
-        self._contents, self._progress = contents, progress
+        self._contents, self._progress, self._unfinished = contents, progress, unfinished
         self._sources, self._perform, self._must_yield = sources, perform, must_yield
         self._began = time.monotonic()
         self._obstacles: set[Obstacle] = set()
@@ -90,32 +92,45 @@ class Attempt:
         except NoRoomError as error:
             self.left += 1
             self._progress.obstacle, self._progress.needed_bytes = Obstacle.NO_ROOM, error.needed_bytes
-        except _SliceEndedError:
+        except _InterruptedError:
             self.left += 1
             self._progress.obstacle, self.is_interrupted = Obstacle.WAITING, True
         else:
-            order = (Obstacle.OVERSIZED, Obstacle.WAITING, Obstacle.UNAVAILABLE)
+            order = (Obstacle.OVERSIZED, Obstacle.WAITING, Obstacle.NO_PEER, Obstacle.UNAVAILABLE)
             self._progress.obstacle = next(
                 (item for item in order if item in self._obstacles), Obstacle.WAITING
             )
 
     async def _complete(self, facts: SetFacts) -> None:
-        keeper = SetKeeper(
-            self._contents, facts.batch, self._progress.unfinished, is_repair=not facts.is_kept
-        )
-        groups = self._contents.groups(facts.batch)
-        while (group := await self._search(lambda: next(groups, None))) is not None:
-            files = group.missing
-            if files and not facts.is_kept:
-                files = await self._search(partial(self._contents.lost_among, group))
-            if files:
-                await asyncio.to_thread(keeper.begin, group, files)
-                await self._download(keeper, group, files)
-                self.stored += len(keeper.stored)
-                self.left += len(files) - len(keeper.stored)
+        keeper = SetKeeper(self._contents, facts.batch, self._unfinished)
+        groups = enumerate(self._contents.groups(facts.batch))
+        first, self._progress.first_group = self._progress.first_group, 0
+        while (found := await self._search(lambda: next(groups, None))) is not None:
+            number, group = found
+            if group.missing and number < first:
+                self.left += 1
+                self._obstacles.add(Obstacle.WAITING)
+            elif group.missing:
+                try:
+                    await self._complete_group(keeper, group, only_lost=not facts.is_kept)
+                except _InterruptedError:
+                    # Slow peers must not keep the next attempt from the later files, which a fast one may have.
+                    self._progress.first_group = number + (self._slow_peer is not None or bool(self._failed))
+                    raise
         if facts.is_kept and facts.lacks_parts:
             self.left += 1
             self._obstacles.add(Obstacle.WAITING)
+
+    async def _complete_group(self, keeper: SetKeeper, group: FileGroup, *, only_lost: bool) -> None:
+        lost = await self._search(partial(self._contents.lost_among, group))
+        if not (files := lost if only_lost else group.missing):
+            return
+        steps = keeper.begin(group, files, {file.digest for file in lost})
+        while await asyncio.to_thread(next, steps, False):  # noqa: FBT003 - the value when no step is left
+            pass
+        await self._download(keeper, group, files)
+        self.stored += len(keeper.stored)
+        self.left += len(files) - len(keeper.stored)
 
     async def _search(self, step: Callable[[], T]) -> T:
         def timed() -> T:
@@ -133,11 +148,10 @@ class Attempt:
         while files := [file for file in files if file.digest not in keeper.stored]:
             wanted = [file for file in files if file.digest not in keeper.refused]
             if (chosen := self._choose(wanted, lacking)) is None:
-                is_answered = bool(lacking) and self._failed.isdisjoint(self._sources)
-                self._obstacles.add(Obstacle.UNAVAILABLE if is_answered else Obstacle.WAITING)
+                self._obstacles.add(self._why_nobody_is_left())
                 return
-            if time.monotonic() > self._slice_end and self._must_yield():
-                raise _SliceEndedError
+            if self._has_used_its_time() and self._must_yield():
+                raise _InterruptedError
             source, asked = chosen
             not_there = await self._give_turn(source, keeper, group, asked)
             lacking.setdefault(source.peer, set()).update(not_there)
@@ -146,27 +160,31 @@ class Attempt:
                 self._slow_peer = source.peer
                 lacking = {source.peer: lacking[source.peer]}
 
-    @property
-    def _slice_end(self) -> float:
-        return self._began + SLICE_SECONDS + SLICE_FACTOR * self.search_seconds
+    def _why_nobody_is_left(self) -> Obstacle:
+        if not self._sources:
+            return Obstacle.NO_PEER
+        return Obstacle.UNAVAILABLE if self._failed.isdisjoint(self._sources) else Obstacle.WAITING
+
+    def _has_used_its_time(self) -> bool:
+        return time.monotonic() > self._began + SHARE_SECONDS + SEARCH_FACTOR * self.search_seconds
 
     def _choose(
         self, files: Sequence[SoughtFile], lacking: Mapping[PeerId, set[bytes]]
     ) -> tuple[SetSource, list[SoughtFile]] | None:
         """Return the fastest peer that may have some of the files, and those files.
 
-        A file that strangers may have spoilt is first asked of the peers that the operator has named.
+        A file that once had a wrong hash starts again whenever its peer changes. It is therefore asked of a named peer,
+        or else of the one that has begun it, unless that one is slow.
         """
-        is_spoilt = any(file.digest in self._progress.unfinished.spoilt for file in files)
-        ranked = sorted(
-            self._sources.values(),
-            key=lambda source: (
-                source.is_named if is_spoilt else source.peer != self._slow_peer,
-                source.bytes_per_second,
-            ),
-            reverse=True,
-        )
-        for source in ranked:
+        failed = [file.digest for file in files if self._unfinished.has_failed(file.digest)]
+        senders = set(map(self._unfinished.sender, failed))
+
+        def rank(source: SetSource) -> tuple[bool, bool, float]:
+            if failed:
+                return source.is_named, source.peer in senders and not source.is_slow, source.bytes_per_second
+            return True, source.peer != self._slow_peer, source.bytes_per_second
+
+        for source in sorted(self._sources.values(), key=rank, reverse=True):
             if not source.is_ready:
                 self._failed.add(source.peer)
             if source.peer in self._failed:
@@ -190,6 +208,8 @@ class Attempt:
             return set()
         if not received_bytes and not download.lacking:
             self._failed.add(source.peer)
+            source.rest()
+        await asyncio.to_thread(self._unfinished.on_lacking, source.peer, download.lacking)
         if download.has_oversized:
             self._obstacles.add(Obstacle.OVERSIZED)
         return download.lacking

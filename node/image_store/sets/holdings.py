@@ -28,6 +28,7 @@ class SetState(StrEnum):
     OVERSIZED = "oversized"
     LOST = "lost"
     UNAVAILABLE = "unavailable"
+    NO_PEER = "no-peer"
     WAITING = "waiting"
     PRUNED = "pruned"
     NOT_UPLOADED = "not-uploaded"
@@ -127,8 +128,11 @@ class FileCounts:
             return False
         if not self.missing_images:
             return True
-        # Any node regenerates portraits. A mirror still wants their files, and says so if it cannot store them.
-        return self.facts.has_portraits and obstacle is not Obstacle.NO_ROOM
+        if not self.facts.has_portraits:
+            return False
+        # Any node regenerates portraits. If their author has uploaded files, however, a mirror must have those.
+        was_never_uploaded = obstacle in {Obstacle.UNAVAILABLE, Obstacle.NO_PEER} and not self.present
+        return was_never_uploaded or not self.facts.is_kept
 
 
 def count_files(contents: SetContents, set_id: bytes) -> Iterator[FileCounts | None]:

@@ -7,12 +7,12 @@ have been erased on its way. Calls block, so make them in an executor, one at a 
 from __future__ import annotations
 
 import shutil
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Final
 
 from facechain.consensus.base.hashing import sha256
-from facechain.media.dataset.attachments import PIECE_BYTES, RecordedFile
+from facechain.media.dataset.attachments import PIECE_BYTES, RecordedFile, in_requests
 from facechain.media.formats.identification import format_of
 from facechain.node.image_store.attached_files import WrongContentError, unfinished_image
 from facechain.node.image_store.attachment_status import AttachingBatch
@@ -24,6 +24,7 @@ from facechain.node.sync.set_download import FilePiece, SoughtFile
 from facechain.node.wire.messages import IMAGES
 
 from .contents import FileGroup, SetContents
+from .unfinished import UnfinishedFiles
 
 OWN_AUTHORS_SHARE: Final = 0.05
 """On a node with keys, other authors' sets leave this share of the quota free."""
@@ -39,16 +40,6 @@ class NoRoomError(Exception):
 
 class ForgedFileError(Exception):
     """One peer has sent all pieces of a file, and they do not have its hash."""
-
-
-@dataclass(slots=True, kw_only=True)
-class UnfinishedFiles:
-    """Remembers where the pieces of a set's unfinished files came from, because only a whole file can be checked."""
-
-    senders: dict[bytes, PeerId] = field(default_factory=dict)
-    """The files of which one peer has sent every byte so far."""
-    spoilt: set[bytes] = field(default_factory=set)
-    """The files whose pieces, from several peers, once gave a wrong hash. Each is now taken from one peer alone."""
 
 
 def room_bytes(folders: ImageFolders, author: bytes, *, on_disk: bool = True) -> int:
@@ -67,57 +58,65 @@ def _disk_room_bytes(folders: ImageFolders) -> int:
 class SetKeeper:
     """Writes the files of one set during one attempt to complete it."""
 
-    def __init__(
-        self, contents: SetContents, batch: AttachingBatch, unfinished: UnfinishedFiles, *, is_repair: bool
-    ) -> None:
-        """With `is_repair`, the files only replace lost uploads, so the quota does not apply."""
+    def __init__(self, contents: SetContents, batch: AttachingBatch, unfinished: UnfinishedFiles) -> None:
         self._contents, self._folders, self._batch = contents, contents.folders, batch
-        self._unfinished, self._is_repair = unfinished, is_repair
-        self._attached = contents.folders.uploaded.attached
-        self._is_list_added_up = is_repair
+        self._unfinished, self._attached = unfinished, contents.folders.uploaded.attached
+        self._is_list_added_up = False
+        self._lost: set[bytes] = set()
         self.stored: set[bytes] = set()
         """The files of the current group that are on disk now."""
         self.refused: set[bytes] = set()
-        """The files of the current group that arrived, and that this node must not keep."""
+        """The files of the current group that this node must not take from peers, at least for now."""
 
-    def begin(self, group: FileGroup, files: Sequence[SoughtFile]) -> None:
-        """Start on a group, and take those of `files` that this node has in its cache or with another batch."""
-        self.stored, self.refused = set(), set()
-        digests = [file.digest for file in files]
+    def begin(self, group: FileGroup, files: Sequence[SoughtFile], lost: set[bytes]) -> Iterator[bool]:
+        """Start on a group, and take those of `files` that this node has in its cache or with another batch.
+
+        It yields True after each step. The `lost` files only replace uploads, so the quota does not apply to them.
+        """
+        self.stored, self.refused, self._lost = set(), set(), lost
         if group.batch == IMAGES:
-            self._adopt(self._folders.fetched.among(digests))
+            cached = self._folders.fetched.among([file.digest for file in files])
+            while cached:
+                self._adopt_some(cached)
+                yield True
             return
         with self._contents.rule() as rule:
-            closed = set(filter(rule.withholds_if_image, digests))
-            sources = rule.sources(self._batch, digests, closed)
-        for file in files:
-            source = sources.get(file.digest)
-            if source is None or self._attached.size_of(source, file.digest) != file.size_bytes:
-                continue
-            if self._attached.share(source, self._batch.id, file.digest):
-                self.stored.add(file.digest)
-        if self.stored:
-            self._attached.acknowledge(self._batch.id, self.stored)
+            digests = [file.digest for file in files]
+            sources = rule.sources(self._batch, digests, set(filter(rule.withholds_if_image, digests)))
+        for some in in_requests(
+            (file for file in files if file.digest in sources), lambda file: file.size_bytes
+        ):
+            shared = [file.digest for file in some if self._share(sources[file.digest], file)]
+            self._attached.acknowledge(self._batch.id, shared)
+            self._note_attached(shared)
+            yield True
 
-    def _adopt(self, cached: set[bytes]) -> None:
-        """Turn cached images into uploads, a few MiB at a time."""
-        while cached:
-            images, size_bytes = dict[bytes, bytes](), 0
-            while cached and size_bytes < PIECE_BYTES:
-                digest = cached.pop()
-                if (data := self._folders.fetched.get(digest)) is not None:
-                    images[digest] = data
-                    size_bytes += len(data)
-            self._check_room(size_bytes, is_image=True)
-            self._keep_images(images)
+    def _share(self, source: bytes, file: SoughtFile) -> bool:
+        if self._attached.size_of(source, file.digest) != file.size_bytes:
+            return False
+        return self._attached.share(source, self._batch.id, file.digest)
+
+    def _note_attached(self, digests: Collection[bytes]) -> None:
+        self.stored.update(digests)
+        if not self._lost.issuperset(digests):
+            self._folders.uploaded.listed.note_mirrored(self._batch.id)
+
+    def _adopt_some(self, cached: set[bytes]) -> None:
+        """Take a few MiB of images off the set `cached`, and turn them into uploads."""
+        images, size_bytes = dict[bytes, bytes](), 0
+        while cached and size_bytes < PIECE_BYTES:
+            digest = cached.pop()
+            if (data := self._folders.fetched.get(digest)) is not None:
+                images[digest] = data
+                size_bytes += len(data)
+        self._check_room(images.items(), is_image=True)
+        self._keep_images(images)
 
     def resumed(self, batch: bytes, files: Sequence[SoughtFile], peer: PeerId) -> list[SoughtFile]:
         """Return the files with the offsets at which `peer` is to continue them."""
         found = []
         for file in files:
-            received = self._attached.unfinished_bytes(self._folder_of(batch, file.digest), file.digest)
-            if file.digest in self._unfinished.spoilt and self._unfinished.senders.get(file.digest) != peer:
-                received = 0
+            received = self._unfinished.offset_for(peer, self._folder_of(batch, file.digest), file.digest)
             if file.size_bytes:
                 received = min(received, file.size_bytes - 1)
             found.append(replace(file, received_bytes=received) if received else file)
@@ -128,19 +127,19 @@ class SetKeeper:
 
     def store(self, group: FileGroup, pieces: Sequence[FilePiece], peer: PeerId) -> None:
         """Write and sync what a peer has sent. Raises NoRoomError, ForgedFileError or OSError."""
-        if not group.is_recorded:
+        if not group.is_recorded and not self._lost.issuperset(piece.digest for piece in pieces):
             self._check_list_fits()
         is_image = group.batch == IMAGES
         allowed = self._allowed(group, pieces)
         self.refused.update(piece.digest for piece in pieces if piece.digest not in allowed)
         pieces = [piece for piece in pieces if piece.digest not in self.refused]
-        self._check_room(sum(len(piece.data) for piece in pieces), is_image=is_image)
+        self._check_room([(piece.digest, piece.data) for piece in pieces], is_image=is_image)
         whole = {piece.digest: piece.data for piece in pieces if piece.is_whole}
         if is_image:
             self._keep_images(whole)
         elif whole:
             self._attached.write(self._batch.id, whole)
-            self.stored.update(whole)
+            self._note_attached(whole)
         for piece in pieces:
             if not piece.is_whole:
                 self._store_piece(group.batch, piece, peer)
@@ -178,21 +177,17 @@ class SetKeeper:
         self.refused.update(files.keys() - images.keys())
 
     def _store_piece(self, batch: bytes, piece: FilePiece, peer: PeerId) -> None:
-        folder, senders = self._folder_of(batch, piece.digest), self._unfinished.senders
-        if piece.offset == 0:
-            self._attached.remove_unfinished(folder, piece.digest)
-            senders[piece.digest] = peer
-        elif senders.get(piece.digest) != peer:
-            senders.pop(piece.digest, None)
-        if piece.offset > self._attached.unfinished_bytes(folder, piece.digest):
-            self.refused.add(piece.digest)  # the earlier pieces were deleted meanwhile
+        if not self._unfinished.accept_piece(peer, self._folder_of(batch, piece.digest), piece):
+            self.refused.add(piece.digest)
             return
         try:
             self._add_piece(batch, piece)
         except WrongContentError:
-            self._unfinished.spoilt.add(piece.digest)
-            if senders.pop(piece.digest, None) == peer:
+            if self._unfinished.on_wrong_hash(piece.digest) == peer:
                 raise ForgedFileError(f"the pieces do not give the file {piece.digest.hex()}") from None
+        else:
+            if piece.is_last:
+                self._unfinished.on_finished(piece.digest)
 
     def _add_piece(self, batch: bytes, piece: FilePiece) -> None:
         folder = self._folder_of(batch, piece.digest)
@@ -204,20 +199,18 @@ class SetKeeper:
             self._keep_images({piece.digest: data})
         else:
             file = RecordedFile(digest=piece.digest, size_bytes=piece.size_bytes)
-            self._attached.add_piece(folder, file, piece.offset, piece.data)
-            self.stored.update([piece.digest] if piece.is_last else ())
-        if piece.is_last:
-            self._unfinished.senders.pop(piece.digest, None)
-            self._unfinished.spoilt.discard(piece.digest)
+            self._attached.add_piece(folder, file, piece.offset, piece.data, from_peer=True)
+            self._note_attached([piece.digest] if piece.is_last else ())
 
-    def _check_room(self, size_bytes: int, *, is_image: bool) -> None:
+    def _check_room(self, files: Collection[tuple[bytes, bytes]], *, is_image: bool) -> None:
+        """Raise NoRoomError unless these pairs of a hash and bytes fit onto the disk and into the quota."""
+        size_bytes = sum(len(data) for _, data in files)
         is_local = not is_image or self._folders.uploaded.remote is None
         if is_local and size_bytes > _disk_room_bytes(self._folders):
             raise NoRoomError(size_bytes)
-        if self._is_repair:
-            return
-        if size_bytes > room_bytes(self._folders, self._batch.author, on_disk=False):
-            raise NoRoomError(size_bytes)
+        new_bytes = sum(len(data) for digest, data in files if digest not in self._lost)
+        if new_bytes > max(room_bytes(self._folders, self._batch.author, on_disk=False), 0):
+            raise NoRoomError(new_bytes)
 
     def _check_list_fits(self) -> None:
         """Refuse a published folder that cannot become whole, so that it leaves the room to other sets."""

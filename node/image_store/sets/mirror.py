@@ -11,13 +11,16 @@ import asyncio
 import heapq
 import logging
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import count
 from typing import Final
 
 from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.chain.tip_change_types import ChainUpdate
+from facechain.node.index.lazy_block import blocks_in_memory
+from facechain.node.mempool import Drop
 from facechain.node.sync.actions import Action, PeerId, Send
 from facechain.node.sync.request_timeouts import ReplyClock
 from facechain.node.wire.messages import SetFiles
@@ -27,11 +30,14 @@ from .catalogue import PublishedSet, SetCatalogue
 from .contents import SetContents
 from .keeping import room_bytes
 from .sources import SetSource
+from .unfinished import UnfinishedFiles
 
 FIRST_PAUSE_SECONDS: Final = 1.0
 LONGEST_PAUSE_SECONDS: Final = 600.0
 FILES_PER_PAUSE_SECOND: Final = 2_000
 """The pauses of a large set are longer, so that asking in vain for a million files does not keep the peers busy."""
+SETS_PER_PAUSE_SECOND: Final = 20
+"""So are the pauses on a chain with many sets that no peer has."""
 REST_FACTOR: Final = 4
 """After an attempt that stored nothing, the mirror rests this many times as long as it has searched."""
 ROOM_CHECK_SECONDS: Final = 5.0
@@ -71,6 +77,7 @@ class SetMirror:
         self._clocks, self._is_behind, self._perform = clocks, is_behind, perform
         self._catalogue = SetCatalogue(runner.chain)
         self._sources: dict[PeerId, SetSource] = {}
+        self._unfinished = UnfinishedFiles(contents.folders.uploaded.attached)
         self._jobs: dict[bytes, _Job] = {}
         self._queue: list[tuple[float, int, bytes]] = []
         """A heap of due times. An entry whose job has another time by now is skipped."""
@@ -81,11 +88,13 @@ class SetMirror:
         self.changes = 0
         """Rises whenever the reason changes for which a set is incomplete."""
         if self._folders.policy.is_mirror:
-            runner.moved.subscribe(lambda _update, _drops: self._on_new_blocks())
+            runner.moved.subscribe(self._on_update)
 
-    def _on_new_blocks(self) -> None:
-        self._has_new_blocks = True
-        self._wake.set()
+    def _on_update(self, update: ChainUpdate, _drops: Sequence[Drop]) -> None:
+        empty = sum(not block.body.statements for block in blocks_in_memory(update.connected))
+        if len(update.connected) > empty:
+            self._has_new_blocks = True
+            self._wake.set()
 
     def on_connected(self, peer: PeerId, *, is_named: bool) -> None:
         """Use a peer of wire version 5 as a source."""
@@ -115,7 +124,7 @@ class SetMirror:
         """Have a set completed or repaired, unless that is being tried already."""
         if item.id not in self._jobs:
             self._jobs[item.id] = job = _Job(item=item)
-            self._schedule(job, time.monotonic())
+            self._schedule(job, -next(self._order))  # before all repetitions, and the newest set first
             self._wake.set()
 
     def obstacle(self, set_id: bytes) -> Obstacle:
@@ -194,6 +203,7 @@ class SetMirror:
         attempt = Attempt(
             self.contents,
             progress,
+            unfinished=self._unfinished,
             sources=self._sources,
             perform=self._perform,
             must_yield=self._has_other_work,
@@ -203,7 +213,7 @@ class SetMirror:
         if progress.obstacle is Obstacle.NO_ROOM and before is not Obstacle.NO_ROOM:
             _log.warning(
                 "no room for the data set %s, so this node stops fetching it, and deletes nothing; "
-                "free disk space beyond 1 GiB, or raise uploaded_images_mib",
+                "raise uploaded_images_mib, or free disk space, of which the node leaves 1 GiB unused",
                 job.item.id.hex(),
             )
         self._plan_next(job, attempt)
@@ -223,11 +233,12 @@ class SetMirror:
             if attempt.stored:
                 _log.info("fetched the missing files of the data set %s", job.item.id.hex())
         elif attempt.is_interrupted:
-            job.not_before = now
+            job.not_before, job.fruitless = now, 0
             self._schedule(job, now)
         else:
             job.fruitless = 0 if attempt.stored else min(job.fruitless + 1, 20)
             shortest_seconds = FIRST_PAUSE_SECONDS + attempt.left / FILES_PER_PAUSE_SECOND
+            shortest_seconds += len(self._jobs) / SETS_PER_PAUSE_SECOND
             longest_seconds = max(LONGEST_PAUSE_SECONDS, 20 * shortest_seconds)
             job.not_before = now + shortest_seconds
             self._schedule(job, now + min(shortest_seconds * 1.5**job.fruitless, longest_seconds))

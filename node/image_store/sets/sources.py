@@ -21,9 +21,10 @@ from facechain.node.wire.limits import MAX_FILE_CHUNK_BYTES, MAX_FILES_ASKED, MA
 from facechain.node.wire.messages import GetSetFiles, SetFiles
 
 TURN_SECONDS: Final = 10.0
-"""A peer is asked for so long at a time. Then the fastest peer is chosen again, so a slow one cannot keep a file."""
+"""A turn is the time in which one peer is asked. After it, the fastest peer is chosen again, so a slow one cannot keep a file."""
 REPLY_SECONDS: Final = 30.0
 """How long a reply may take. While a slow line makes progress, the time of one piece at the lowest rate is added."""
+REST_SECONDS: Final = 120.0
 LIMITED_PAUSE_SECONDS: Final = 0.2
 """The pause after a peer has answered that its rate limit is reached."""
 SHORT_QUEUE_SECONDS: Final = 0.15
@@ -52,13 +53,18 @@ class SetSource:
         self._send, self._clock = send, clock
         self._open: deque[_OpenRequest] = deque()
         self._window, self._fastest_seconds = 1, math.inf
+        self._rests_until = 0.0
         self.is_connected = True
         self.bytes_per_second = math.inf if is_named else float(UNTRIED_BYTES_PER_SECOND)
 
     @property
     def is_ready(self) -> bool:
-        """Whether the peer can be asked. It cannot while it owes replies from an earlier turn."""
-        return self.is_connected and not self._open
+        """Whether the peer can be asked. It cannot while it rests, or owes replies from an earlier turn."""
+        return self.is_connected and not self._open and time.monotonic() >= self._rests_until
+
+    def rest(self) -> None:
+        """Leave the peer alone for a while, after a turn in which it has neither sent nor denied anything."""
+        self._rests_until = time.monotonic() + (0.0 if self.is_named else REST_SECONDS)
 
     @property
     def is_slow(self) -> bool:

@@ -318,9 +318,10 @@ async def test_ordinary_node_finds_flipped_bits_at_its_start_and_repairs_only_it
     for name in before:
         flip(folder_of(node) / name)
     other = await publish(lab, authors, PICTURES[1:2], b"uploaded elsewhere")
-    async with start(lab, mirror=False) as node:
+    async with start(lab, mirror=False, uploaded_images_mib=1) as node:
         await node.until(lambda: kept(node) == before)
         await counted(node, 1, (other, "not-mirrored"))
+        assert (await node.node.hub.images.upkeep.count()).lost == 0
         assert kept(node) == before
 
 
@@ -330,7 +331,19 @@ async def test_damaged_large_file_is_not_passed_on_whole(lab, authors, start):
     async with start(lab) as library:
         await counted(library, 0, (batch, "unavailable"))
         await counted(lab, 0, (batch, "lost"))
+        assert await put(lab, batch, LARGE) == 200
+        await counted(library, 1)
         assert not library.node.peer_control.counts.offences
+
+
+async def test_full_mirror_still_repairs_an_attachment(lab, authors, start):
+    await publish(lab, authors, PICTURES[:1], LARGE)
+    async with start(lab) as library:
+        await counted(library, 1)
+    flip(next(folder_of(library).rglob(sha256(LARGE).hex())))
+    async with start(lab, uploaded_images_mib=1) as library:
+        await library.node.hub.images.upkeep.rehash()
+        await library.until(lambda: kept(library) == kept(lab))
 
 
 async def test_download_continues_after_a_restart_and_only_a_sole_sender_is_blamed(lab, authors, start):
@@ -392,7 +405,7 @@ async def test_mirror_keeps_the_small_images_of_an_older_peer_and_its_own_cache(
     folder = await publish(lab, authors, PICTURES[2:4], TABLE)
     async with start(lab, wire_version=4) as library:
         await library.until(lambda: library.node.peering.images.uploaded.count == 4)
-        await counted(library, 1, (folder, "waiting"))
+        await counted(library, 1, (folder, "no-peer"))
         assert any("0.9.0" in (item.cure or "") for item in await findings(library))
         await library.until(lambda: not library.node.peering.images.fetched.count)
         assert not lab.node.peer_control.counts.offences
