@@ -83,10 +83,11 @@ def _examine(settings: NodeConfig) -> list[DoctorFinding]:
 
 
 def _examine_stored_votes(layout: DataDir) -> list[DoctorFinding]:
-    """Compare the recorded votes with the chain of a node that is not running, and check its quorum."""
+    """Compare the recorded votes with the chain of a node that is not running, and check its quorum and producers."""
     from facechain.consensus.base.errors import ConsensusError
     from facechain.node.client.witnessing.lost_votes import stored_refusals
     from facechain.node.maintenance.doctor_checks import warning
+    from facechain.node.maintenance.doctor_quorum_checks import examine_producers
     from facechain.node.maintenance.errors import MaintenanceRefused
     from facechain.node.maintenance.stored_chain import stored_chain
     from facechain.node.settings.quorum_advice import minority_warning
@@ -98,7 +99,8 @@ def _examine_stored_votes(layout: DataDir) -> list[DoctorFinding]:
     ):
         votes = [warning("votes", *refusal) for refusal in stored_refusals(layout, chain)]
         quorum = minority_warning(chain.quorum, len(chain.administrators), chain.version)
-        return votes if quorum is None else [*votes, warning("quorum", *quorum)]
+        votes += [] if quorum is None else [warning("quorum", *quorum)]
+        return [*votes, *examine_producers(len(chain.administrators), len(chain.producers))]
     return []
 
 
@@ -151,6 +153,7 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     if checkpoints:
         yield from examine_decisions(proposals, checkpoints[0], status["block_version"])
         yield from ask_node(api, settings.layout, _examine_proofs_and_protocol)
+    yield from ask_node(api, settings.layout, _examine_roles)
     yield from examine_peer_versions(status, peers["peers"])
     is_single = is_single_server(status, has_named_peers=bool(peers["named"]))
     yield from examine_peers(
@@ -160,6 +163,16 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
         is_single_server=is_single,
         mines_alone=bool(status.get("mined_recent_blocks")),
     )
+
+
+async def _examine_roles(client: NodeApi) -> list[DoctorFinding]:
+    from facechain.node.maintenance.doctor_quorum_checks import examine_producers
+
+    roles = await client.get("/v1/roles")
+    if roles.get("truncated"):
+        return []
+    held = [entry["role"] for entry in roles["entries"] if entry["held"]]
+    return list(examine_producers(held.count("admin"), held.count("producer")))
 
 
 def _examine_batch_folders(layout: DataDir) -> list[DoctorFinding]:

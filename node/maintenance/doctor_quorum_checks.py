@@ -1,6 +1,6 @@
 """Checks the votes of the network's administrators, for `facechain doctor`.
 
-It reports a quorum that is no majority or that one lost key would put out of reach, peers whose final blocks conflict
+It reports a quorum that is no majority or that one lost key would put out of reach, a lone producer, peers whose final blocks conflict
 with this node's, and proposals that have waited too long. It never recommends a proposal that may be a thief's.
 """
 
@@ -44,6 +44,17 @@ def examine_quorum(quorum: int, administrators: int, version: int) -> Iterator[D
             "quorum",
             f"{quorum} of {administrators}, so one lost key ends all grants and checkpoints",
             "add an administrator with: facechain role propose admin KEY --grant",
+        )
+
+
+def examine_producers(administrators: int, producers: int) -> Iterator[DoctorFinding]:
+    """Check that a network which several administrators run does not depend on one key for its blocks."""
+    if administrators > 1 and producers == 1:
+        yield warning(
+            "producers",
+            f"the network has {administrators} administrators but one producer, so its chain ends if that key is lost",
+            "let a second organisation mine; a quorum grants its key the role with: "
+            "facechain role propose producer KEY --grant",
         )
 
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from facechain.consensus.params import Genesis
 from facechain.consensus.state import StateView
 from facechain.node.index.chain_index import ChainReader
+from facechain.node.index.role_holders import producers_at
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.store.meta_keys import GENESIS_KEY, NETWORK_KEY
 from facechain.node.store.schema import Table
@@ -28,6 +29,8 @@ class StoredChain:
     quorum: int = 1
     version: int = 1
     """The protocol version of the next block."""
+    producers: frozenset[bytes] = frozenset()
+    """The keys that may mine the next block."""
     block_hash: Callable[[int], bytes | None]
 
 
@@ -48,5 +51,6 @@ def stored_chain(layout: DataDir, *, is_exclusive: bool = True) -> Iterator[Stor
             administrators=tuple(state.administrators()),
             quorum=state.quorum() or Genesis.decode(reader.get(Table.META, GENESIS_KEY) or b"").params.quorum,
             version=state.schedule().version_at(reader.count(Table.ACTIVE)),
+            producers=frozenset(producers_at(ChainReader(reader), reader.count(Table.ACTIVE))),
             block_hash=ChainReader(reader).block_hash,
         )
