@@ -1,4 +1,4 @@
-"""docs/single-server.md works as it is written, behind the shipped nginx.conf with TLS.
+"""docs/single-server.md and then docs/mirrors.md work as they are written, behind the shipped nginx.conf with TLS.
 
 The shell has a network of its own, in which faces.example.org is 127.0.0.1. A block whose first line names another
 machine runs with that machine's home folder and ports. Variables make the blocks come every second, the batch small,
@@ -16,7 +16,12 @@ from support.manual import OWN_HOST, Step, shell_steps_of, terminal
 from support.nginx import CONFIG, needs_nginx, nginx_command
 
 HOST = "faces.example.org"
-MACHINES = {"the reader's": ("reader",), "Bob's": ("bob", "carol"), "the second": ("second",)}
+MACHINES = {
+    "the reader's": ("reader",),
+    "Bob's server only": ("bob",),
+    "Bob's": ("bob", "carol"),
+    "the second": ("second",),
+}
 PORTS = {"lab": 7440, "reader": 7450, "bob": 7460, "carol": 7470, "second": 7480}
 VARIABLES = (
     "FACECHAIN_NETWORK_INIT_PRESET=test FACECHAIN_PRODUCE_COUNT=4 FACECHAIN_PASSPHRASE=sesame no_proxy='*'"
@@ -34,9 +39,10 @@ class Machines:
     def follow(self, step):
         place = re.match(r"# on (.*)", step.commands)
         names = next(names for words, names in MACHINES.items() if words in place[1]) if place else ("lab",)
+        key = "".join(re.findall(r"key new (\w+)", step.commands))
         for name in names:
             printed = self.on(name, step)
-            for word, row in (("NETWORK_ID", "network id"), (f"{name.upper()}_KEY", "public key")):
+            for word, row in (("NETWORK_ID", "network id"), (f"{name}_{key}_KEY".upper(), "public key")):
                 if found := re.search(rf"^{row} +(\w+)$", printed, re.MULTILINE):
                     self.copied[word] = found[1]
 
@@ -78,7 +84,7 @@ def prove_offline(machines, link, folder):
 
 @pytest.mark.timeout(600)
 def test_from_an_empty_server_to_three_organisations(tmp_path: Path) -> None:
-    steps = shell_steps_of("single-server")
+    steps = [*shell_steps_of("single-server"), *shell_steps_of("mirrors")]
     (prove,) = (step for step in steps if "facechain verify" in step.commands)
     verify = replace(prove, commands=f"unshare --net {prove.commands.splitlines()[-1]}\n", shown="Proven…")
     with terminal(tmp_path, *OWN_HOST) as shell:
@@ -101,6 +107,10 @@ def test_from_an_empty_server_to_three_organisations(tmp_path: Path) -> None:
         )
         machines.on("carol", Step(again, shown="Proven…"))
         machines.on("lab", Step("facechain doctor\n", shown="proofs good verify on other machines…"))
+
+        machines.on("lab", Step("facechain node stop\n"))
+        produce = "facechain produce --generator portraits --count 1 --out own --key miner --wait 1\n"
+        machines.on("bob", Step(produce, shown="PUBLISHED…"))  # the chain grows without the lab
 
 
 def test_nginx_serves_both_address_families_and_the_challenge_of_a_renewal(tmp_path: Path) -> None:
