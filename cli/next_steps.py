@@ -163,8 +163,8 @@ class _Situation:
         return f"start your node in another terminal with `facechain node start{self._same_data_dir()}`"
 
     def _get_network(self) -> str:
-        if self._typed("--peers") or self._typed("--genesis"):
-            return "give --genesis the file that the network's creator got from `facechain network init`"
+        if self._typed("--genesis"):
+            return "give --genesis the file from `facechain network init`, or leave it out and name a node with --peers"
         record = self._test_network()
         if record is None or (peer := next(iter(record.nodes.values())).peer) is None:
             return "for a trial, run `facechain testnet up --mine --keep`, which prints how to add a node"

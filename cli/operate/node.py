@@ -13,7 +13,9 @@ import click
 
 from facechain.cli.common.key_files_and_passphrases import Passphrases, ledger_key_info, open_key
 from facechain.cli.common.options import examples, list_option, node_settings_options, passphrase_file_option
-from facechain.cli.errors import RefusedError, UsageError
+from facechain.cli.common.output import say, say_command
+from facechain.cli.common.questions import can_ask, confirm
+from facechain.cli.errors import RefusedError, UsageError, changed_command
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.node.interpreter_tuning import tuned_interpreter
 
@@ -22,6 +24,8 @@ from .hidden_images import picture
 from .node_status_and_stop import status, stop
 
 if TYPE_CHECKING:
+    from collections.abc import Container
+
     from facechain.consensus.params import Genesis
     from facechain.node.client.witnessing.node_witness import NodeWitness
     from facechain.node.service import NodeKeys
@@ -42,14 +46,14 @@ node.add_command(picture)
 @node.command(
     cls=SectionedCommand,
     sections={
-        USUAL: ["--genesis", "--network-id", "--peers", "--data-dir"],
+        USUAL: ["--genesis", "--network-id", "--peers", "--mirror", "--data-dir"],
         "Addresses": ["--listen", "--advertise", "--api"],
         "Mining": ["--mine", "--mining-key", "--passphrase-file", "--mining-workers"],
         "Settings and log": ["--config", "--print-config", "--log-level", "--log-json"],
     },
     epilog=examples(
-        "facechain node start --genesis genesis.json --peers 192.0.2.1:7440,node.example.org:7440",
-        "facechain node start --genesis https://node.example.org --network-id ID --peers node.example.org",
+        "facechain node start --peers faces.example.org --mirror",
+        "facechain node start --peers 192.0.2.1:7440,node.example.org:7440 --network-id ID",
         "facechain node start --mine --mining-key alice --passphrase-file /run/secrets/alice",
     ),
 )
@@ -58,14 +62,24 @@ node.add_command(picture)
     "--genesis",
     type=click.Path(dir_okay=False),
     metavar="FILE|URL",
-    help="The network's genesis file, or the URL of one of its nodes. The first start copies the genesis into the data directory.",
+    help="The network's genesis file, or the URL of one of its nodes. The first start copies the genesis into the data directory.  "
+    "[default: the genesis of --peers]",
 )
-@click.option("--network-id", metavar="ID", help="The id that the genesis must have. Needed with a URL.")
+@click.option(
+    "--network-id",
+    metavar="ID",
+    help="The id that the genesis must have. Needed with a URL, and to join without a terminal.",
+)
 @list_option(
     "--peers",
     separator=",",
     metavar="HOST[:PORT],…",
     help="Peers to stay connected to. The default port is 7440. Repeatable.",
+)
+@click.option(
+    "--mirror/--no-mirror",
+    default=None,
+    help="Whether to keep every published file, so that data sets outlive their authors' servers.  [default: no]",
 )
 @click.option(
     "--listen", metavar="HOST:PORT", help="Address on which to accept peers.  [default: 0.0.0.0:7440]"
@@ -94,27 +108,32 @@ node.add_command(picture)
 def start(*, config: Path | None, passphrase_file: Path | None, print_config: bool, **options: Any) -> None:
     """Start a node, and run it until Ctrl-C or SIGTERM.
 
-    The first start needs --genesis: the file that defines the network, or a node's URL with --network-id. Get
-    them from the network's operators, or create a network with `facechain network init`. To try things out,
-    `facechain testnet up` is quicker. After `network init --single-server`, no option is needed.
+    To join a network, name one of its nodes with --peers. The first start gets the network's genesis from there,
+    and asks you whether that is the right network, unless you give --network-id. If the peer is on this machine and
+    has the default ports, the node chooses others.
+
+    After `facechain network init --single-server`, no option is needed. To try things out, `facechain testnet up`
+    is quicker.
 
     Options override FACECHAIN_NODE_* variables, which override config.toml in the data directory.
     """
-    from facechain.node.settings.config import load_config, render_config
+    from facechain.node.settings.config import NodeConfig, given_settings, render_config
     from facechain.node.settings.run_as_data_dir_owner import acting_for_owner
 
-    settings = load_config(
+    given = given_settings(
         overrides=options, environment=os.environ, config_file=config, runs_commands=not print_config
     )
+    settings = NodeConfig(**given)
     if print_config:
         click.echo(render_config(settings), nl=False)
         return
     with acting_for_owner(settings.data_dir, everywhere=True):
-        _run(settings, Passphrases(file=passphrase_file, typed=[]))
+        _run(settings, Passphrases(file=passphrase_file, typed=[]), named=given.keys())
 
 
 @tuned_interpreter()  # already for the imports, which take a tenth less time
-def _run(config: NodeConfig, passphrases: Passphrases) -> None:
+def _run(config: NodeConfig, passphrases: Passphrases, *, named: Container[str]) -> None:
+    """Run the node. `named` has the names of the settings that do not come from the defaults."""
     from facechain.node.client.joining import obtain_genesis
     from facechain.node.node_logs import flush_log, start_logging
     from facechain.node.run import run_node
@@ -123,7 +142,8 @@ def _run(config: NodeConfig, passphrases: Passphrases) -> None:
     from facechain.node.upload_registration import MarkingClients, register
 
     config.layout.create()
-    genesis = obtain_genesis(config)
+    genesis = obtain_genesis(config, approves=_approves)
+    config = _on_free_ports(config, named)
     keys = _keys(config, passphrases)
     witness = _witness(config, genesis, keys, passphrases)
     marking = MarkingClients(config, genesis.network_id)
@@ -135,6 +155,40 @@ def _run(config: NodeConfig, passphrases: Passphrases) -> None:
         run_node(config, genesis, keys, register=register, marking=marking, witness=witness)
     finally:
         flush_log()
+
+
+def _approves(genesis: Genesis) -> bool:
+    """Return whether the user wants to join the network that the peers name. Raise UsageError if nobody can be asked."""
+    from facechain.node.client.joining import is_users_network
+
+    if is_users_network(genesis.network_id, os.environ):
+        return True
+    network_id = genesis.network_id.hex()
+    if not can_ask():
+        raise UsageError(
+            f"the peers are on the network {genesis.name!r} with the id {network_id}; "
+            "audits with this data directory would trust it, and there is no terminal to ask you",
+            advice=f"if a member whom you trust confirms that id, {changed_command({'--network-id': network_id})}",
+        )
+    say(f"The peers are on the network {genesis.name!r}, with this id:")
+    say(f"  {network_id}")
+    say("Audits with this data directory will trust it. Anybody can choose a name, so compare the id.")
+    return confirm("Join this network?")
+
+
+def _on_free_ports(config: NodeConfig, named: Container[str]) -> NodeConfig:
+    """Move a second node on this machine off the default ports, and say where it is."""
+    from facechain.node.settings.free_ports import avoid_taken_ports
+
+    chosen = avoid_taken_ports(config, named)
+    for what, before, after in (("peers", config.listen, chosen.listen), ("its API", config.api, chosen.api)):
+        if after != before:
+            say(
+                f"port {before.port} is taken, so this node uses {after} for {what}; {config.layout.ports_file} keeps that"
+            )
+    if chosen.api != config.api:
+        say_command(f"to send a command to this node, add: --api http://{chosen.api}")
+    return chosen
 
 
 def _witness(

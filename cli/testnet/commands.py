@@ -422,7 +422,7 @@ def _live_display(network: TrialNetwork) -> Iterator[tuple[Callable[[], None], C
 def join_command(record: NetworkRecord, peer: str) -> tuple[str, str]:
     """Return the two halves of the command that adds the user's own node to a test network."""
     return (
-        f"facechain node start --peers {peer} --genesis {shlex.quote(str(record.genesis_file))}",
+        f"facechain node start --peers {peer} --network-id {record.network_id.hex()}",
         # A data directory belongs to one network, so its name must differ for the next test network.
         f"--data-dir node-{record.network_id.hex()[:8]} --listen {ANY_PORT} --api {ANY_PORT}",
     )

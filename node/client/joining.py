@@ -1,31 +1,46 @@
-"""Finds the genesis with which a node starts: in a file, or at another node.
+"""Finds the genesis with which a node starts: in a file, at another node's explorer, or at its peers.
 
-The other node is not trusted. A network's id is a hash that covers its genesis, so the download is checked
-against the id that the operator gives.
+No other node is trusted. A network's id is a hash that covers its genesis, so what is received is checked
+against the id that the operator gives. Without an id, the operator must approve of the network that the peers name.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from pathlib import Path
 
+from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.params import Genesis
+from facechain.node.keys.node_key import open_node_key
 from facechain.node.settings.config import NodeConfig
+from facechain.node.settings.data_dir import DataDir, default_data_dir, known_network
 from facechain.node.settings.genesis_file import (
     MISSING_GENESIS_ADVICE,
     GenesisDocument,
     read_genesis,
     write_document,
 )
+from facechain.node.settings.value_types import PEER_PORT, Endpoint
+from facechain.node.wire.errors import DisconnectReason, WireError
+from facechain.node.wire.genesis_exchange import ANY_NETWORK, GenesisAnswer
+from facechain.node.wire.handshake import LocalNode
+from facechain.node.wire.transport import request_genesis
+from facechain.version import find_version
 
-from .base.errors import CheckFailedError, ClientError, UsageError
+from .base.errors import CheckFailedError, ClientError, RefusedError, UnreachableError, UsageError
 from .base.low_level_client import NodeApi
 from .base.node_url import without_credentials
 
 
-def obtain_genesis(config: NodeConfig) -> Genesis:
-    """Read or download the genesis, and copy it into the data directory, where later starts find it.
+def obtain_genesis(config: NodeConfig, *, approves: Callable[[Genesis], bool] = lambda _: False) -> Genesis:
+    """Read or receive the genesis, and copy it into the data directory, where later starts find it.
 
-    Raises ClientError if it is missing, cannot be downloaded, or does not have the configured id.
+    A genesis file comes first, then the URL in the setting `genesis`, and then the peers. `approves` decides about
+    a genesis from the peers if the settings have no network id. The data directory's genesis is never replaced.
+
+    Raises ClientError if it is missing, cannot be received, does not have the configured id, or is not approved.
     """
     url = config.genesis if isinstance(config.genesis, str) else None
     if url is not None and not config.network_id:
@@ -37,10 +52,12 @@ def obtain_genesis(config: NodeConfig) -> Genesis:
         source, genesis = str(config.genesis_file), read_genesis(config.genesis_file)
     elif url is not None:
         source, genesis = without_credentials(url), asyncio.run(_download(url))
+    elif config.genesis is None and config.peers:
+        source, genesis = "the peers' genesis", _genesis_of_peers(config, approves)
     else:
         raise UsageError(
-            f"the genesis file {config.genesis_file} does not exist, and none is named for download "
-            "(--genesis URL --network-id ID)",
+            f"the genesis file {config.genesis_file} does not exist"
+            + ("" if config.genesis else ", and neither --peers nor --genesis URL --network-id ID is given"),
             advice=MISSING_GENESIS_ADVICE,
         )
     if config.network_id and genesis.network_id.hex() != config.network_id:
@@ -51,6 +68,106 @@ def obtain_genesis(config: NodeConfig) -> Genesis:
     if not config.layout.genesis_file.exists():
         write_document(config.layout.genesis_file, GenesisDocument.of(genesis))
     return genesis
+
+
+def is_users_network(network_id: bytes, environment: Mapping[str, str]) -> bool:
+    """Return whether the user's default data directory belongs to this network, so that audits trust it already.
+
+    That is the platform's folder, or the one that FACECHAIN_DATA_DIR names.
+    """
+    named = environment.get("FACECHAIN_DATA_DIR")
+    for root in (default_data_dir(), *([Path(named).expanduser()] if named else [])):
+        with suppress(OSError, DecodeError):
+            if known_network(DataDir(root=root)) == network_id:
+                return True
+    return False
+
+
+def _genesis_of_peers(config: NodeConfig, approves: Callable[[Genesis], bool]) -> Genesis:
+    """Ask all configured peers, and return the genesis on which those that answer agree."""
+    local = LocalNode(
+        key=open_node_key(config.data_dir), network_id=ANY_NETWORK, user_agent=f"facechain/{find_version()}"
+    )
+    results = asyncio.run(_ask_all(config.peers, local))
+    answers = {peer: result for peer, result in results.items() if isinstance(result, GenesisAnswer)}
+    if not answers:
+        errors = {peer: result for peer, result in results.items() if isinstance(result, WireError)}
+        raise _no_answer(errors, local.key.public)
+    network_id = _agreed_network(answers, config.network_id)
+    genesis = next((answer.genesis for answer in answers.values() if answer.genesis is not None), None)
+    if genesis is None:
+        raise RefusedError(
+            f"the peer {next(iter(answers))} is on network {network_id.hex()}, but its release is too old to send "
+            "the genesis",
+            advice="add --genesis URL --network-id ID, with the URL of that node's explorer and the id that its "
+            "operator confirms",
+        )
+    _check_storable(genesis)
+    if config.network_id:
+        return genesis
+    if not approves(genesis):
+        raise RefusedError(
+            f"the node has not joined network {network_id.hex()}",
+            advice="ask a member whom you trust for the network's id, and give it with --network-id",
+        )
+    return genesis
+
+
+async def _ask_all(
+    peers: tuple[Endpoint, ...], local: LocalNode
+) -> dict[Endpoint, GenesisAnswer | WireError]:
+    async def ask(peer: Endpoint) -> GenesisAnswer | WireError:
+        try:
+            return await request_genesis(peer.host, peer.port, local=local)
+        except WireError as error:
+            return error
+
+    return dict(zip(peers, await asyncio.gather(*map(ask, peers)), strict=True))
+
+
+def _agreed_network(answers: Mapping[Endpoint, GenesisAnswer], expected_hex: str) -> bytes:
+    """Return the one network that all peers name. Raise CheckFailedError if they differ, or it is not the expected one."""
+    first_peers = {answer.network_id: peer for peer, answer in reversed(list(answers.items()))}
+    if len(first_peers) > 1:
+        listed = ", ".join(f"{peer} is on {network.hex()}" for network, peer in first_peers.items())
+        raise CheckFailedError(
+            f"the peers belong to different networks: {listed}",
+            advice="remove the peers of the other network from --peers",
+        )
+    network_id, peer = first_peers.popitem()
+    if expected_hex not in {"", network_id.hex()}:
+        raise CheckFailedError(
+            f"the peer {peer} belongs to network {network_id.hex()}, not to {expected_hex}",
+            advice="check --network-id and --peers",
+        )
+    return network_id
+
+
+def _check_storable(genesis: Genesis) -> None:
+    """Refuse a genesis that the next start could not read from genesis.json, such as one with an unprintable name."""
+    try:
+        GenesisDocument.decode(GenesisDocument.of(genesis).encode())
+    except DecodeError as error:
+        raise CheckFailedError(
+            f"the peers sent an unusable genesis: {error}", advice="check --peers"
+        ) from error
+
+
+def _no_answer(errors: Mapping[Endpoint, WireError], node_key: bytes) -> ClientError:
+    """Return the error for a start at which every peer was unreachable or refused."""
+    admission = f"ask its operator to admit this machine's address or the node key {node_key.hex()}"
+    for peer, error in errors.items():
+        if error.reason == DisconnectReason.BANNED:
+            return RefusedError(
+                f"{peer} does not give its genesis to this node: {error.message}", advice=admission
+            )
+    peer, error = next(iter(errors.items()))
+    cause = error.message if str(peer) in error.message else f"{peer}: {error.message}"
+    return UnreachableError(
+        f"no peer has sent the genesis: {cause}",
+        advice=f"check that the peer runs, and that --peers names its port for peers ({PEER_PORT} by default); "
+        f"if it admits only certain nodes, {admission}",
+    )
 
 
 async def _download(url: str) -> Genesis:

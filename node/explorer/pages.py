@@ -216,7 +216,6 @@ async def network(request: web.Request) -> web.Response:
         activity=await context.reader.view(lambda snapshot: chain_activity(snapshot, request.app[CATALOGUE])),
         waiting=waiting_statements(context.node),
         checkpoint=stored["checkpoint"],
-        node_url=node_url(request),
         peer_address=peer_address(request),
         roles=roles,
         proposals=proposals["proposals"],

@@ -42,9 +42,8 @@ HASH_BYTES: Final = 32
 SIGNATURE_BYTES: Final = 64
 BITS_BYTES: Final = 4
 MISSING_GENESIS_ADVICE: Final = (
-    "pass your network's file with --genesis, or join with: facechain node start --genesis URL --network-id ID "
-    "--peers HOST (the network page of a node's explorer shows it), or create a network with: facechain network init; "
-    + QUICK_WAY
+    "join a network with: facechain node start --peers HOST, or pass its file with --genesis, "
+    "or create a network with: facechain network init; " + QUICK_WAY
 )
 FILE_MODE: Final = 0o644
 MAX_DIGITS: Final = 20

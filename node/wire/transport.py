@@ -149,8 +149,17 @@ async def request_genesis(
 async def _dialled(
     host: str, port: int, path: str, timeouts: Timeouts
 ) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
+    """Yield a WebSocket whose socket is closed afterwards, even if the event loop ends right then."""
     async with _client_session() as session:
-        yield await _upgrade(session, host, port, path, timeouts)
+        websocket = await _upgrade(session, host, port, path, timeouts)
+        dialled: socket.socket = websocket.get_extra_info("socket")
+        try:
+            yield websocket
+        finally:
+            with contextlib.suppress(OSError):  # TLS would keep it open until the peer confirms
+                dialled.shutdown(socket.SHUT_RDWR)
+            for _ in range(_CLOSING_TURNS):
+                await asyncio.sleep(0)
 
 
 def _client_session() -> aiohttp.ClientSession:

@@ -1,4 +1,4 @@
-"""Joining a network with a node's URL, the network's id and a peer's host name."""
+"""Joining a network with a node's URL and the network's id, and the ways to name a peer."""
 
 import re
 
@@ -50,8 +50,7 @@ async def test_the_network_page_shows_the_command_to_join(tmp_path):
         aiohttp.request("GET", f"http://{node.addresses.api}/network") as page,
     ):
         text = re.sub("<[^>]*>", "", await page.text())
-    api, peer = node.addresses.api, node.addresses.peer
     assert (
-        f"facechain node start --genesis http://{api} --network-id {genesis.network_id.hex()} --peers {peer}\n"
+        f"facechain node start --peers {node.addresses.peer} --network-id {genesis.network_id.hex()}\n"
         in text
     )
