@@ -71,7 +71,8 @@ class Cutter:
             processes["node"] = site.start_node()
             processes["node"].count_again(freeze_at.get("node", 0))
         command = processes["command"] = site.start(
-            scenario.line.format(link=site.link, folder_link=site.folder_link), freeze_at.get("command", 0)
+            scenario.line.format(peer=site.peer, link=site.link, folder_link=site.folder_link),
+            freeze_at.get("command", 0),
         )
         has_succeeded = site.wait(command)
         site.freeze_all()
@@ -98,7 +99,9 @@ class Cutter:
 
     def _repeat(self, scenario: Scenario, *, has_answered: bool) -> None:
         command = self._site.start(
-            scenario.line.format(link=self._site.link, folder_link=self._site.folder_link)
+            scenario.line.format(
+                peer=self._site.peer, link=self._site.link, folder_link=self._site.folder_link
+            )
         )
         if not self._site.wait(command):
             # `produce` prints its result before it removes the folder of its run.

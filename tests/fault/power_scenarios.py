@@ -98,6 +98,18 @@ def check_erased(site: Site) -> None:
     )
 
 
+def check_mirror(site: Site) -> None:
+    """Check the disk of a mirror that has called all sets whole. After a cut, it has not run again."""
+    mirrored, uploaded = (
+        {
+            name.partition("/objects/")[2]: digest
+            for name, digest in site.files(f"node/{node}/objects").items()
+        }
+        for node in ("mirror", "data")
+    )
+    assert uploaded.items() <= mirrored.items(), f"the mirror lacks {uploaded.items() - mirrored.items()}"
+
+
 def check_backup(site: Site) -> None:
     site.run("db verify --data-dir out/today")
     for name in ("keys", "objects"):
@@ -163,6 +175,11 @@ SCENARIOS: Final = {
     ),
     "adopt-folder": Scenario(
         line="fetch {folder_link} --out published", check=lambda site: site.run("verify published")
+    ),
+    "mirror": Scenario(
+        line=f"{START} --api 127.0.0.1:7442 --mirror --peers {{peer}} --genesis ../node/data/genesis.json "
+        "--data-dir ../node/mirror",
+        check=check_mirror,
     ),
     "erase": Scenario(line="erase {link} --key publisher --wait 1", check=check_erased, erases=True),
     "backup": Scenario(

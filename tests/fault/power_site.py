@@ -13,6 +13,7 @@ import json
 import os
 import shutil
 import signal
+import urllib.request
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -115,9 +116,19 @@ class Site:
     def _is_ready(self, node: Command) -> bool:
         for file in self.root.glob("node/*/node.json"):
             with suppress(OSError, ValueError):
-                if json.loads(file.read_bytes())["pid"] == node.pid:
-                    return True
+                if (started := json.loads(file.read_bytes()))["pid"] == node.pid:
+                    return "--mirror" not in node.line or self._has_all_sets(started["api"])
         return False
+
+    def _has_all_sets(self, api: str) -> bool:
+        with urllib.request.urlopen(f"http://{api}/v1/status", timeout=1) as answer:
+            return (json.load(answer)["data_sets"] or {}).get("whole") == len(self.earlier_batches)
+
+    @property
+    def peer(self) -> str:
+        """The address on which the single server last listened for peers, if it has run."""
+        file = self.root / "node/data/node.json"
+        return json.loads(file.read_bytes())["peer"] if file.exists() else ""
 
     def run(self, line: str) -> dict:
         command = self.start(line)
