@@ -35,7 +35,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has damaged or lost uploads, and no peer has a good copy"
-          action: "check the disk, then restore a backup or submit the batches again"
+          action: "check the disk, then restore a backup or run: facechain submit --batch COPY --upload-only"
+      - alert: FacechainDataSetsIncomplete
+        expr: facechain_data_sets_incomplete > 0
+        for: 24h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} lacks files of data sets that it should keep"
+          action: "facechain doctor names the sets, and says what to do"
       - alert: FacechainUpgradeNeeded
         expr: facechain_upgrade_unknown == 1
         labels: {severity: critical}

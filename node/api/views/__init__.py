@@ -2,5 +2,3 @@
 
 Most views are computed from one `ChainSnapshot`. Hashes are hex, and times are Unix milliseconds.
 """
-
-from facechain.node.image_store import stored_list  # noqa: F401

@@ -18,11 +18,11 @@ from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import PIECE_BYTES
 from facechain.media.dataset.file_list import FileList
 from facechain.media.files.listed_paths import OWN_FILES
-from facechain.node.api.views import stored_list
 from facechain.node.client import AsyncNodeClient, NodeApi, NodeClient
 from facechain.node.client.base.errors import CheckFailedError, UnreachableError
 from facechain.node.client.batch import published_folder
 from facechain.node.client.fetching.tree_writer import TreeWriter
+from facechain.node.image_store import stored_list
 from facechain.node.sized_cache import SizedCache
 from support.chain import SUBMITTER
 from support.commands import output
