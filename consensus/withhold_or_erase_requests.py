@@ -1,6 +1,6 @@
-"""Requests from authors to nodes about image files: to leave them unpublished, or to erase them.
+"""Requests from authors to nodes about image files: to leave them unpublished, to erase them, or to keep them attached.
 
-Both requests are carried in free-text fields that no validity rule reads, so they work under every protocol
+The requests are carried in free-text fields that no validity rule reads, so they work under every protocol
 version.
 
 An erasure request is the note of a `cancel` statement, because every role can send one and older nodes ignore
@@ -27,6 +27,9 @@ UNPUBLISHED_DETAIL: Final = ("files", "unpublished")
 
 ERASURE_TAG: Final = "facechain-erase/1"
 _ERASURE: Final = re.compile(rf"{ERASURE_TAG} ([0-9a-f]{{64}})(?: (0|[1-9][0-9]{{0,6}}))?")
+
+KEEP_ATTACHED_TAG: Final = " [facechain-keep-attached/1]"
+"""Ends the reason of a withdrawal after which nodes still serve the file as an attachment of the author's batches."""
 
 
 class Publication(StrEnum):

@@ -88,6 +88,7 @@ def submit_batch_folder(
     from facechain.node.client.submitting.likely_mistakes import with_warnings
 
     options: DraftOptions = {"wait": wait, "private": private, "encrypt": encrypt, "unpublished": unpublished}
+    options |= {"key_name": key}
     options |= {"upload": with_objects, "model": model, "title": title, "terms": terms, "replaces": replaces}
     with bars() as progress:
         folder = read_folder(
@@ -106,7 +107,7 @@ def submit_batch_folder(
             folder = with_warnings(folder, mistakes)
             for mistake in mistakes:
                 reporter.warn(mistake.warning)
-            if may_ask and can_ask():
+            if may_ask and can_ask() and any(mistake.is_asked_about for mistake in mistakes):
                 _ask_despite(mistakes)
         receipt = reporter.finish(_submit(folder, key, target, reporter.options, options))
     if reporter.failed_uploads:

@@ -9,7 +9,7 @@ import click
 
 from facechain.cli.common.options import api_option, data_dir_option, examples, json_option
 from facechain.cli.common.output import emit, say
-from facechain.cli.errors import NotFoundError
+from facechain.cli.errors import NotFoundError, UsageError
 
 if TYPE_CHECKING:
     from facechain.node.client.administering.hiding import HidingTarget
@@ -31,7 +31,7 @@ def picture() -> None:
 def hide_command(*, image: str, api: str, data_dir: DataDir) -> None:
     """Stop this node from showing an image, a batch or a statement's text.
 
-    Name a batch by its link, or by the id of its group or of any part. That hides its images, its title and
+    An attachment is named like an image, by its file or its hash. Name a batch by its link, or by the id of its group or of any part. That hides its images, its title and
     the text of its stages and withdrawals. A model keeps its name while another batch uses it. The id of any
     other statement, such as a model or a withdrawal, hides that statement's text.
 
@@ -57,14 +57,17 @@ def show_command(*, image: str, api: str, data_dir: DataDir) -> None:
 
     What was erased stays hidden. An image that was hidden with its batch comes back only with that batch.
     """
-    from facechain.node.client.administering.hiding import HidingTarget
+    from facechain.node.client.administering.hiding import HidingTarget, hash_of_file
     from facechain.node.client.base.hash_parsing import hash_unless_file
     from facechain.node.image_store.operator_hidden import HiddenImages, show_again, show_statement
 
-    digest = hash_unless_file(image)
+    digest = hash_of_file(Path(image)) if Path(image).is_file() else hash_unless_file(image)
     try:
         target = _find(image, api, data_dir)
-    except NotFoundError:  # a reorganisation or a restore may have removed the statement
+    except (
+        NotFoundError,
+        UsageError,
+    ):  # the node names no hidden attachment, and may have lost the statement
         hidden = HiddenImages(data_dir.hidden_pictures)
         if digest is None or not (digest in hidden or digest in hidden.statements.ids()):
             raise
@@ -99,8 +102,7 @@ def _find(text: str, api: str, data_dir: DataDir) -> HidingTarget:
     """Ask the node what `text` names. It is an image's path, a hash, an id, a batch's short id or a link."""
     from facechain.cli.common.hexadecimal import read_hash
     from facechain.media.dataset.link import is_web_address
-    from facechain.node.client.administering.hiding import find_image, find_target
-    from facechain.node.client.auditing.image.image_reading import open_image
+    from facechain.node.client.administering.hiding import find_file, find_target
     from facechain.node.client.base.api_tokens import ask_node
     from facechain.node.client.base.hash_parsing import parse_short_id
     from facechain.node.client.base.links import read_batch_id, read_link
@@ -108,10 +110,7 @@ def _find(text: str, api: str, data_dir: DataDir) -> HidingTarget:
     if is_web_address(text):
         digest = read_link(text).batch
     elif Path(text).exists():
-        opened = open_image(Path(text))
-        return ask_node(
-            api, data_dir, lambda client: find_image(client, opened.pixel_hash or opened.file_hash)
-        )
+        return ask_node(api, data_dir, lambda client: find_file(client, Path(text)))
     elif parse_short_id(text) is not None:
         digest = ask_node(api, data_dir, lambda client: read_batch_id(client, text))
     else:

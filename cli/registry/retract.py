@@ -5,7 +5,9 @@ It can withdraw a batch, one of its images, or a provenance stage (a recorded st
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -25,9 +27,12 @@ from facechain.cli.common.submit_statement import (
     receipt_lines,
     statement_options,
 )
+from facechain.cli.errors import UsageError
 from facechain.node.client.base.hash_parsing import parse_hash, parse_short_id
 
 if TYPE_CHECKING:
+    from facechain.consensus.payloads import Retract
+    from facechain.node.client.submitting.shared_images import LossGuard
     from facechain.node.client.submitting.withdrawal_targets import WithdrawalTarget
 
 _KEEP_BOTH: Final = (
@@ -39,10 +44,12 @@ _KEEP_BOTH: Final = (
 @click.command(
     epilog=examples(
         "facechain retract image.png --reason 'shows a person' --key alice --wait 1",
+        "facechain retract our-faces/real --keep-attached --reason 'photographs' --key alice",
         "facechain retract 9d3e…01 --reason 'the model leaked its training data' --key alice",
     ),
 )
 @click.argument("target")
+@click.argument("more", nargs=-1, metavar="[IMAGE]...", type=click.Path(path_type=Path, exists=True))
 @click.option(
     "--record",
     cls=LongNameOption,
@@ -51,16 +58,30 @@ _KEEP_BOTH: Final = (
     help="Only record N of the batch, from 0: an audit's 'image 8' is record 7.  [default: all of it]",
 )
 @click.option("--reason", required=True, help="Reason for the withdrawal. It is public on the chain.")
+@click.option(
+    "--keep-attached",
+    is_flag=True,
+    help="End only the claim that the images are AI-generated. Your versions that attach their files keep them.",
+)
 @force_option
 @yes_option
 @statement_options
 def retract(
-    *, target: str, record: int | None, reason: str, signing: Signing, force: bool = False, yes: bool = False
+    *,
+    target: str,
+    record: int | None,
+    reason: str,
+    signing: Signing,
+    force: bool = False,
+    yes: bool = False,
+    more: tuple[Path, ...] = (),
+    keep_attached: bool = False,
 ) -> None:
     """Withdraw the registration of an image, a batch or a stage.
 
     TARGET is an image file, its hash, a batch's link, or the id of a batch or stage. Of a batch's id, the first
-    12 digits are enough. A stage is a recorded step in making images, such as training.
+    12 digits are enough. A stage is a recorded step in making images, such as training. You can also name several
+    image files, or a folder of them.
 
     Only the target's author or an administrator can withdraw it. The registration
     stays on the chain, and audits report that it was withdrawn, and why. Nodes stop serving the file. To
@@ -69,23 +90,14 @@ def retract(
     Later batches with the same images lose them too. Those of the same author are named first, and at a
     terminal you are then asked.
     """
-    from facechain.node.client.submitting.attachment_erasure import attachment_warnings
     from facechain.node.client.submitting.outbox import Outbox
-    from facechain.node.client.submitting.retraction import plan_retractions, send_retractions
+    from facechain.node.client.submitting.retraction import send_retractions
 
-    wanted, public = _read_target(target, signing), ledger_key_info(signing.data_dir, signing.key).public
-    outbox, wait = Outbox.of(signing.data_dir), signing.wait
     guard = loss_guard(
         "Withdraw it all the same?", instead=[_KEEP_BOTH], force=force, is_waived=yes or signing.as_json
     )
-    payloads = signing.ask(
-        lambda client: plan_retractions(
-            client, outbox, wanted, key=public, record=record, reason=reason, guard=guard
-        )
-    )
-    named = [(payload.target, payload.record) for payload in payloads]
-    for warning in signing.ask(lambda client: attachment_warnings(client, wanted, named, is_erasure=False)):
-        say(f"warning: {warning}")
+    payloads = _plan(target, more, signing, guard, record=record, reason=reason, keep_attached=keep_attached)
+    outbox, wait = Outbox.of(signing.data_dir), signing.wait
     author = signing.author()
     with bars() as progress:
         if wait:
@@ -98,6 +110,44 @@ def retract(
     content = receipt_json(sent[-1]) | {"statements": [receipt_json(status) for status in sent]}
     lines = [line for status in sent for line in receipt_lines("withdrawal", status)]
     emit(content, as_json=signing.as_json, lines=lines)
+
+
+def _plan(
+    target: str,
+    more: Sequence[Path],
+    signing: Signing,
+    guard: LossGuard,
+    *,
+    record: int | None,
+    reason: str,
+    keep_attached: bool,
+) -> list[Retract]:
+    """Return the unsigned withdrawals of what the arguments name, and print the warnings about them."""
+    from facechain.node.client.submitting.attachment_erasure import attachment_warnings
+    from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.retraction import plan_image_retractions, plan_retractions
+    from facechain.node.client.submitting.withdrawal_targets import WithdrawalTarget
+
+    outbox = Outbox.of(signing.data_dir)
+    if more or (parse_hash(target) is None and Path(target).is_dir()):
+        if record is not None:
+            raise UsageError("--record goes with the id of a batch, not with images")
+        wanted, plan = None, partial(plan_image_retractions, outbox=outbox, paths=[Path(target), *more])
+    else:
+        wanted = _read_target(target, signing)
+        plan = partial(plan_retractions, outbox=outbox, target=wanted, record=record)
+    key = ledger_key_info(signing.data_dir, signing.key).public
+    payloads = signing.ask(partial(plan, key=key, reason=reason, guard=guard, keep_attached=keep_attached))
+    if not keep_attached:  # then the lists are meant to name the files
+        named, first = (
+            [(item.target, item.record) for item in payloads],
+            WithdrawalTarget(digest=payloads[0].target),
+        )
+        for warning in signing.ask(
+            lambda client: attachment_warnings(client, wanted or first, named, is_erasure=False)
+        ):
+            say(f"warning: {warning}")
+    return payloads
 
 
 def _read_target(text: str, signing: Signing) -> WithdrawalTarget:

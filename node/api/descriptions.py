@@ -235,6 +235,7 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
     "post_look_ups": {
         "images.file": "For a registered image: its `state` (`published`, `unpublished`, `private`, `withdrawn` or "
         "`erased`), and the `author` who registered it first.",
+        "images.attached_by": "Some batches for which this node hands out the file with this hash as an attachment.",
     },
     "get_image": {
         "matched": "Which kind of hash it was.",

@@ -449,7 +449,8 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             height=NUMBER,
             images=some(
                 record(
-                    "first", "file", file=maybe(record(state=TEXT, author=HEX)),
+                    "first", "file", "attached_by", file=maybe(record(state=TEXT, author=HEX)),
+                    attached_by=some(HEX),
                     hash=HEX,
                     result=maybe(TEXT),
                     headline=maybe(TEXT),

@@ -674,6 +674,7 @@ class AsyncNodeClient:
         reason: str,
         record: int | None = None,
         force: bool = False,
+        keep_attached: bool = False,
         wait: int = 0,
         timeout_seconds: float = WAIT_SECONDS,
     ) -> StatementStatus:
@@ -684,7 +685,8 @@ class AsyncNodeClient:
         administrator's. A batch of several parts takes a statement for each, and the last one's status is returned.
 
         The author's other batches that lose images are logged as warnings. If there are any and the target has a
-        newer version, this raises `RefusedError`, unless `force` is set.
+        newer version, this raises `RefusedError`, unless `force` is set. With `keep_attached`, only the claim ends, and
+        the author's batches that attach the file keep it.
         """
         from .submitting.retraction import plan_retractions, send_retractions
 
@@ -696,6 +698,7 @@ class AsyncNodeClient:
             key=key.public,
             record=record,
             reason=reason,
+            keep_attached=keep_attached,
             guard=LossGuard(force=force),
         )
         author = Author(key=key, network_id=self._trusted, outbox=self._outbox().root)

@@ -10,10 +10,11 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from functools import cache
 
+from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.media.dataset.attachments import AttachmentKind
 from facechain.node.index.batch_groups import GroupIndex
 from facechain.node.index.chain_index import ChainReader
-from facechain.node.proofs.file_serving_status import FileStates
+from facechain.node.proofs.file_serving_status import FileStates, FileStatus
 
 from .attachment_status import AttachingBatch, withholds_image
 from .label_status import parts_of
@@ -61,14 +62,42 @@ class AttachmentRule:
         """
         if self.hides(digest):
             return True
-        if not self.withholds_if_image(digest):
+        status = self.states.status(self.chain, digest)
+        place = None if status is None else self.chain.place_of(batch)
+        author = b"" if place is None else self.chain.header_at(place)[1].author
+        if not self._withholds(batch, author, digest, status):
             return False
         stored = self.uploads.attached
         return stored.is_image(batch, digest) or not stored.has(batch, digest)
 
-    def withholds_if_image(self, digest: bytes) -> bool:
-        """Return whether an attachment must be neither stored nor served, provided that it is an image."""
-        return withholds_image(self.states.status(self.chain, digest))
+    def withholds_if_image(
+        self, batch: AttachingBatch, digest: bytes, status: FileStatus | None = None
+    ) -> bool:
+        """Return whether an attachment must be neither stored nor served, provided that it is an image.
+
+        A caller that also counts registrations in the mempool passes the file's `status`.
+        """
+        return self._withholds(
+            batch.id, batch.author, digest, status or self.states.status(self.chain, digest)
+        )
+
+    def _withholds(self, batch: bytes, author: bytes, digest: bytes, status: FileStatus | None) -> bool:
+        if status is None or status.state is FileState.PUBLISHED:  # most files need no further look-up
+            return False
+        # A new version has the rights of the author's earlier one, if this node has the file for that.
+        places = filter(
+            None, map(self.chain.place_of, (batch, *self.uploads.listed.batches_attaching(digest)))
+        )
+        since = min(
+            (place for place in places if self.chain.header_at(place)[1].author == author), default=None
+        )
+        return withholds_image(self.chain, status, author, since)
+
+    def batches_serving(self, digest: bytes) -> list[bytes]:
+        """Return the ids of a few batches for which this node hands out the attachment with this hash."""
+        found = filter(None, map(self.batch, self.uploads.listed.batches_attaching(digest)))
+        served = (batch.id for batch in found if self.is_served(batch, batch.kind_of(digest)))
+        return [batch for batch in served if not self.is_withheld(batch, digest)]
 
     def sources(
         self, batch: AttachingBatch, digests: Collection[bytes], refused: Collection[bytes] = ()

@@ -23,7 +23,7 @@ from facechain.media.dataset.attachments import (
 )
 from facechain.media.dataset.file_list import LIST_BYTES_MAX
 from facechain.media.dataset.published_labels import FILE_BYTES_MAX
-from facechain.node.index.chain_index import ChainReader
+from facechain.node.index.chain_index import ChainReader, Place
 from facechain.node.proofs.file_serving_status import CLAIMS_MAX, BatchChoice, FileStates, FileStatus
 from facechain.node.proofs.key_successors import with_successors
 
@@ -89,13 +89,27 @@ def recorded_bytes_max(kind: AttachmentKind) -> int:
     return limits.get(kind, ATTACHMENT_BYTES_MAX)
 
 
-def withholds_image(status: FileStatus | None) -> bool:
+def withholds_image(
+    chain: ChainReader, status: FileStatus | None, author: bytes, since: Place | None
+) -> bool:
     """Return whether a node must neither take nor serve an image as an attachment, given the `status` of that file.
 
-    This is the rule for images: the key that registers a file first decides. Attaching a file earlier gives no say,
-    because anybody could then keep an image on a node by attaching it before its author registers it.
+    `author` has attached it, first in the batch at `since`. That is None for a batch in the mempool.
+
+    The key that registers a file first decides, as for images. But a file list makes its hashes public, so another key's
+    later registration takes nothing from it. Only an erasure or an administrator stops the file then.
     """
-    return status is not None and status.state is not FileState.PUBLISHED
+    if status is None or status.state is FileState.PUBLISHED:
+        return False
+    if status.state is FileState.ERASED or status.is_stopped_by_administrator:
+        return True
+    if status.stays_attached and author in with_successors(chain, status.author):
+        return False
+    if since is None:
+        return True
+    if status.place is not None and status.place <= since:
+        return True
+    return status.author in with_successors(chain, author)
 
 
 def deletes_image(

@@ -12,10 +12,11 @@ from dataclasses import dataclass, replace
 from threading import Lock
 from typing import Final
 
-from facechain.consensus.payloads import Stage
+from facechain.consensus.enums_and_permissions import Role
+from facechain.consensus.payloads import Retract, Stage
 from facechain.consensus.state import StateView
 from facechain.consensus.statement import ABSENT, Statement, StatementHeader
-from facechain.consensus.withhold_or_erase_requests import FileState, Publication
+from facechain.consensus.withhold_or_erase_requests import KEEP_ATTACHED_TAG, FileState, Publication
 from facechain.node.bounded_dict import put_bounded
 from facechain.node.index.chain_index import ChainReader, Place
 
@@ -57,6 +58,12 @@ class FileStatus:
     state: FileState
     author: bytes
     """The key that registered the file first."""
+    place: Place | None = None
+    """Where the first registration is, or None if it is still in the mempool."""
+    stays_attached: bool = False
+    """Whether the file is withdrawn, and each of its withdrawals asks nodes to go on serving it as an attachment."""
+    is_stopped_by_administrator: bool = False
+    """Whether an administrator has withdrawn the file without asking for that."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,6 +74,9 @@ class _BatchStatus:
     tip: bytes = b""
     """Hash of the chain's tip when this batch's withdrawals and erasures were last looked up."""
     withdrawn: frozenset[int | None] = frozenset()
+    stopped: frozenset[int | None] = frozenset()
+    """The `withdrawn` positions that have a withdrawal without `KEEP_ATTACHED_TAG`."""
+    stopped_by_administrators: frozenset[int | None] = frozenset()
     erased: frozenset[int | None] = frozenset()
     """Positions in the batch of the images whose files must be erased. The element None means all of them."""
 
@@ -104,7 +114,16 @@ class FileStates:
             valid = [batch.choice for batch, record in own if batch.withdrawn.isdisjoint((None, record))]
             chosen = (item.publication for item in (*valid, *pending) if item.author == author)
             state = FileState(max(chosen, key=lambda item: item.openness))
-        return FileStatus(state=state, author=author)
+        if not claims:
+            return FileStatus(state=state, author=author)
+        first, scopes = claims[0][0], (None, claims[0][1])
+        return FileStatus(
+            state=state,
+            author=author,
+            place=places[0].place,
+            stays_attached=state is FileState.WITHDRAWN and first.stopped.isdisjoint(scopes),
+            is_stopped_by_administrator=not first.stopped_by_administrators.isdisjoint(scopes),
+        )
 
     def state(self, chain: ChainReader, digest: bytes) -> FileState | None:
         """Return whether and how the file with the hash `digest` may be served, or None if it is not registered.
@@ -137,14 +156,32 @@ class FileStates:
         if kept is None or kept.block_hash != block_hash:
             statement_id, header = chain.header_at(place)
             kept = _BatchStatus(id=statement_id, block_hash=block_hash, choice=BatchChoice.of(chain, header))
-        entry = StateView(chain.reader).stage(kept.id)
-        is_withdrawn = entry is not None and entry.retracted_height > 0
         kept = replace(
-            kept,
-            tip=chain.tip_hash(),
-            withdrawn=frozenset((None,) if is_withdrawn else RelatedStatements(chain).withdrawals(kept.id)),
-            erased=frozenset(chain.erasures_of(kept.id)),
+            _with_withdrawals(chain, kept), tip=chain.tip_hash(), erased=frozenset(chain.erasures_of(kept.id))
         )
         with self._lock:
             put_bounded(self._batches, place, kept, BATCHES_KEPT)
         return kept
+
+
+def _with_withdrawals(chain: ChainReader, batch: _BatchStatus) -> _BatchStatus:
+    """Look up which images of a batch are withdrawn, and whether their files may stay attached."""
+    state = StateView(chain.reader)
+    withdrawn, stopped, by_administrators = set[int | None](), set[int | None](), set[int | None]()
+    for record, (_, statement) in RelatedStatements(chain).counting_withdrawals(batch.id):
+        withdrawn.add(record)
+        if Retract.decode(statement.payload).reason.endswith(KEEP_ATTACHED_TAG):
+            continue
+        stopped.add(record)
+        if state.role(Role.ADMIN, statement.author).intervals:
+            by_administrators.add(record)
+    entry = state.stage(batch.id)
+    if entry is not None and entry.retracted_height > 0 and None not in withdrawn:  # its block is pruned
+        withdrawn.add(None)
+        stopped.add(None)
+    return replace(
+        batch,
+        withdrawn=frozenset(withdrawn),
+        stopped=frozenset(stopped),
+        stopped_by_administrators=frozenset(by_administrators),
+    )

@@ -18,7 +18,7 @@ from facechain.node.api.base.error_responses import ApiProblem, batch_not_found
 from facechain.node.api.base.image_file_storage import ImageFileStore, storage_error
 from facechain.node.api.base.parameters import path_hash
 from facechain.node.api.views.served_folder import ServedFolder, attachment_rule
-from facechain.node.image_store.attachment_status import AttachingBatch, recorded_bytes_max, withholds_image
+from facechain.node.image_store.attachment_status import AttachingBatch, recorded_bytes_max
 from facechain.node.image_store.label_status import parts_of
 
 from .bulk_uploads import held_objects
@@ -110,8 +110,8 @@ class AttachmentAccess:
         waiting = waiting_batches(self.context) if images else ()
 
         def decide(snapshot: ChainSnapshot) -> set[bytes]:
-            status = UploadPolicy(snapshot, waiting).status
-            closed = {item for item in images if withholds_image(status(item))}
+            status, rule = UploadPolicy(snapshot, waiting).status, attachment_rule(snapshot, self.objects)
+            closed = {item for item in images if rule.withholds_if_image(self.batch, item, status(item))}
             return closed.union(filter(self.objects.hides, images))
 
         return await self.context.reader.view(decide)

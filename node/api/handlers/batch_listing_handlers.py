@@ -34,7 +34,9 @@ from facechain.node.api.views.batch_listings import (
 )
 from facechain.node.api.views.batch_parts import parts_view
 from facechain.node.api.views.batch_versions import versions_view
+from facechain.node.api.views.blocks import JsonObject
 from facechain.node.api.views.decryption_key_grants import grants_view
+from facechain.node.api.views.served_folder import attachment_rule
 
 from .server_config_and_context import context_of, json_view
 
@@ -132,4 +134,14 @@ async def post_look_ups(request: web.Request) -> web.Response:
         raise bad_request("hashes", expected=f"a list of 1 to {HASHES_LOOKED_UP_MAX}", got=got)
     digests = [read_hash(text if isinstance(text, str) else "", "hashes") for text in hashes]
     search = search_of(context.node)
-    return await json_view(request, lambda snapshot: bulk_lookup_view(snapshot, digests, search))
+
+    def view(snapshot: ChainSnapshot) -> JsonObject:
+        answer = bulk_lookup_view(snapshot, digests, search)
+        if context.objects is not None:
+            rule = attachment_rule(snapshot, context.objects)
+            for digest, item in zip(digests, answer["images"], strict=True):
+                if batches := rule.batches_serving(digest):
+                    item["attached_by"] = [batch.hex() for batch in batches]
+        return answer
+
+    return await json_view(request, view)

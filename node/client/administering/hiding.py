@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import hashlib
+from contextlib import suppress
 from dataclasses import dataclass
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from facechain.media.dataset.given_up import given_up_marker
-from facechain.node.client.base.errors import NotFoundError
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import ClientError, NotFoundError, UsageError
 from facechain.node.client.submitting.batch_parts import all_parts
 from facechain.node.client.submitting.statement_signing import status_if_held
 
@@ -25,11 +29,38 @@ class HidingTarget:
 
 
 async def find_image(client: NodeApi, digest: bytes) -> HidingTarget:
-    """Return all registered files with this pixel hash or file hash. Raise NotFoundError if there is none."""
+    """Return all registered files with this pixel hash or file hash, or else the attachment with this hash.
+
+    Raises NotFoundError if there is none.
+    """
     files = {item.file_hash: None for item in await client.registrations(digest) if item.file_hash}
+    if not files and (await client.find([digest]))[0].attached_by:
+        files[digest] = None
     if not files:
-        raise NotFoundError(f"no registered image has the hash {digest.hex()}")
+        raise NotFoundError(f"no registered image or attachment has the hash {digest.hex()}")
     return HidingTarget(files=tuple(files))
+
+
+async def find_file(client: NodeApi, path: Path) -> HidingTarget:
+    """Return the registered files with the pixels of an image, and the file itself if a batch has attached it."""
+    from facechain.node.client.auditing.image.image_reading import open_image
+
+    digest = await in_thread(hash_of_file, path)
+    if not (await client.find([digest]))[0].attached_by:
+        opened = await in_thread(open_image, path)
+        return await find_image(client, opened.pixel_hash or opened.file_hash)
+    with suppress(ClientError):  # most attachments are no registered images
+        found = await find_image(client, (await in_thread(open_image, path)).pixel_hash or digest)
+        return HidingTarget(files=tuple(dict.fromkeys((digest, *found.files))))
+    return HidingTarget(files=(digest,))
+
+
+def hash_of_file(path: Path) -> bytes:
+    """Return the SHA-256 of a regular file. Raises UsageError for a folder, a pipe or a device."""
+    if not path.is_file():
+        raise UsageError(f"{path} is not a regular file", advice="name an image or an attachment")
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").digest()
 
 
 async def find_target(client: NodeApi, digest: bytes) -> HidingTarget:

@@ -86,6 +86,8 @@ class ImageStatus:
     """
     file_author: bytes | None = None
     """The key that first registered the image's file."""
+    attached_by: tuple[bytes, ...] = ()
+    """Some batches for which the node hands out the file with this hash as an attachment."""
 
     @classmethod
     def of(cls, fields: Fields) -> Self:
@@ -98,4 +100,5 @@ class ImageStatus:
             claims=fields.number("claims"),
             file_state=None if file is None else _FILE_STATES.get(file.text("state")),
             file_author=None if file is None else file.hash("author"),
+            attached_by=fields.hashes("attached_by") if "attached_by" in fields.content else (),
         )

@@ -7,7 +7,7 @@ guard against the author's own mistakes, so they take the node's word, and are s
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -15,15 +15,20 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.consensus.audit.model_terms import TERMS
+from facechain.consensus.payloads import ImageBatch
+from facechain.consensus.statement import Statement
 from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
 from facechain.media.dataset.file_list import FileList
 from facechain.media.dataset.image_groups import ImageGroup, counted_patterns, describe_groups, group_images
 from facechain.media.dataset.title import safe_title, title_in
 from facechain.media.errors import FileRejected
+from facechain.media.files.listed_paths import with_folders
+from facechain.media.system.command_lines import join_words
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.attachment_download import download_list
 from facechain.node.client.base.errors import CheckFailedError, ClientError
 from facechain.node.client.base.links import batch_link
+from facechain.node.client.base.responses import Fields
 from facechain.node.client.base.versions import newer_version
 from facechain.node.client.batch.published_folder import matching_names
 
@@ -42,6 +47,8 @@ IMAGES_LOOKED_UP: Final = 5
 """How many images of a folder are looked up, to find out whether its author has published it before."""
 PATTERNS_MAX: Final = 8
 """Most patterns in a suggested command."""
+PATHS_MAX: Final = 50
+"""Most paths in a suggested command. For more, the user puts in a pattern of the shell."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,6 +58,8 @@ class LikelyMistake:
     warning: str
     options: tuple[tuple[str, str], ...] = ()
     """The options of `submit`, with their values, that were probably meant. Empty if that cannot be guessed."""
+    is_asked_about: bool = True
+    """False for a mistake of an earlier version, which this batch is right to correct."""
 
 
 async def likely_mistakes(
@@ -157,7 +166,46 @@ async def _dropped_from_predecessor(
         with suppress(ClientError, FileRejected):  # the list may be erased
             files = FileList.of(await download_list(client, first, recorded))
             found += await in_thread(_formerly_attached, folder, files)
+    if folder.file_list is not None:
+        with suppress(ClientError):  # the node may have pruned the earlier version
+            found += await _still_claimed(client, first, folder, draft)
     return found
+
+
+async def _still_claimed(
+    client: NodeApi, first: bytes, folder: BatchFolder, draft: Draft
+) -> list[LikelyMistake]:
+    """Say how to end the claim about the images that the earlier version registers, and that this one attaches."""
+    claimed: set[bytes] = set()
+    for part in await all_parts(client, first) or (first,):
+        if isinstance(
+            payload := Statement.decode(await client.statement_bytes(part)).decode_payload(), ImageBatch
+        ):
+            withdrawals = Fields.of("withdrawals", await client.get(f"/v1/batches/{part.hex()}/withdrawals"))
+            gone = {*withdrawals.numbers("withdrawn"), *withdrawals.numbers("erased")}
+            claimed.update(
+                digest for at, digest in enumerate(payload.records.file_hashes()) if at not in gone
+            )
+    claimed.difference_update(folder.records.file_hashes())
+    attachments = FileList.of(folder.file_list or b"").attachments()
+    if not (paths := await in_thread(lambda: [file.path for file in attachments if file.digest in claimed])):
+        return []
+    with_faces = set(with_folders(folder.names))
+    targets = dict.fromkeys(str(folder.path / _highest_folder(path, with_faces)) for path in paths)
+    named = list(targets) if len(targets) <= PATHS_MAX else ["IMAGES"]
+    options = ["--keep-attached", "--reason", "not AI-generated", "--key", draft.key or "KEY"]
+    warning = (
+        f"this version attaches images that the earlier one still registers as AI-generated: "
+        f"{describe_groups(counted_patterns(group_images(paths)))}. To end that claim and keep this version whole, "
+        f"run `{join_words(['facechain', 'retract', *named, *options])}`"
+    )
+    return [LikelyMistake(warning=warning, is_asked_about=False)]
+
+
+def _highest_folder(path: str, with_faces: Collection[str]) -> str:
+    """Return the highest folder above a file that has no registered image, or else the file."""
+    above = ("/".join(path.split("/")[:depth]) for depth in range(1, path.count("/") + 1))
+    return next((name for name in above if name not in with_faces), path)
 
 
 async def _stated_terms(client: NodeApi, header: dict[str, Any]) -> str | None:

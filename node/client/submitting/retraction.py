@@ -5,17 +5,25 @@ The target is a batch of images, one image, or a stage (a recorded step in makin
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import sha256
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Retract
+from facechain.consensus.withhold_or_erase_requests import KEEP_ATTACHED_TAG
+from facechain.media.files.image_finder import each_image, join_names
 from facechain.node.client.base.asyncio_bridge import in_thread
-from facechain.node.client.base.errors import RefusedError, UsageError
+from facechain.node.client.base.errors import ClientError, NotFoundError, RefusedError, UsageError
+from facechain.node.client.batch.batch_rejection import BatchRejected
 
 from .batch_parts import target_parts
 from .lost_batches import note_withdrawal
-from .shared_images import DEFAULT_GUARD, LossGuard
+from .shared_images import BATCHES_NAMED_MAX, DEFAULT_GUARD, LossGuard
 from .withdrawal_targets import WithdrawalTarget, claims_of, is_administrator
 
 if TYPE_CHECKING:
@@ -35,8 +43,13 @@ async def plan_retractions(
     record: int | None,
     reason: str,
     guard: LossGuard = DEFAULT_GUARD,
+    keep_attached: bool = False,
 ) -> list[Retract]:
-    """Return the unsigned withdrawals of `target`: one for each part of a whole batch, and otherwise one."""
+    """Return the unsigned withdrawals of `target`: one for each part of a whole batch, and otherwise one.
+
+    With `keep_attached`, they ask nodes to go on serving the files as attachments of the author's batches.
+    """
+    reason += KEEP_ATTACHED_TAG if keep_attached else ""
     parts = await target_parts(client, outbox, target, allows_part=guard.force or record is not None)
     is_image = False
     if record is not None and target.digest in parts and not target.is_whole_batch:
@@ -50,8 +63,69 @@ async def plan_retractions(
         named, record = await find_retracted(client, target, key=key, record=record)
         parts, is_image = (named,), named != target.digest
     payloads = [await draft_retraction(client, outbox, part, record=record, reason=reason) for part in parts]
-    await guard.check(client, "withdraw", [(part, record) for part in parts], is_image=is_image)
+    further = await _attached_losses(client, [target.digest]) if is_image and not keep_attached else []
+    await guard.check(
+        client, "withdraw", [(part, record) for part in parts], is_image=is_image, further=further
+    )
     return payloads
+
+
+async def plan_image_retractions(
+    client: NodeApi,
+    outbox: Outbox,
+    paths: Sequence[Path],
+    *,
+    key: bytes,
+    reason: str,
+    guard: LossGuard = DEFAULT_GUARD,
+    keep_attached: bool = False,
+) -> list[Retract]:
+    """Return the unsigned withdrawals of these image files, and of the images in these folders and zip archives.
+
+    An image that is not registered, that is another key's or that is withdrawn already is skipped with a warning. So
+    an interrupted run can be repeated.
+
+    Raises:
+        NotFoundError: no image is left to withdraw.
+    """
+    reason += KEEP_ATTACHED_TAG if keep_attached else ""
+    is_admin = await is_administrator(client, key)
+    chosen, skipped = dict[tuple[bytes, int], bytes](), list[str]()
+    for name, digest in await in_thread(_hash_images, paths):
+        claims = await client.file_registrations(digest)
+        claim = next(
+            (item for item in claims if item.author == key), claims[0] if claims and is_admin else None
+        )
+        if claim is None or claim.batch is None or claim.record is None or claim.is_retracted:
+            skipped.append(name)
+        else:
+            chosen[claim.batch, claim.record] = digest
+    reasons = "not registered as these files by this key, or withdrawn already"
+    if not chosen:
+        raise NotFoundError(f"nothing is withdrawn, because the images are {reasons}: {join_names(skipped)}")
+    if skipped:
+        guard.on_warning(f"these images are skipped, because they are {reasons}: {join_names(skipped)}")
+    part, record = next(iter(chosen))
+    await draft_retraction(client, outbox, part, record=record, reason=reason)  # it checks the reason
+    further = [] if keep_attached else await _attached_losses(client, list(chosen.values()))
+    await guard.check(client, "withdraw", list(chosen), is_image=True, further=further)
+    return [Retract(target=part, record=record, reason=reason) for part, record in chosen]
+
+
+def _hash_images(paths: Sequence[Path]) -> list[tuple[str, bytes]]:
+    """Return the name and the file hash of each image in `paths`. Raises BatchRejected."""
+    return [(image.name, sha256(image.read())) for image in each_image(paths, error=BatchRejected)]
+
+
+async def _attached_losses(client: NodeApi, file_hashes: Sequence[bytes]) -> list[str]:
+    """Name the batches that attach these files, and would lose them too."""
+    counts = Counter[bytes]()
+    with suppress(ClientError):  # the withdrawal does not depend on this remark
+        counts.update(batch for image in await client.find(file_hashes) for batch in image.attached_by)
+    return [
+        f"batch {batch.hex()} would lose {count:,} of its attachments, unless it is yours and you add --keep-attached"
+        for batch, count in counts.most_common(BATCHES_NAMED_MAX)
+    ]
 
 
 async def send_retractions(
@@ -64,10 +138,11 @@ async def send_retractions(
     timeout_seconds: float,
 ) -> list[StatementStatus]:
     """Sign and send withdrawals, and return their statuses once all have `wait` confirmations."""
-    sent = []
-    for payload in payloads:
-        await in_thread(note_withdrawal, outbox, payload.target, is_whole=payload.record is None)
-        sent.append(await author.say(client, Kind.RETRACT, payload, wait=0, timeout=timeout_seconds))
+    for target, is_whole in {(payload.target, payload.record is None) for payload in payloads}:
+        await in_thread(note_withdrawal, outbox, target, is_whole=is_whole)
+    sent = [
+        await author.say(client, Kind.RETRACT, item, wait=0, timeout=timeout_seconds) for item in payloads
+    ]
     if not wait:
         return sent
     # A key's statements enter the chain in order, so only the wait for the last one takes time.

@@ -41,11 +41,18 @@ class LossGuard:
     """
 
     async def check(
-        self, client: NodeApi, action: Action, targets: Sequence[tuple[bytes, int | None]], *, is_image: bool
+        self,
+        client: NodeApi,
+        action: Action,
+        targets: Sequence[tuple[bytes, int | None]],
+        *,
+        is_image: bool,
+        further: Sequence[str] = (),
     ) -> list[str]:
         """Pass the warnings to `on_warning`, and return them. Each target is a part and a position, or None for all.
 
-        A user who names an image (`is_image`) wants it gone from every version, and is not refused.
+        A user who names an image (`is_image`) wants it gone from every version, and is not refused. `further`
+        has the warnings about losses that the caller has found.
 
         Raises:
             RefusedError: the target is a replaced version, and other batches would lose images.
@@ -61,6 +68,7 @@ class LossGuard:
                 raise
             warnings = [f"it is not known whether other batches lose images: {error.message}"]
             is_replaced = has_losses = False
+        warnings += further
         if is_replaced and not (is_image or self.force):
             raise RefusedError(
                 f"this batch was replaced by a newer version, and other batches need its images: {'; '.join(warnings)}",
@@ -69,7 +77,7 @@ class LossGuard:
             )
         for warning in warnings:
             self.on_warning(warning)
-        if has_losses:
+        if has_losses or further:
             self.before_loss(is_image or any(record is not None for _, record in targets))
         return warnings
 

@@ -55,6 +55,7 @@ async def already_public_warnings(client: NodeApi, folder: BatchFolder, chosen: 
     """
     try:
         found = await client.find(list(folder.records.pixel_hashes()))
+        files = await client.find(list(folder.records.file_hashes()))
     except (NotFoundError, RefusedError):  # release 0.1.0 has no bulk lookup
         return []
     shown = {
@@ -66,7 +67,12 @@ async def already_public_warnings(client: NodeApi, folder: BatchFolder, chosen: 
         earlier = None if item.file_state is None else shown.get(item.file_state)
         if earlier is not None and earlier.openness > chosen.openness:
             names.setdefault(earlier, []).append(_describe(folder, name))
-    return [ALREADY_PUBLIC[earlier].format(names=join_names(some)) for earlier, some in names.items()]
+    warnings = [ALREADY_PUBLIC[earlier].format(names=join_names(some)) for earlier, some in names.items()]
+    if attached := [
+        _describe(folder, name) for name, item in zip(folder.names, files, strict=False) if item.attached_by
+    ]:
+        warnings.append(f"already public as attachments of a published folder: {join_names(attached)}")
+    return warnings
 
 
 def _describe(folder: BatchFolder, name: str) -> str:

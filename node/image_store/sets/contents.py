@@ -183,7 +183,7 @@ class SetContents:
                 if batch.kind_of(line.digest) is not AttachmentKind.FILE_LIST or rule.hides(line.digest):
                     continue
                 # Only its bytes show whether a file is an image. Until they are here, its name decides.
-                if _is_named_as_image(line.path) and rule.withholds_if_image(line.digest):
+                if _is_named_as_image(line.path) and rule.withholds_if_image(batch, line.digest):
                     continue
                 missing.setdefault(line.digest, SoughtFile(digest=line.digest, size_bytes=line.size_bytes))
         present = sum(line.size_bytes > 0 for line in lines) - len(absent)

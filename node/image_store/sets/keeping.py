@@ -82,7 +82,8 @@ class SetKeeper:
             return
         with self._contents.rule() as rule:
             digests = [file.digest for file in files]
-            sources = rule.sources(self._batch, digests, set(filter(rule.withholds_if_image, digests)))
+            closed = {digest for digest in digests if rule.withholds_if_image(self._batch, digest)}
+            sources = rule.sources(self._batch, digests, closed)
         for some in in_requests(
             (file for file in files if file.digest in sources), lambda file: file.size_bytes
         ):
@@ -156,7 +157,7 @@ class SetKeeper:
                 item for item in digests if self._batch.kind_of(item) in kinds and not rule.hides(item)
             }
             images = (piece.digest for piece in pieces if self._is_image(piece))
-            return allowed - {digest for digest in images if rule.withholds_if_image(digest)}
+            return allowed - {digest for digest in images if rule.withholds_if_image(self._batch, digest)}
 
     def _is_image(self, piece: FilePiece) -> bool:
         if piece.offset:

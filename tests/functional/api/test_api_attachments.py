@@ -40,8 +40,8 @@ async def missing(node, batch, data):
     return list(json.loads(body)["missing"].values())
 
 
-def withdrawal(authors, batch, record=None):
-    return authors.builder.statement(SUBMITTER, Retract(target=batch.id, record=record, reason=""))
+def withdrawal(authors, batch, record=None, *, key=SUBMITTER):
+    return authors.builder.statement(key, Retract(target=batch.id, record=record, reason=""))
 
 
 async def test_only_listed_files_are_taken_and_pieces_survive_a_restart(tmp_path):
@@ -128,7 +128,7 @@ async def test_stranger_can_neither_erase_a_table_nor_take_a_withdrawn_one(tmp_p
             )
 
 
-async def test_later_registration_of_a_mask_decides_for_every_batch_that_attaches_it(tmp_path):
+async def test_later_registration_takes_a_mask_only_by_an_erasure_or_an_administrator(tmp_path):
     authors, masks = Authors(), PICTURES[1:5]
     files = [mask.data for mask in masks]
     async with live_node(tmp_path, authors.genesis) as node:
@@ -139,8 +139,11 @@ async def test_later_registration_of_a_mask_decides_for_every_batch_that_attache
         await authors.mine(node, authors.erasure(STRANGER, claim, 0), authors.erasure(ADMIN, claim, 1))
         await node.until(lambda: not on_disk(tmp_path, masks[1]))
         for batch in (first, await register(node, authors, SUBMITTER, PICTURES[5:], *files)):
-            assert [await put(node, batch, data) for data in files] == [403, 403, 200, 403]
-            assert [await get(node, batch, data) for data in files] == [404, 404, 200, 404]
+            assert [await put(node, batch, data) for data in files] == [403, 403, 200, 200]
+            assert [await get(node, batch, data) for data in files] == [404, 404, 200, 200]
+        for key, expected in ((STRANGER, 200), (ADMIN, 404)):
+            await authors.mine(node, withdrawal(authors, claim, 2, key=key))
+            assert await get(node, first, files[2]) == expected
         assert on_disk(tmp_path, masks[0]), "a stranger deletes nothing"
         await authors.mine(node, authors.erasure(ADMIN, claim, 0))
         await node.until(lambda: not on_disk(tmp_path, masks[0]))

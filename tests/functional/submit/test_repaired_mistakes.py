@@ -1,0 +1,87 @@
+"""A false claim can be ended without losing the file, and a stranger's registration takes no attachment."""
+
+import re
+import shlex
+
+import pytest
+
+from facechain.cli.main import run
+from facechain.node.image_store.operator_hidden import HiddenImages
+from facechain.node.keys.keystore import Keystore
+from facechain.node.settings.data_dir import DataDir
+from support.chain import PRODUCER
+from support.commands import failure, output
+from support.folder_trees import download_zip, image, read_tree, write_tree
+
+FACES = {"fake/0.png": image(0), "fake/1.png": image(1)}
+SET = FACES | {"real/a/0.png": image(5), "real/b/0.png": image(6), "fake/logo.png": image(7)}
+SIGNED = ("--key", "sam", "--wait", "1")
+PUBLISH = ("submit", "--batch", "ours", "--publish-folder", *SIGNED)
+CORRECTED = (*PUBLISH, "--attach", "real", "--attach", "logo.png")
+
+
+@pytest.fixture(autouse=True)
+def _in_a_folder(keeper, tmp_path, monkeypatch, data_dir):
+    monkeypatch.chdir(tmp_path)
+    write_tree("ours", SET)
+    Keystore(data_dir / "keys").add("other", PRODUCER, None)
+
+
+def result_of(capsys, path):
+    run(["audit", path, "--json"])
+    return re.search(r'"result": "(.*?)"', capsys.readouterr().out)[1]
+
+
+def test_printed_command_ends_the_claim_and_leaves_the_version_whole(capsys):
+    second = output(capsys, *CORRECTED, "--replaces", output(capsys, *PUBLISH, "--register", "*")["link"])
+    command = shlex.split(re.search("`facechain (.*)`", second["warnings"][0])[1])
+    assert command[:4] == ["retract", "ours/fake/logo.png", "ours/real", "--keep-attached"]
+    assert len(output(capsys, *command)["statements"]) == 3
+    assert [result_of(capsys, f"ours/{name}") for name in SET] == ["verified"] * 2 + ["withdrawn"] * 3
+    output(capsys, "fetch", second["link"], "--out", "theirs")
+    assert read_tree("theirs") == SET
+    assert SET.items() <= download_zip(second["batch"]).items()
+    code, error = failure(capsys, *command)
+    assert (code, "withdrawn already" in error) == (1, True)
+
+
+def test_version_after_the_withdrawal_may_attach_the_file_but_a_stranger_may_not(capsys):
+    first = output(capsys, *PUBLISH, "--register", "*")["link"]
+    output(
+        capsys, "retract", "ours/real", "ours/fake/logo.png", "--keep-attached", "--reason", "real", *SIGNED
+    )
+    second = output(capsys, *CORRECTED, "--replaces", first)
+    assert second["warnings"] == []
+    output(capsys, "fetch", second["link"], "--out", "theirs")
+    theirs = output(capsys, *CORRECTED, "--key", "other")
+    assert len(output(capsys, "fetch", theirs["link"], "--out", "copy", code=1)["missing_attachments"]) == 3
+
+
+@pytest.mark.parametrize("later", [("retract", "--reason", "a person"), ("erase",)])
+def test_any_other_withdrawal_or_erasure_stops_the_file(capsys, later):
+    second = output(capsys, *CORRECTED, "--replaces", output(capsys, *PUBLISH, "--register", "*")["link"])
+    output(capsys, "retract", "ours/fake/logo.png", "--keep-attached", "--reason", "a logo", *SIGNED)
+    assert run([*later, "ours/fake/logo.png", *SIGNED]) == 0
+    assert ("would lose 1 of its attachments" in capsys.readouterr().err) == (later[0] == "retract")
+    found = output(capsys, "fetch", second["link"], "--out", "theirs", code=1)
+    assert found["missing_attachments"] == ["fake/logo.png"]
+
+
+def test_private_registration_by_another_key_takes_nothing_and_is_told_so(capsys):
+    first = output(capsys, *CORRECTED)["link"]
+    theirs = output(capsys, "submit", "--batch", "ours/real", "--private", "--key", "other", "--wait", "1")
+    assert "already public as attachments" in theirs["warnings"][0]
+    write_tree("ours", {"README.md": b"Faces"})
+    for number, link in enumerate((first, output(capsys, *CORRECTED, "--replaces", first)["link"])):
+        output(capsys, "fetch", link, "--out", f"copy-{number}")
+
+
+@pytest.mark.parametrize("name", ["staff.csv", "real/a/0.png"])
+def test_operator_hides_one_attachment_and_shows_it_again(keeper, capsys, data_dir, name):
+    keeper.server._context.objects._hidden = HiddenImages(DataDir(root=data_dir).hidden_pictures)
+    write_tree("ours", {"staff.csv": b"salaries"})
+    link = output(capsys, *CORRECTED)["link"]
+    assert run(["node", "picture", "hide", f"ours/{name}"]) == 0
+    assert output(capsys, "fetch", link, "--out", "theirs", code=1)["missing_attachments"] == [name]
+    assert run(["node", "picture", "show", f"ours/{name}"]) == 0
+    output(capsys, "fetch", link, "--out", "theirs")
