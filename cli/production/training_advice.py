@@ -85,9 +85,15 @@ class TrainingAdvice:
         return f"to make faces, run `{join_words(['facechain', *words])}`"
 
     def _restart(self, plan: NextRun, how: str) -> str:
+        from facechain.gan.model.checkpoints import newest_state
+
         where = "again" if plan.start is None else f"from {plan.start}"
-        spent = "; its ε adds to what this run has spent" if self.config.privacy.active else ""
-        return f"start {where} {how}{spent}: run `{self._command(plan)}`"
+        remark = ""
+        if self.config.privacy.active:
+            remark = "; its ε adds to what this run has spent"
+        elif plan.start is None and newest_state(self.out) is not None:
+            remark = ", because no checkpoint is sound enough for --from"
+        return f"start {where} {how}{remark}: run `{self._command(plan)}`"
 
     def _command(self, plan: NextRun) -> str:
         from facechain.gan.data.identities import PeopleRule
