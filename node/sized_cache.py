@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import OrderedDict
+from collections.abc import Iterable
 from threading import Lock
 from typing import Generic, TypeVar
 
@@ -36,3 +37,14 @@ class SizedCache(Generic[K, V]):
                 self._used_bytes += size_bytes
             while self._used_bytes > self._limit_bytes:
                 self._used_bytes -= self._entries.popitem(last=False)[1][1]
+
+    def remove(self, keys: Iterable[K]) -> None:
+        """Drop those of these keys that are cached."""
+        with self._lock:
+            for key in keys:
+                if key in self._entries:
+                    self._used_bytes -= self._entries.pop(key)[1]
+
+    def cached_keys(self) -> list[K]:
+        with self._lock:
+            return list(self._entries)

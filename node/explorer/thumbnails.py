@@ -23,6 +23,7 @@ from facechain.node.api.base.parameters import path_hash
 from facechain.node.api.base.upload_decoding_queue import UploadDecoder
 from facechain.node.api.handlers.server_config_and_context import CONTEXT, context_of
 from facechain.node.image_store.regenerated_portraits import Portrait, RegeneratedPortraits
+from facechain.node.sized_cache import SizedCache
 from facechain.node.wire.session_rules import TokenBucket
 
 SIDE_PIXELS: Final = 256
@@ -77,8 +78,9 @@ class Thumbnails:
     """Generates thumbnails one at a time in a dedicated thread, and keeps them in an LRU cache."""
 
     kept_bytes: int = KEPT_BYTES
-    _kept: dict[bytes, Thumbnail] = field(default_factory=dict)
+    _kept: SizedCache[bytes, Thumbnail] = field(default_factory=lambda: SizedCache(0))
     _size: int = 0
+    """Unused. It keeps the places of the parameters that release 0.2.0 has."""
     _waiting: int = 0
     _thread: ThreadPoolExecutor = field(default_factory=lambda: ThreadPoolExecutor(1, "thumbnails"))
     _making: asyncio.Lock = field(default_factory=asyncio.Lock)
@@ -86,6 +88,9 @@ class Thumbnails:
     """The node's decoder for uploaded images, shared here so that only one large image is decoded at a time."""
     _drawing: asyncio.Lock = field(default_factory=asyncio.Lock)
     _draws: TokenBucket = field(default_factory=lambda: TokenBucket(PORTRAITS_PER_MINUTE, time.monotonic()))
+
+    def __post_init__(self) -> None:
+        self._kept = SizedCache(self.kept_bytes)
 
     async def get(
         self, objects: ImageFileStore, digest: bytes, fetched: bytes | None = None
@@ -98,15 +103,13 @@ class Thumbnails:
             ApiProblem: 503 `busy`, if too many requests are waiting.
         """
         loop = asyncio.get_running_loop()
-        kept = self._kept.pop(digest, None)
-        if kept is not None:
-            self._kept[digest] = kept  # mark as most recently used
+        if (kept := self._kept.get(digest)) is not None:
             is_held = fetched is not None or await loop.run_in_executor(None, objects.__contains__, digest)
             return kept if is_held else None
         with self._queued(WAITING_MAX):
             made = await self._make(objects, digest, fetched)
         if made is not None:
-            self._keep(digest, made)
+            self._kept.put(digest, made, len(made.data))
         return made
 
     async def draw(self, portraits: RegeneratedPortraits, portrait: Portrait) -> Thumbnail | None:
@@ -157,18 +160,9 @@ class Thumbnails:
             async with self.uploads.alone_if_large(data):
                 return await loop.run_in_executor(self._thread, make_thumbnail, data)
 
-    def _keep(self, digest: bytes, made: Thumbnail) -> None:
-        if digest not in self._kept:
-            self._size += len(made.data)
-        self._kept[digest] = made
-        while self._size > self.kept_bytes:
-            self._size -= len(self._kept.pop(next(iter(self._kept))).data)
-
     def forget(self, digests: Collection[bytes]) -> None:
         """Remove the thumbnails of erased files from the cache."""
-        for digest in digests:
-            if (kept := self._kept.pop(digest, None)) is not None:
-                self._size -= len(kept.data)
+        self._kept.remove(digests)
 
     def close(self) -> None:
         """Stop the thumbnail thread, cancelling queued work."""

@@ -40,7 +40,6 @@ class BucketFiles:
 
         The first byte of the file's hash selects the lock.
         """
-        self._next_page: str | None = None
 
     def __contains__(self, digest: bytes) -> bool:
         return self.index.state(digest) is ObjectState.STORED
@@ -81,9 +80,10 @@ class BucketFiles:
         deletions are carried out.
         """
         if not self.index.is_listed():
-            files, self._next_page = self.bucket.page(self._next_page)
+            files, next_page = self.bucket.page(self.index.next_page)
             self.index.add_listed(files)
-            if self._next_page is not None:
+            self.index.next_page = next_page
+            if next_page is not None:
                 return True
             self.index.mark_listed()
         unsettled = self.index.unsettled(FILES_PER_STEP)

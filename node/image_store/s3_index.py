@@ -1,12 +1,13 @@
 """Keeps a local SQLite list of the image files in a node's S3 bucket.
 
 With it, the node knows which files exist and how much space they use without asking S3. The list also records
-pending writes and deletions, so that they survive a crash or an outage. If it is missing, it is rebuilt by
+pending writes and deletions, so that they survive a crash or an outage. If it is missing or damaged, it is rebuilt by
 listing the bucket. It is thread-safe, and its calls do file I/O.
 """
 
 from __future__ import annotations
 
+import logging
 import sqlite3
 import threading
 import time
@@ -16,11 +17,14 @@ from enum import IntEnum
 from pathlib import Path
 from typing import Any, Final
 
+from facechain.node.sqlite_files import connect, delete_database, is_damage, start_writing, version_of
+
+VERSION: Final = 1
+"""The version of the tables. Releases up to 0.9.0 write the same tables, with the version 0."""
 HEAD_BYTES: Final = 16
 """Number of leading bytes of each file that the index keeps, enough to show whether the file is encrypted."""
 
 _SCHEMA: Final = """
-PRAGMA journal_mode = WAL;
 CREATE TABLE IF NOT EXISTS bucket (url TEXT NOT NULL, is_listed INTEGER NOT NULL);
 CREATE TABLE IF NOT EXISTS files (
     digest BLOB PRIMARY KEY, state INTEGER NOT NULL, size INTEGER NOT NULL, added_s REAL NOT NULL, head BLOB
@@ -51,6 +55,8 @@ COMMIT;
 The last one is needed because INSERT OR REPLACE runs no trigger for the row that it deletes.
 """
 
+_log = logging.getLogger(__name__)
+
 
 class ObjectState(IntEnum):
     """The state of an S3 object according to the local index."""
@@ -77,6 +83,8 @@ class BucketIndex:
         self._lock = threading.RLock()
         self._connection: sqlite3.Connection | None = None
         self._is_listed = False
+        self.next_page: str | None = None
+        """Where the listing of the bucket continues, while the index is incomplete."""
         self.count = 0
         self.size_bytes = 0
         self.changes = [0] * 256
@@ -189,16 +197,36 @@ class BucketIndex:
     def _transaction(self) -> Iterator[sqlite3.Connection]:
         with self._lock:
             try:
-                with self._connection or self._open() as database:
+                with self._connection or self._open_or_rebuild() as database:
                     yield database
             except sqlite3.Error as error:
                 self.close()  # the totals are read again when it is opened
-                raise OSError(
-                    f"{self._path.name}: {error}; if the file is damaged, stop the node and delete it"
-                ) from error
+                if is_damage(error):
+                    self._discard(error)
+                raise OSError(f"{self._path.name}: {error}") from error
+
+    def _open_or_rebuild(self) -> sqlite3.Connection:
+        try:
+            return self._open()
+        except sqlite3.Error as error:
+            if not is_damage(error):
+                raise
+            self.close()
+            self._discard(error)
+            return self._open()
+
+    def _discard(self, error: sqlite3.Error) -> None:
+        _log.warning("%s is damaged, so the bucket is listed again: %s", self._path, error)
+        delete_database(self._path)
+        self.next_page = None
 
     def _open(self) -> sqlite3.Connection:
-        self._connection = database = sqlite3.connect(self._path, check_same_thread=False)
+        self._connection = database = connect(self._path)
+        if (version := version_of(database)) > VERSION:
+            raise sqlite3.NotSupportedError("a newer release wrote it; stop the node and delete it")
+        start_writing(database, is_durable=True)
+        if version < VERSION:
+            database.execute(f"PRAGMA user_version = {VERSION}")
         database.executescript(_SCHEMA)
         if not database.execute("SELECT 1 FROM sqlite_master WHERE name = 'totals'").fetchone():
             database.executescript(_TOTALS)

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections import OrderedDict
 from collections.abc import Callable
 from functools import partial
 from typing import Final, TypeAlias, TypeVar
@@ -17,6 +16,7 @@ from typing import Final, TypeAlias, TypeVar
 from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.block import Block
 from facechain.node.keys.image_encryption import MAGIC, is_encrypted_image
+from facechain.node.sized_cache import SizedCache
 from facechain.node.store.errors import StoreError
 from facechain.node.sync.actions import PeerId
 from facechain.node.sync.byte_rate_limit import ByteAllowance
@@ -61,7 +61,7 @@ class ImageServer:
         """
         self._folders = folders
         self._block = block
-        self._lists: OrderedDict[bytes, _Listed] = OrderedDict()
+        self._lists = SizedCache[bytes, _Listed](LISTED_MAX)
         self._allowances: dict[PeerId, ByteAllowance] = {}
         self._reading = asyncio.Lock()
         self._last = (b"", b"")
@@ -117,14 +117,12 @@ class ImageServer:
         )
 
     def _files_of(self, block_hash: bytes) -> _Listed:
-        found = self._lists.pop(block_hash, None)
+        found = self._lists.get(block_hash)
         if found is None:
             block = self._block(block_hash)
             found = _NONE if block is None else (block_files(block.body), private_files(block.body))
-        if found[0]:
-            self._lists[block_hash] = found
-            while len(self._lists) > 1 and sum(len(files) for files, _ in self._lists.values()) > LISTED_MAX:
-                self._lists.popitem(last=False)
+            if found[0]:
+                self._lists.put(block_hash, found, min(len(found[0]), LISTED_MAX))
         return found
 
     async def files(self, peer: PeerId, message: GetFiles) -> Files:

@@ -18,6 +18,8 @@ from enum import IntEnum
 from pathlib import Path
 from typing import Any, Final
 
+from facechain.node.sqlite_files import connect, delete_database, is_damage, start_writing, version_of
+
 VERSION: Final = 1
 ROWS_PER_STEP: Final = 512
 """Maximum number of files in one query, and in one step of a scan of the list."""
@@ -51,7 +53,7 @@ CREATE TABLE IF NOT EXISTS mirrored_1 (batch BLOB PRIMARY KEY) WITHOUT ROWID;
 """
 """Release 0.8.0 has only `labels`, which it fills again by itself. It ignores other tables, so the version stays."""
 # Without recursive triggers, a row that INSERT OR REPLACE deletes would stay in the totals.
-_SETTINGS: Final = "PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA recursive_triggers = ON;"
+_SETTINGS: Final = "PRAGMA recursive_triggers = ON;"
 
 _log = logging.getLogger(__name__)
 
@@ -230,7 +232,7 @@ class UploadList:
                 self._on_error(error)
 
     def _on_error(self, error: sqlite3.Error) -> None:
-        if _is_damage(error):
+        if is_damage(error):
             self._recover(error)
         elif str(error) != self._last_error:
             self._last_error = str(error)
@@ -239,11 +241,10 @@ class UploadList:
     def _recover(self, error: Exception) -> None:
         """Replace a damaged list. After any other error, such as a full disk, keep the file and work in memory."""
         self._disconnect()
-        if self._path is not None and _is_damage(error):
+        if self._path is not None and is_damage(error):
             _log.warning("%s is damaged, so the uploads are listed again: %s", self._path, error)
             try:
-                for suffix in ("-wal", "-shm", ""):
-                    Path(f"{self._path}{suffix}").unlink(missing_ok=True)
+                delete_database(self._path)
                 self._connect(self._path)
             except (OSError, sqlite3.Error) as failure:
                 error = failure
@@ -254,11 +255,12 @@ class UploadList:
 
     def _connect(self, path: Path | None) -> None:
         self._disconnect()
-        self._database = database = sqlite3.connect(path or ":memory:", check_same_thread=False)
+        self._database = database = connect(path)
         weakref.finalize(self, database.close)  # a caller without a list file need not close its store
-        (version,) = database.execute("PRAGMA user_version").fetchone()
+        version = version_of(database)
         if version > VERSION:
             raise sqlite3.NotSupportedError("a newer release wrote it")
+        start_writing(database)
         database.executescript(_SETTINGS + ("" if version else _SCHEMA) + _ATTACHMENTS_SCHEMA)
         self._read_totals(database)
 
@@ -270,7 +272,3 @@ class UploadList:
     def _read_totals(self, database: sqlite3.Connection) -> None:
         row = database.execute("SELECT count, size, lost, is_complete FROM totals").fetchone()
         self.count, self.size_bytes, self.lost_count, self.is_complete = row[0], row[1], row[2], bool(row[3])
-
-
-def _is_damage(error: Exception) -> bool:
-    return getattr(error, "sqlite_errorname", "").startswith(("SQLITE_CORRUPT", "SQLITE_NOTADB"))

@@ -27,6 +27,7 @@ from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.image_records import Records
 from facechain.consensus.payloads import ImageBatch, Stage
 from facechain.consensus.statement import StatementHeader
+from facechain.node.sqlite_files import connect, delete_database, is_damage, start_writing, version_of
 from facechain.node.store.errors import StoreError
 
 from .chain_index import ChainReader, Place
@@ -63,6 +64,10 @@ class IndexIncomplete(StoreError):
         super().__init__("this node is still indexing its chain; try again in a minute")
 
 
+class _OtherFormatError(sqlite3.DatabaseError):
+    """The file is intact, but this release cannot use its tables."""
+
+
 class HasChain(Protocol):
     """A snapshot of the chain."""
 
@@ -91,12 +96,6 @@ def position_of(height: int, index: int = 0) -> int:
 def place_at(position: int) -> Place:
     """Undo `position_of`."""
     return Place(*divmod(position, 1 << _INDEX_BITS))
-
-
-def delete_index(path: Path) -> None:
-    """Delete the file of an index that is not open, so that it is built again."""
-    for suffix in ("-wal", "-shm", ""):
-        path.with_name(path.name + suffix).unlink(missing_ok=True)
 
 
 class BlockIndex:
@@ -278,18 +277,16 @@ class BlockIndex:
         if self._open is None:
             if self._path is not None:
                 self._path.touch(mode=0o600)
-            database = sqlite3.connect(
-                self._path or ":memory:", isolation_level=None, check_same_thread=False
-            )
+            database = connect(self._path, isolation_level=None)
             self._open = database, weakref.finalize(self, database.close)
-            database.executescript("PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;")
-            found = self._value("PRAGMA user_version")
+            start_writing(database)
+            found = version_of(database)
             if found in UPGRADED_FORMATS:
                 with self._transaction():
                     self._upgrade()
                     self._rows(f"PRAGMA user_version = {FORMAT}")
             elif found not in {0, FORMAT}:
-                raise sqlite3.DatabaseError(f"it has format {found}, and this release writes {FORMAT}")
+                raise _OtherFormatError(f"it has format {found}, and this release writes {FORMAT}")
             if not found:
                 schema = "".join(vars(kind).get("SCHEMA", "") for kind in type(self).__mro__)
                 database.executescript(f"BEGIN; {_SCHEMA} {schema} PRAGMA user_version = {FORMAT}; COMMIT;")
@@ -303,9 +300,9 @@ class BlockIndex:
     def _give_up(self, path: Path, error: Exception) -> None:
         """Delete a damaged file. If the fault is the disk's, leave the file and go on in memory."""
         self._close()
-        if type(error) is sqlite3.DatabaseError:
+        if is_damage(error) or isinstance(error, _OtherFormatError):
             with suppress(OSError):
-                delete_index(path)
+                delete_database(path)
                 _log.warning("the index %s is unusable, and is built again: %s", path, error)
                 return
         _log.warning("the index %s cannot be written, and is kept in memory until a restart: %s", path, error)

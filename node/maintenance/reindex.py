@@ -16,7 +16,6 @@ from facechain.consensus.params import Genesis
 from facechain.consensus.statement import Statement
 from facechain.consensus.validation import check_payload_hash
 from facechain.node.chain.active_chain import ChainState
-from facechain.node.index.block_index import delete_index
 from facechain.node.index.block_store import operator_refusals, write_operator_refusal, write_refused
 from facechain.node.index.chain_index import (
     BODY_DECODE_BYTES_MAX,
@@ -25,6 +24,7 @@ from facechain.node.index.chain_index import (
     TIP_KEY,
 )
 from facechain.node.settings.data_dir import CATALOGUE_FILE
+from facechain.node.sqlite_files import delete_database
 from facechain.node.store.errors import INTACT, StoreCorrupt
 from facechain.node.store.interface import Reader, Writer
 from facechain.node.store.lmdb_file_check import DATA_NAME, check_file, find_damage
@@ -90,7 +90,7 @@ def reindex(folder: Path, progress: Progress = silent) -> Reindexed:
             raise StoreCorrupt(folder / DATA_NAME, expected=INTACT, got=problem)
         with ReadOnlyStore.open(folder, oldest=OLDEST_SCHEMA) as source, source.read() as reader:
             check_known_versions(reader, folder)
-        delete_index(folder / CATALOGUE_FILE)
+        delete_database(folder / CATALOGUE_FILE)
         with (
             new_file(folder) as work,
             ReadOnlyStore.open(folder, oldest=OLDEST_SCHEMA) as source,

@@ -16,7 +16,6 @@ from pathlib import Path
 from typing import Final
 
 from facechain.media.files.atomic_write import sync_folder, write_file
-from facechain.node.index.block_index import delete_index
 from facechain.node.maintenance.errors import MaintenanceRefused
 from facechain.node.maintenance.open_store import require_store
 from facechain.node.maintenance.progress import Progress, silent
@@ -27,6 +26,7 @@ from facechain.node.mining.recent_peers import RecentPeers
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.genesis_file import read_genesis
 from facechain.node.settings.run_as_data_dir_owner import Access, access_to
+from facechain.node.sqlite_files import delete_database
 from facechain.node.store.catch_up_marker import CATCH_UP_NAME, mark_behind
 from facechain.node.store.instance_lock import InstanceLock
 from facechain.node.store.lmdb_file_check import DATA_NAME
@@ -145,7 +145,7 @@ def _put_back(
             )
             with (work / DATA_NAME).open("wb") as copy:
                 shutil.copyfileobj(data, copy)
-            delete_index(layout.catalogue)
+            delete_database(layout.catalogue)
             mark_behind(layout.store)  # this also syncs that deletion
         if genesis is not None:
             write_file(layout.genesis_file, genesis)

@@ -132,3 +132,11 @@ def test_the_saved_totals_of_a_bucket_follow_every_change(tmp_path):
             index.close()
             sizes = list(filter(None, map(index.size_of, FILES)))
             assert (index.count, index.size_bytes) == (len(sizes), sum(sizes))
+
+
+def test_damaged_list_of_a_bucket_is_started_again(tmp_path):
+    (tmp_path / "index").write_bytes(b"no database" * 1_000)
+    index = BucketIndex(tmp_path / "index", "s3://images")
+    index.add_listed([(bytes(32), 5)])
+    assert (index.is_listed(), index.size_bytes) == (False, 5)
+    index.close()

@@ -1,0 +1,42 @@
+"""Opens the SQLite files that a node can rebuild: the catalogue, the list of uploads and the list of a bucket.
+
+Each owner decides how to go on without its file. What counts as damage, and what is deleted then, is the same for all.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from pathlib import Path
+from typing import Final, Literal
+
+_DAMAGE: Final = ("SQLITE_CORRUPT", "SQLITE_NOTADB")
+
+
+def connect(
+    path: Path | None, *, isolation_level: Literal["DEFERRED"] | None = "DEFERRED"
+) -> sqlite3.Connection:
+    """Open a database for several threads, in memory if `path` is None. This changes nothing in the file."""
+    return sqlite3.connect(path or ":memory:", isolation_level=isolation_level, check_same_thread=False)
+
+
+def start_writing(database: sqlite3.Connection, *, is_durable: bool = False) -> None:
+    """Switch to a write-ahead log. Only a durable database syncs each transaction."""
+    database.executescript(
+        f"PRAGMA journal_mode = WAL; PRAGMA synchronous = {'FULL' if is_durable else 'NORMAL'};"
+    )
+
+
+def version_of(database: sqlite3.Connection) -> int:
+    """Return the version of a database's tables. It is 0 for a new file."""
+    return int(database.execute("PRAGMA user_version").fetchone()[0])
+
+
+def is_damage(error: Exception) -> bool:
+    """Return whether an error shows a damaged file. A full or read-only disk is no damage, and the file must stay."""
+    return getattr(error, "sqlite_errorname", "").startswith(_DAMAGE)
+
+
+def delete_database(path: Path) -> None:
+    """Delete a database that is not open, with its write-ahead log."""
+    for suffix in ("-wal", "-shm", ""):
+        path.with_name(path.name + suffix).unlink(missing_ok=True)
