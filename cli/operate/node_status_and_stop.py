@@ -8,37 +8,46 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from facechain.cli.common.options import api_option, data_dir_option, examples, json_option
-from facechain.cli.common.output import emit, facts, say
+from facechain.cli.common.output import columns, emit, facts, say
 from facechain.cli.errors import CheckFailedError, ExitCode, NotFoundError
 
 if TYPE_CHECKING:
     from facechain.node.settings.data_dir import DataDir
 
 STOP_SECONDS = 60.0
+NEWEST_BLOCKS = 10
+_DIGITS_SHOWN = 16
 
 
 @click.command(
     epilog=examples("facechain node status", "facechain node status --api http://192.0.2.1:7441 --json")
 )
+@click.option("--verbose", "-v", is_flag=True, help="Also list the newest blocks.")
 @api_option
 @data_dir_option
 @json_option
-def status(*, api: str, data_dir: DataDir, as_json: bool) -> int:
+def status(*, api: str, data_dir: DataDir, as_json: bool, verbose: bool = False) -> int:
     """Show the state of a running node.
 
     If something is wrong with the node, the command says what to do and exits with 2. It only warns of an old
     newest block and of missing files.
     """
     from facechain.node.client.base.api_tokens import ask_node
+    from facechain.node.client.base.newest_blocks import newest_blocks
     from facechain.node.maintenance.doctor_status_checks import examine_status
 
     content = dict(ask_node(api, data_dir, lambda client: client.status()).content)
+    if verbose:
+        content["newest_blocks"] = ask_node(
+            api, data_dir, lambda client: newest_blocks(client, NEWEST_BLOCKS)
+        )
     problems = status_problems(content)
     problems_json = [{"found": problem, "cure": remedy} for problem, remedy in problems]
     lines = [
         *facts(_status_rows(content)),
         *(f"problem: {problem}; {remedy}" for problem, remedy in problems),
         *(f"warning: {item.found}; {item.cure}" for item in examine_status(content) if item.cure),
+        *(_block_lines(content["newest_blocks"]) if verbose else ()),
     ]
     emit({**content, "problems": problems_json}, as_json=as_json, lines=lines)
     return ExitCode.FAILED if problems else ExitCode.OK
@@ -71,12 +80,32 @@ def status_problems(content: dict[str, Any]) -> list[tuple[str, str]]:
     return problems
 
 
+def _block_lines(blocks: list[dict[str, Any]]) -> list[str]:
+    rows = [
+        (
+            item["height"],
+            item["hash"][:_DIGITS_SHOWN],
+            item["nonce"],
+            item["producer"][:_DIGITS_SHOWN] if item["height"] else "genesis",
+            "pruned" if item["pruned"] else item["images"],
+        )
+        for item in blocks
+    ]
+    return [
+        "",
+        *columns(("HEIGHT", "HASH", "NONCE", "MINER", "IMAGES"), [tuple(map(str, row)) for row in rows]),
+    ]
+
+
 def _status_rows(content: dict[str, Any]) -> list[tuple[str, object]]:
+    from facechain.consensus.audit.not_found_reliability import NO_PEERS, why_cut_off
     from facechain.node.maintenance.doctor_set_checks import set_rows
 
     sync, pool = content["sync"], content["mempool"]
     behind = f"{sync['behind_by']} blocks behind" if sync["syncing"] else "up to date"
-    if content.get("stale_tip") and not sync["syncing"]:
+    if why_cut_off(content) == NO_PEERS:
+        behind = "but without a peer it cannot know of newer blocks"
+    elif content.get("stale_tip") and not sync["syncing"]:
         behind = "stalled"
     age = (content["now_ms"] - content["tip_time_ms"]) // 1_000
     dated = f"{timedelta(seconds=max(age, 0))} old"

@@ -102,12 +102,15 @@ class Search:
             yield text, "ask a node that keeps all records"
 
 
+NO_PEERS: Final = "has no peers"
+
+
 def why_cut_off(status: Mapping[str, Any]) -> str | None:
     """Return why the node with this JSON `status` may lack the newest blocks, such as "has no peers", or None."""
     if status.get("syncing"):
         return "is still fetching blocks"
     if status.get("peers") == 0 and not status.get("sole_producer"):
-        return "has no peers"
+        return NO_PEERS
     return "receives no new blocks" if status.get("stale_tip") else None
 
 

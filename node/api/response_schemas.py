@@ -318,10 +318,12 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             next_before=maybe(NUMBER),
             blocks=some(
                 record(
+                    "nonce",
                     height=NUMBER,
                     hash=HEX,
                     time_ms=NUMBER,
                     producer=HEX,
+                    nonce=NUMBER,
                     pruned=FLAG,
                     confirmations=NUMBER,
                     **_COUNTS,

@@ -41,7 +41,7 @@ from .network_activity import chain_activity, waiting_statements
 from .page_helpers import Page, as_page, network_page, node_url, peer_address, root_of, show_page
 from .portrait_check import add_portrait_checks, check_shown_portrait
 from .rendering import static_files
-from .search import FOUND_MAX, find, find_models, find_titles
+from .search import FOUND_MAX, find, find_models, find_titles, is_short_hash
 from .statement_page import LABELS, PAGE_MAX, statement
 from .thumbnails import add_thumbnails
 
@@ -246,7 +246,13 @@ async def search(request: web.Request) -> web.Response:
     asked = search_of(context.node)
     missing = await context.reader.view(lambda snapshot: judge_missing(snapshot, asked))
     response = await show_page(
-        request, "search.html", wanted=wanted, found=found, missing=missing, is_cut=len(found) >= FOUND_MAX
+        request,
+        "search.html",
+        wanted=wanted,
+        found=found,
+        missing=missing,
+        is_short_hash=is_short_hash(wanted),
+        is_cut=len(found) >= FOUND_MAX,
     )
     if not found:
         response.set_status(404)

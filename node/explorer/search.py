@@ -76,6 +76,12 @@ async def find(context: ApiContext, text: str) -> list[SearchResult]:
     return [SearchResult(kind="statement", name=group.hex()) for group in groups]
 
 
+def is_short_hash(text: str) -> bool:
+    """Return whether a search text is the start of a hash. Finding nothing for it says nothing about an image."""
+    digits = _HASH.fullmatch(text.lower().replace(" ", ""))
+    return digits is not None and len(digits[2]) < DIGITS
+
+
 def find_titles(snapshot: ChainSnapshot, text: str) -> list[SearchResult]:
     """Return the newest data sets that match the text and have one of its words in their title."""
     digits = _HASH.fullmatch(text.lower())

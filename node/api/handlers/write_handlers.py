@@ -9,8 +9,9 @@ from typing import Any, Final
 from aiohttp import web
 
 from facechain.consensus.base.encoding import as_bytes, as_list, unpack
-from facechain.consensus.base.errors import ConsensusError, DecodeError
+from facechain.consensus.base.errors import ConsensusError, DecodeError, RuleViolation
 from facechain.consensus.statement import Statement
+from facechain.consensus.validation import check_statement
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.error_responses import ApiProblem, problem_of
 from facechain.node.api.base.image_file_storage import storage_error
@@ -132,6 +133,9 @@ def _decode(data: bytes, limit: int) -> Item:
 
 async def _submit(context: ApiContext, items: Sequence[Item]) -> list[dict[str, Any] | ApiProblem]:
     """Add a request's statements to the mempool, and return a receipt or an error for each, in order."""
+    items = await context.reader.view(
+        lambda snapshot: [_checked_if_known(snapshot, context, item) for item in items]
+    )
     statements = [item for item in items if isinstance(item, Statement)]
     mined = await context.reader.view(lambda snapshot: _mined_receipts(snapshot, context, statements))
     offered = [item for item in statements if item.id not in mined]
@@ -153,6 +157,19 @@ async def _submit(context: ApiContext, items: Sequence[Item]) -> list[dict[str, 
     return [
         item if isinstance(item, ApiProblem) else mined.get(item.id) or by_item[id(item)] for item in items
     ]
+
+
+def _checked_if_known(snapshot: ChainSnapshot, context: ApiContext, item: Item) -> Item:
+    """Replace a forged copy of a known statement with its error. The id does not cover the signature."""
+    if isinstance(item, ApiProblem):
+        return item
+    if snapshot.chain.place_of(item.id) is None and context.node.pool.get_by_id(item.id) is None:
+        return item
+    try:
+        check_statement(item, context.node.chain.params, context.node.chain.network_id)
+    except RuleViolation as error:
+        return problem_of(error)
+    return item
 
 
 def _mined_receipts(

@@ -59,6 +59,7 @@ def block_summary(snapshot: ChainSnapshot, height: int) -> JsonObject:
         "hash": sealed.hash.hex(),
         "time_ms": sealed.header.time_ms,
         "producer": sealed.header.producer.hex(),
+        "nonce": sealed.header.nonce,
         "statements": 0 if counts is None else counts.statements,
         "images": 0 if counts is None else counts.images,
         "size_bytes": 0 if counts is None else counts.size_bytes,

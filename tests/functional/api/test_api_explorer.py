@@ -198,6 +198,12 @@ async def test_search_goes_to_whatever_is_named() -> None:
                 assert response.status == 200
         missing = await served.page(f"/search?q={seed('unknown').hex()}", status=404)
         assert "Nothing was found for" in missing
+        short = await served.page(f"/search?q={seed('unknown').hex()[:12]}", status=404)
+        assert ("all 64 digits" in short, "If it is an image" in short, "If it is an image" in missing) == (
+            True,
+            False,
+            True,
+        )
         assert "&lt;script&gt;" in await served.page("/search?q=%3Cscript%3E", status=404)
         await served.page("/search?q=" + "a" * 201, status=400)
         assert "Type a height" in await served.page("/search")

@@ -72,12 +72,15 @@ async def test_wrong_sequence_is_409_and_names_the_right_one() -> None:
         assert (status, answer["error"]["code"], answer["error"]["expected"]) == (409, "bad-sequence", 1)
 
 
-async def test_bad_signature_is_422() -> None:
+async def test_bad_signature_is_422_also_for_a_waiting_or_mined_statement() -> None:
     async with serve() as served:
         statement = _batch(served.node)
         forged = replace(statement, signature=bytes(64))
-        status, answer, _ = await served.post(forged.encode())
-        assert (status, answer["error"]["code"]) == (422, "bad-signature")
+        for next_step in (lambda: served.post(statement.encode()), lambda: served.node.seal(2), None):
+            status, answer, _ = await served.post(forged.encode())
+            assert (status, answer["error"]["code"]) == (422, "bad-signature")
+            if next_step:
+                await next_step()
 
 
 async def test_oversized_statement_and_body_are_413() -> None:

@@ -20,9 +20,12 @@ def test_a_node_is_asked_examined_stopped_and_restored(tmp_path: Path) -> None:
     network = create_testnet(tmp_path / "network", count=1, mines=False)
     folder, copy = network.root / "node-1", tmp_path / "copy"
     with NodeProcess(folder, network.genesis_file) as node:
-        status = run_command("node", "status", "--api", node.api)
+        status = run_command("node", "status", "--api", node.api, "--verbose")
         assert status.returncode == 0, status.stderr
-        assert "0, up to date" in status.stdout
+        assert "0, but without a peer it cannot know" in status.stdout
+        *_, heading, row = map(str.split, status.stdout.splitlines())
+        assert heading == ["HEIGHT", "HASH", "NONCE", "MINER", "IMAGES"]
+        assert (row[0], row[1], row[3:]) == ("0", node.block_hash(0).hex()[:16], ["genesis", "0"])
         found = findings(folder)
         assert f"process {node.pid} is running, at height 0" in found["node"]["found"]
         assert found["peers"]["state"] == "warning"
