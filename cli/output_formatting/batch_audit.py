@@ -23,6 +23,7 @@ from .data_set_statements import (
     EXACT,
     FROM_LINK,
     HASHES_PROVEN,
+    LIST_REMOVED,
     ONLY_FROM_LINK,
     WITHDRAWALS_UNPROVEN,
     brief_proof_lines,
@@ -34,6 +35,7 @@ from .data_set_statements import (
     found_images_proven_briefly,
     label_lines,
     labels_text,
+    missing_list_lines,
     names_text,
     not_exact_line,
     proof_age_line,
@@ -48,7 +50,6 @@ _DIFFERENCES_SHOWN_MAX: Final = 200
 _NO_FILES: Final = (
     "The files were not compared. For that, audit the batch's folder, which `facechain fetch` downloads."
 )
-_NO_LIST: Final = "Incomplete: the author's file list is missing, so no path and no attachment was compared."
 _NO_LABELS: Final = f"Incomplete: the author's published labels, {PUBLISHED_LABELS_FILE}, are missing."
 
 
@@ -151,12 +152,15 @@ def _brief_reason(found: BatchAudit) -> str | None:
 
 def _list_lines(found: BatchAudit) -> Iterator[str]:
     """Yield what a file list confirms, and what the folder lacks of all that the author published."""
-    if found.lacks_file_list:
-        yield _NO_LIST
+    yield from missing_list_lines(found)
     if found.lacks_published_labels:
         yield _NO_LABELS
-    if found.attachments is not None and not (found.problems or found.is_subset or found.not_checked):
-        yield "Unchanged: every file has the path and the bytes that the author signed."
+    if found.attachments is not None and not (found.problems or found.is_subset):
+        if found.has_unknown_files:
+            yield "The listed files are as the author signed them, but the folder also has hidden files."
+        else:
+            which = "listed file" if found.not_checked else "file"
+            yield f"Unchanged: every {which} has the path and the bytes that the author signed."
     if count := found.attachments:
         which = "1 attachment was" if count == 1 else f"{count:,} attachments were"
         yield f"{which} compared by hash alone. Nothing is claimed about what they hold."
@@ -186,6 +190,8 @@ def _headline(found: BatchAudit) -> str:
         faults.append("the labels are not the registered ones")
     if found.card is not None and found.card.problems:
         faults.append("the card leads to data that was not checked")
+    if found.is_list_removed:
+        faults.append(LIST_REMOVED)
     is_unvouched = counts.pop(ImageProblem.UNVOUCHED, 0) or found.batch.result is Result.UNVOUCHED
     for kind, count in counts.items():
         what = (

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
+from facechain.media.dataset.layout import FETCHED_FILES, HASHES_FILE, PRODUCED_FILES, PUBLISHED_LABELS_FILE
+from facechain.media.files.file_names import SYSTEM_FOLDER_NAMES, is_litter
 from facechain.media.files.image_finder import SHOWN_MAX, join_names
+from facechain.media.files.listed_paths import OWN_FILES, OWN_LIST, OWN_PROOF
 from facechain.node.client.auditing.image.regenerator import NOT_SAMPLED
 
 from .audit import ONLY_A_CLAIM, offline_line
@@ -27,7 +31,13 @@ NOT_EXACT: Final = (
 )
 WITHDRAWALS_UNPROVEN: Final = "The proof does not rule out that single images were withdrawn."
 
+NO_LIST: Final = "Incomplete: the author's file list is missing, so no path and no attachment was compared."
+LIST_REMOVED: Final = f"{OWN_PROOF} is here, but its file list, {OWN_LIST}, is missing"
+RESTORE_THE_LIST: Final = "Fetch the batch into a new folder. To check only the images, pass --subset."
+
 _NAMES_CHARACTERS_MAX: Final = 50
+_NAMED_OF_A_KIND_MAX: Final = 2
+_OWN_NAMES: Final = frozenset({*FETCHED_FILES, *OWN_FILES, PUBLISHED_LABELS_FILE, HASHES_FILE})
 _SAME_PIXELS: Final = "this machine generated the same pixels from the registered seed"
 EXACT: Final = f"Proven: no image in this folder is a photograph. It has only what `fetch` writes, and for every image {_SAME_PIXELS}."
 HASHES_PROVEN: Final = f"Proven: for every registered pixel hash, {_SAME_PIXELS}."
@@ -77,16 +87,42 @@ def brief_proof_lines(found: BatchAudit | LooseAudit, *, proven: str | None) -> 
     yield from _limit_lines(found)
     files = found.not_checked
     labels = () if found.labels is None else found.labels.not_checked
-    parts = [_few_names(files, "file")] if files else []
+    parts = [_few_names(_by_kind(files), "file")] if files else []
     if labels:
         named = len(labels) == 1 and not files
         parts.append(f"the label {names_text(labels)}" if named else _counted(len(labels), "label"))
     if parts:
         yield f"Not checked: {', and '.join(parts)}."
     tables = () if found.labels is None else found.labels.not_compared
-    others = dict.fromkeys((*tables, *(found.not_compared if proven else ())))
-    if names := [name for name in others if name not in files]:
-        yield f"Not compared: {_few_names(names)}."
+    further = found.not_compared if proven else filter(_is_worth_naming, found.not_compared)
+    if names := [name for name in dict.fromkeys((*tables, *further)) if name not in files]:
+        yield f"Not compared: {_few_names(_by_kind(names))}."
+
+
+def _is_worth_naming(name: str) -> bool:
+    """Return whether a file is neither facechain's own nor a system's litter."""
+    file = posixpath.basename(name)
+    is_own = name in PRODUCED_FILES or file in _OWN_NAMES or file.endswith(".fcproof")
+    return not is_own and (not is_litter(file) or file.lower() in SYSTEM_FOLDER_NAMES)
+
+
+def _by_kind(names: Sequence[str]) -> list[str]:
+    """Replace the names of many files with one suffix by their number, as in `1,000 .cls files`. Large kinds come first."""
+    kinds: dict[str, list[str]] = {}
+    for name in names:
+        kinds.setdefault(posixpath.splitext(name)[1].lower(), []).append(name)
+    large = {suffix: files for suffix, files in kinds.items() if suffix and len(files) > _NAMED_OF_A_KIND_MAX}
+    counted = sorted(large, key=lambda suffix: -len(large[suffix]))
+    others = (name for name in names if posixpath.splitext(name)[1].lower() not in large)
+    return [*(f"{len(large[suffix]):,} {suffix} files" for suffix in counted), *others]
+
+
+def missing_list_lines(found: BatchAudit | LooseAudit) -> Iterator[str]:
+    """Yield that the author's file list was not compared, and what to do if that fails the audit."""
+    if found.lacks_file_list:
+        yield NO_LIST
+    if found.is_list_removed:
+        yield RESTORE_THE_LIST
 
 
 def not_exact_line(added: Sequence[str], why: str | None = None) -> str:

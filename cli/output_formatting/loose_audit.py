@@ -15,6 +15,7 @@ from facechain.node.client.base.errors import ExitCode
 from .audit import ONLY_A_CLAIM, batch_rows, brief_rows
 from .data_set_statements import (
     FROM_LINK,
+    LIST_REMOVED,
     ONLY_FROM_LINK,
     brief_proof_lines,
     cause_rows,
@@ -25,6 +26,7 @@ from .data_set_statements import (
     found_images_proven_briefly,
     label_lines,
     labels_text,
+    missing_list_lines,
     names_text,
     not_exact_line,
     proof_age_line,
@@ -53,6 +55,7 @@ def loose_json(found: LooseAudit) -> dict[str, Any]:
         "headline": _headline(found),
         "proven": found.is_proven,
         "exact": False,
+        "lacks_file_list": found.lacks_file_list,
         "network_from_link": any(share.network_from_link for share in found.shares),
         "images": found.images,
         "tried": found.tried,
@@ -90,6 +93,7 @@ def loose_lines(found: LooseAudit) -> list[str]:
     lines += [
         *proof_lines(found, proven=found_images_proven(found) if found.is_proven else None),
         *label_lines(found.labels),
+        *missing_list_lines(found),
     ]
     if found.exit_code is ExitCode.UNVOUCHED and not found.network_trusted:
         lines.append("What to do: give the network that you trust with --trust-network")
@@ -123,6 +127,7 @@ def brief_loose_lines(found: LooseAudit, *, is_offline: bool) -> list[str]:
                 [name for name in (*found.not_checked, *found.not_compared) if name not in FETCHED_FILES]
             )
         )
+    lines += missing_list_lines(found)
     only = found.shares[0] if len(found.shares) == 1 else None
     if partial := sum(not share.is_complete for share in found.shares):
         of_several = f"Incomplete: images are missing from {partial:,} of the {len(found.shares):,} batches."
@@ -159,6 +164,8 @@ def _headline(found: LooseAudit) -> str:
         faults.append("the labels are not the registered ones")
     if found.card.problems:
         faults.append("the card leads to data that was not checked")
+    if found.is_list_removed:
+        faults.append(LIST_REMOVED)
     if unchecked := found.failures.get("unproven"):
         faults.append(unchecked_text(len(unchecked), found.not_tried))
     if faults:

@@ -24,6 +24,7 @@ from facechain.node.client.auditing.data_set.subjects import BatchIds, may_be_ba
 from facechain.node.client.base.errors import NotFoundError, UnreachableError
 from facechain.node.client.base.hash_parsing import hash_unless_file, parse_short_id
 
+from .data_set_options import expected_batch
 from .next_commands import NextCommands
 
 if TYPE_CHECKING:
@@ -197,7 +198,10 @@ class AuditRun:
             is_node_named=is_api_named(self.api),
             is_network_named=self.trust_network is not None,
         )
-        return Auditor(trust=trust, policy=self.policy, subset=self.subset, listener=listener)
+        expected = expected_batch(None, self.trust_network)
+        return Auditor(
+            trust=trust, policy=self.policy, subset=self.subset, listener=listener, expected=expected
+        )
 
     def _run(
         self, work: Callable[[Auditor], Awaitable[ResultT]], output: AuditOutput, *, prints_every_image: bool

@@ -15,6 +15,7 @@ from facechain.cli.output_formatting.bulk_audit_lines import (
     RegenerationCounts,
     ResultRow,
     json_line,
+    printable_name,
     row_of,
     summary,
     summary_line,
@@ -134,6 +135,9 @@ class AuditOutput(AuditListener):
             self.add_single(item)
         elif self.has_lines or self.prints_every_image or (is_loose_file and self.prints_loose_files):
             self.add(item)
+
+    def other_batch(self, text: str) -> None:
+        (say if self._as_json else show)(f"Caution: {printable_name(text)}.")
 
     def note(self, text: str) -> None:
         say(f"note: {text}")

@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 import click
 
 from facechain.cli.errors import UsageError
+
+if TYPE_CHECKING:
+    from facechain.node.client.auditing.data_set.expected_batch import ExpectedBatch
 
 subset_option = click.option(
     "--subset",
@@ -24,3 +29,16 @@ def exact_choice(regenerate: bool | None, *, exact: bool) -> bool | None:  # noq
     if exact and regenerate is False:
         raise UsageError("--exact generates every image again", advice="leave out --no-regenerate")
     return True if exact else regenerate
+
+
+def expected_batch(batch: str | None, network: str | None) -> ExpectedBatch | None:
+    """Return the batch that `--batch` requires, or else the one that a link in `--trust-network` names."""
+    from facechain.media.dataset.link import is_web_address
+    from facechain.node.client.auditing.data_set.expected_batch import ExpectedBatch
+    from facechain.node.client.base.links import read_link
+
+    if batch is not None:
+        return ExpectedBatch(link=read_link(batch), is_required=True)
+    if network is not None and is_web_address(network):
+        return ExpectedBatch(link=read_link(network), is_required=False)
+    return None

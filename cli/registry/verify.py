@@ -39,7 +39,7 @@ from facechain.node.client.auditing.image.audit import Audit, Result
 from facechain.node.client.auditing.trust.trust_store import trust_store
 
 from .audit_output import AuditOutput
-from .data_set_options import exact_choice, exact_option, subset_option
+from .data_set_options import exact_choice, exact_option, expected_batch, subset_option
 from .next_commands import NextCommands
 
 if TYPE_CHECKING:
@@ -54,6 +54,7 @@ _HEIGHT_OF_ROLES: Final = "--height applies only to a role proof, and this is th
     sections={
         USUAL: [
             "--network",
+            "--batch",
             "--regenerate",
             "--no-regenerate",
             "--subset",
@@ -100,6 +101,12 @@ _HEIGHT_OF_ROLES: Final = "--height applies only to a role proof, and this is th
     metavar="FILE",
     help="For a detection result: certificates, in PEM, of authorities whose signers you trust. Repeatable.",
 )
+@click.option(
+    "--batch",
+    metavar="LINK",
+    help="For a data set: fail unless it is this link's batch, and no other one or other version. "
+    "The link's network is trusted, unless you name one.",
+)
 @subset_option
 @exact_option
 @regenerate_flags
@@ -126,6 +133,7 @@ def verify(
     subset: bool = False,
     exact: bool = False,
     means: RegenerationOptions | None = None,
+    batch: str | None = None,
 ) -> int:
     """Check a proof file or a signed result offline.
 
@@ -136,7 +144,7 @@ def verify(
     either a checkpoint in the proof or headers of your own.
 
     Exit codes: 0 verified (or: the key had the role), 1 proven not to be registered (or: the key did not have
-    the role), 2 the proof is invalid, 3 wrong usage, 7 withdrawn or disputed, 8 you have no trust anchor, or
+    the role), 2 the proof is invalid or for another batch, 3 wrong usage, 7 withdrawn or disputed, 8 you have no trust anchor, or
     --regenerate could not check an image.
 
     PROOF may also be a signed result from a node's page /detect or from POST /v1/detect; IMAGE is then
@@ -145,6 +153,8 @@ def verify(
     """
     choice = exact_choice(regenerate_choice(regenerate=regenerate, no_regenerate=no_regenerate), exact=exact)
     is_data_set = _is_data_set(image, proof)
+    if batch is not None and not is_data_set:
+        raise UsageError("--batch needs a data set and the proof of its batch", advice="leave it out")
     if not (is_data_set or choice or more) and (files := _result_and_image(image, proof)):
         return _verify_result(*files, signer, trust, as_json=as_json)
     trusted = trusted_network(network, data_dir)
@@ -160,6 +170,7 @@ def verify(
             regenerate=choice,
             policy=None if means is None else regeneration_policy(means, regenerate=choice),
             subset=subset,
+            expected=expected_batch(batch, network),
             network=None if network is None else named,
             headers=headers,
             data_dir=data_dir.root,

@@ -165,6 +165,10 @@ class Contents:
             sorted({system_prefix_of(name) for name in (*self.names, *self._closed)} - with_images - {""})
         )
 
+    def closed_folders(self) -> list[str]:
+        """Return the hidden folders that cannot be read, apart from a system's own, such as `lost+found`."""
+        return [name for name in self._closed if not is_litter(name)]
+
     def is_in_shard(self, name: str) -> bool:
         """Return whether a file is inside a tar archive."""
         return self._is_in_tar or _IN_TAR.search(name) is not None
@@ -250,7 +254,7 @@ class Contents:
     def _sort_files(self) -> list[str]:
         """Put each file on its list, and return the Parquet and Arrow files."""
         columnar: list[str] = []
-        self.not_checked |= {name: "it cannot be read" for name in self._closed if not is_litter(name)}
+        self.not_checked |= dict.fromkeys(self.closed_folders(), "it cannot be read")
         lists = {
             FileKind.OTHER_IMAGE: self.other_images,
             FileKind.COLUMNAR: columnar,

@@ -272,9 +272,11 @@ class ZipSource:
                 continue
             if name.endswith("/"):
                 continue
+            # An audit must see each file where it is unpacked: `./a` and `a` are one path.
+            key = _unpacked_path(name) if with_hidden else name
             if not lenient:
-                self._check(member, name)
-            self._members[f"{len(self._members)}\0{name}" if name in self._members else name] = member
+                self._check(member, key)
+            self._members[f"{len(self._members)}\0{key}" if key in self._members else key] = member
             check_count(path, len(self._members), error)
         self.names = tuple(self._members)
         self.litter = tuple(sorted(litter))
@@ -339,6 +341,13 @@ class ZipSource:
 
     def describe(self, name: str) -> str:
         return f"{self._path}/{self.path_of(name)[:NAME_SHOWN_MAX]}"
+
+
+def _unpacked_path(name: str) -> str:
+    """Drop the empty and `.` components of a path. One that leads out of the archive stays, so that it is refused."""
+    if LEADS_OUT.search(name):
+        return name
+    return "/".join(part for part in name.split("/") if part not in {"", "."}) or name
 
 
 class SubSource:

@@ -140,6 +140,17 @@ def test_claim_counts_from_a_successor_until_it_is_disputed_and_never_from_anoth
     assert later(keeper, first) == []
 
 
+def test_old_link_does_not_lead_to_a_version_after_a_thiefs_rotation(publish, keeper):
+    first = publish(faces(1), "One")
+    stolen_at = len(keeper.node.chain.tree.active)
+    rotated = rotation(SUBMITTER, STRANGER, keeper.genesis.network_id)
+    keeper._call(keeper.node.submit([keeper.node.sign(SUBMITTER, rotated, sequence=2)]))
+    publish(faces(3), "Thief", first, "--key", "stranger", "--wait", "1")
+    assert later(keeper, first) == ["Thief"]
+    put(keeper, revoke(Role.SUBMITTER, SUBMITTER, suspect_since=stolen_at), key=ADMIN)
+    assert later(keeper, first) == []
+
+
 def test_withdrawn_version_does_not_count_but_leads_on(publish, keeper, capsys):
     folder = faces(1, 10)
     first = publish(folder, "One")

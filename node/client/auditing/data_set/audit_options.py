@@ -63,6 +63,9 @@ class AuditListener:
     def batch(self, found: BatchAudit) -> None:
         """Take the result for a batch folder, after those of its images."""
 
+    def other_batch(self, text: str) -> None:
+        """Take the message that a data set is not the batch of the user's link. It comes before any result."""
+
     def note(self, text: str) -> None:
         """Take a message for the user."""
 

@@ -18,6 +18,7 @@ from facechain.media.dataset.link import BatchLink
 from facechain.media.dataset.reader import Contents, DataSet, open_data_set, stem_of
 from facechain.media.errors import MissingPackageError
 from facechain.media.files.image_finder import join_names
+from facechain.media.files.listed_paths import OWN_LIST
 from facechain.node.client.auditing.image.regenerator import RegenerationPolicy
 from facechain.node.client.auditing.trust.cut_off import cut_off_warning
 from facechain.node.client.auditing.trust.node_and_network import NodeAndNetwork
@@ -37,6 +38,7 @@ from .batch_check import check_batch
 from .batch_download import BatchPruned, read_registered_batch, read_with_other_parts
 from .batch_proofs import ProofReader, choose_proof
 from .claimed_batch import find_folder_batch, named_in
+from .expected_batch import ExpectedBatch
 from .fetched_proofs import proofs_inside, with_images_in
 from .loose_check import LooseCheck
 from .results import DataSetAudit
@@ -64,13 +66,14 @@ class Auditor(AuditOptions):
     """
     proofs: Sequence[Path | bytes] = ()
     """The proof files that the user named, or their bytes."""
+    expected: ExpectedBatch | None = None
 
     async def audit_data_set(self, path: Path) -> DataSetAudit:
         """Audit a folder, an archive, or a Parquet or Arrow file.
 
         1. List every file, also the hidden ones and those in inner archives.
         2. Without a node, verify the proof files. With one, note which fetched batches they name.
-        3. Find the batch that each batch folder claims to be, and verify its registration.
+        3. Find the batch that each batch folder claims to be, verify its registration, and compare it with the link.
         4. Find out what the other files are, and read their tables, which may have labels for the batch folders.
         5. Check each batch folder as a whole: its images, its labels and its other files.
         6. Check each remaining image by its pixels, with its labels.
@@ -87,6 +90,7 @@ class Auditor(AuditOptions):
             fetched = await self._fetched_batches(data_set)
             # 3. Find the batches.
             found, unknown, rest = await self._find_batches(data_set, proofs)
+            proofs = self._compare_with_link(path, found, proofs)
             # 4. Sort the other files.
             if rest is not None:
                 await in_thread(rest.scan)
@@ -161,6 +165,21 @@ class Auditor(AuditOptions):
             trust=self.trust, given=self.proofs, headers=self.headers, on_proof=self.listener.proof
         ).read(data_set)
 
+    def _compare_with_link(
+        self, path: Path, found: Sequence[_Found], proofs: list[RegisteredBatch]
+    ) -> list[RegisteredBatch]:
+        """Report each batch folder that is not the expected batch, and return the proofs that count for other images."""
+        if (expected := self.expected) is None:
+            return proofs
+        own = list(filter(expected.matches, proofs))
+        claimed = [(folder.path, batch) for folder, batch, _ in found]
+        if not found and not (own and expected.is_required):
+            claimed = [(path, batch) for batch in proofs]
+        for place, batch in claimed:
+            if (text := expected.compare(place, batch)) is not None:
+                self.listener.other_batch(text)
+        return own if expected.is_required else proofs
+
     async def _fetched_batches(self, data_set: DataSet) -> list[RegisteredBatch]:
         """Return the fetched batches of other networks that the proof files of a data set without batch folders name.
 
@@ -196,6 +215,11 @@ class Auditor(AuditOptions):
         if len(proofs) == 1 and not data_set.batches and _has_layout_of(data_set, proofs[0]):
             return [await self._find_batch(data_set.only_batch(), proofs, is_only=True)], {}, None
         folders, rest = data_set.divide(data_set.batches)
+        if self.subset and self.trust.client is None:  # without its list, a folder has only images to compare
+            with_lists = (item for item in folders if not item.is_listed or OWN_LIST in item.names)
+            folders, rest = data_set.divide(
+                [item.location for item in with_lists if item.location is not None]
+            )
         found, unknown = [], {}
         for folder in folders:
             try:
@@ -293,13 +317,16 @@ def offline_auditor(
     data_dir: Path | None,
     listener: AuditListener,
     policy: RegenerationPolicy | None = None,
+    expected: ExpectedBatch | None = None,
 ) -> Auditor:
     """Return the auditor of `verify`, which asks no node. The arguments are those of `verify_data_set`.
 
     A `policy` takes the place of `regenerate`, and can run other generators than `portraits`.
     """
+    trust = NodeAndNetwork.offline(network, data_dir)
     return Auditor(
-        trust=NodeAndNetwork.offline(network, data_dir),
+        trust=trust if expected is None else trust.with_network_of(expected.link),
+        expected=expected,
         policy=policy or RegenerationPolicy(regenerate=regenerate),
         subset=subset,
         spares_plain_folders=False,
@@ -315,6 +342,7 @@ def verify_data_set(
     *,
     regenerate: bool | None = None,
     subset: bool = False,
+    batch: BatchLink | None = None,
     network: Path | str | None = None,
     headers: Path | None = None,
     data_dir: Path | None = None,
@@ -326,12 +354,15 @@ def verify_data_set(
     `proofs` has the proof files of its batches. Without any, those inside the data set are used. Unless a `network` is
     named, the one that `data_dir` remembers for a fetched batch is trusted for that batch's proof.
 
+    With `batch`, a link from `read_link`, the data set must be that batch, and no other one or other version.
+
     Raises:
         UsageError: a file is malformed, or a proof is lacking.
-        CheckFailedError: a proof or the headers are invalid, or belong to another network.
+        CheckFailedError: a proof or the headers are invalid, or belong to another network or another batch.
     """
     auditor = offline_auditor(
         proofs,
+        expected=None if batch is None else ExpectedBatch(link=batch, is_required=True),
         regenerate=regenerate,
         subset=subset,
         network=network,

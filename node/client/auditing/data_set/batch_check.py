@@ -33,7 +33,7 @@ from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import CheckFailedError, ClientError
 from facechain.node.client.base.versions import newer_version
 
-from .batch_proofs import ProofReader
+from .batch_proofs import ProofReader, lacks_own_list
 from .claimed_batch import is_misnamed
 from .exact_folder import with_exactness
 from .file_matching import BatchMatcher, Match, Stray, moved
@@ -177,6 +177,7 @@ class _BatchCheck:
             causes=files.causes(),
             is_misnamed=is_misnamed(contents, self._batch),
             lacks_file_list=recorded_list(self._batch.provenance) is not None,
+            is_list_removed=not self._options.subset and lacks_own_list(contents),
             lacks_published_labels=files.lacks_published_labels(labels),
         )
         proofs = ProofReader(trust=self._trust, headers=self._options.headers)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -16,14 +17,16 @@ from facechain.consensus.audit.batch_evidence import (
     RegisteredBatch,
     verify_batch,
 )
-from facechain.consensus.audit.batch_versions import version_key
+from facechain.consensus.audit.batch_versions import FILE_LIST_DETAIL, version_key
 from facechain.consensus.audit.combine_registrations import Result, result_of
 from facechain.consensus.audit.judgement import TrustAnchors
 from facechain.consensus.base.errors import ConsensusError, DecodeError
 from facechain.consensus.payloads import Stage
 from facechain.media.dataset.forms import holds_many
 from facechain.media.dataset.reader import open_data_set
+from facechain.media.errors import FileRejected
 from facechain.media.files.file_sources import read_path
+from facechain.media.files.listed_paths import OWN_PROOF
 from facechain.media.files.unreadable_forms import why_unreadable
 from facechain.node.client.auditing.image.bulk_audit import ImageProblem
 from facechain.node.client.auditing.image.proof_files import NoProof, Proof
@@ -127,14 +130,35 @@ def named_by(evidence: BatchEvidence) -> tuple[bytes, bytes] | None:
     genesis, statement = genesis_of(first), first.batch.statement
     if genesis is None or statement.header.batch is None:
         return None
-    is_version = False
-    for stage in (proof.statement for proof in first.statements):
-        if stage.id == statement.header.batch.clustering:
-            with suppress(DecodeError):
-                is_version = bool(version_key(Stage.decode(stage.payload).details))
+    is_version = bool(version_key(claimed_details(evidence)))
     return statement.id if len(
         evidence.parts
     ) == 1 or is_version else statement.header.batch.group, genesis.network_id
+
+
+def claimed_details(evidence: BatchEvidence) -> tuple[tuple[str, str], ...]:
+    """Return the details of the clustering stage in a proof that is not verified yet."""
+    first = evidence.parts[0].evidence
+    header = first.batch.statement.header.batch
+    for stage in (proof.statement for proof in first.statements):
+        if header is not None and stage.id == header.clustering:
+            with suppress(DecodeError):
+                return Stage.decode(stage.payload).details
+    return ()
+
+
+def lacks_own_list(contents: Contents) -> bool:
+    """Return whether files that were compared with no list have a `facechain.fcproof` of a batch with a file list.
+
+    `fetch` writes that file only together with the list, so the list was removed.
+    """
+    for name in contents.proof_files():
+        with suppress(FileRejected, DecodeError):
+            if posixpath.basename(name) == OWN_PROOF:
+                evidence = BatchEvidence.decode(contents.read(name, MAX_BATCH_PROOF_BYTES))
+                if FILE_LIST_DETAIL in dict(claimed_details(evidence)):
+                    return True
+    return False
 
 
 def merge_proofs(

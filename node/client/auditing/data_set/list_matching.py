@@ -6,6 +6,7 @@ hashed: whatever its name, it is never read as a card, a table, an archive or an
 
 from __future__ import annotations
 
+import re
 import unicodedata
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
@@ -18,7 +19,7 @@ from facechain.media.dataset.file_kinds import FileKind, kind_of
 from facechain.media.dataset.file_list import LIST_BYTES_MAX, FileList
 from facechain.media.dataset.reader import Entry
 from facechain.media.errors import FileRejected
-from facechain.media.files.file_names import is_system_file
+from facechain.media.files.file_names import is_litter, is_system_file
 from facechain.media.files.file_sources import HEAD_BYTES
 from facechain.media.files.listed_paths import OWN_CHECKSUMS, OWN_FILES, OWN_LIST, PATH_BYTES_MAX
 from facechain.media.files.unreadable_forms import POINTER, why_unreadable
@@ -47,6 +48,10 @@ _ADDED: Final = "this file is not on the author's list"
 _MISSING: Final = "this attachment is missing from the folder"
 _OTHER_PIXELS: Final = "this is the listed file, but it does not have the registered pixels"
 _HIDDEN_IMAGE: Final = "it is a hidden copy of a listed image, and some loaders read it"
+_BOOKKEEPING: Final = re.compile(
+    r"\.gitattributes|\.cache/huggingface/(?:\.gitignore|CACHEDIR\.TAG|.*\.(?:lock|metadata))", re.DOTALL
+)
+"""Matches the files that the Hugging Face Hub and its client add to every copy of a folder."""
 
 
 async def open_list_matcher(
@@ -167,6 +172,8 @@ class ListMatcher:
             for name in sorted(names)
             if not is_system_file(name) or self._is_image(name)
         }
+        others = (name for name in names if name not in digests)
+        self.contents.not_checked |= {name: "" for name in others if not is_litter(name.rpartition("/")[2])}
         if not digests:
             return {}
         listed = set(digests.values()).intersection(file.digest for file in self._files)
@@ -240,7 +247,8 @@ class ListMatcher:
             folder=self.contents.path,
             attachments=self._attachments,
             hidden=self.contents.hidden,
-            not_checked=tuple(self.contents.not_checked),
+            not_checked=self.contents.unchecked_files(closed := self.contents.closed_folders()),
+            has_unknown_files=not all(map(_BOOKKEEPING.fullmatch, (*self.contents.not_checked, *closed))),
             causes=self._causes,
             is_misnamed=is_misnamed(self.contents, self._batch),
             why_not_exact=NOT_EXACT,

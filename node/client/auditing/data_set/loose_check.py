@@ -32,6 +32,7 @@ from facechain.node.client.base.errors import CheckFailedError, ClientError, Exi
 
 from .batch_check import undecoded, with_problem
 from .batch_download import BatchPruned, read_registered_batch
+from .batch_proofs import lacks_own_list
 from .file_matching import OTHER_FORMAT, why_foreign
 from .image_stream import DecodedEntry, decode_entries, from_thread, with_audits
 from .label_comparison import Fit, LabelComparison
@@ -74,7 +75,8 @@ class LooseCheck:
         self._contents = contents
         self._proofs = proofs
         self._is_strict = is_strict
-        self._is_plain = not (is_strict or proofs) and contents.is_plain()
+        self._needs_list = not options.subset and lacks_own_list(contents)
+        self._is_plain = not (is_strict or proofs or self._needs_list) and contents.is_plain()
         self._is_list = self._is_plain and not options.listener.sums_up_plain_folders
         self._labels = LabelComparison(contents)
         self._parts = {
@@ -115,7 +117,7 @@ class LooseCheck:
             contents.tables.leading_out.clear()
         untied = (row.table.name for _, row in contents.tables.untied)
         labels = self._labels.result(problems=(), not_compared=untied, is_missing=False)
-        if labels.problems or card.problems:
+        if labels.problems or card.problems or self._needs_list:
             self._codes.add(ExitCode.FAILED)
         return LooseAudit(
             path=contents.path,
@@ -136,6 +138,7 @@ class LooseCheck:
             unnamed_parts=unnamed,
             exit_code=ExitCode(most_severe_code(self._codes)),
             is_plain=self._is_plain,
+            is_list_removed=self._needs_list,
         )
 
     def _entries(self) -> Iterator[Entry]:

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
+from facechain.consensus.audit.batch_versions import FILE_LIST_DETAIL
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.node.client.auditing.image.bulk_audit import ImageProblem
 from facechain.node.client.base.errors import ExitCode
@@ -127,6 +128,10 @@ class BatchAudit:
     is_exact_if_unpacked: bool = False
     lacks_file_list: bool = False
     """Whether the author signed a list of paths and attachments, and the folder was compared with none."""
+    has_unknown_files: bool = False
+    """Whether a folder with a file list has hidden files that are neither litter nor the Hub's bookkeeping."""
+    is_list_removed: bool = False
+    """Whether the folder also has `facechain.fcproof`, which comes only with that list. The audit fails then."""
     lacks_published_labels: bool = False
     """Whether the author published labels, and the folder does not have their file."""
     cut_off: str | None = None
@@ -151,7 +156,7 @@ class BatchAudit:
     def result(self) -> Result:
         """The most serious result of the batch, its labels and its images."""
         found = {self.batch.result, *(problem.result for problem in self.problems)}
-        if self._is_described_falsely:
+        if self._is_described_falsely or self.is_list_removed:
             found.add(Result.ALTERED)
         if self.labels is not None and self.labels.is_missing and not self.is_subset:
             found.add(Result.NOT_FOUND)
@@ -262,6 +267,15 @@ class LooseAudit:
     """Why files are foreign, unreadable or not checked, with the next step, by their paths."""
     is_plain: bool = False
     """Whether there are only image files, without tables of labels and without shards."""
+    is_list_removed: bool = False
+    """Whether there is a `facechain.fcproof` of a published folder without its file list. The audit fails then."""
+
+    @property
+    def lacks_file_list(self) -> bool:
+        """Whether an author signed a list of paths and attachments for these images. Loose ones are compared with none."""
+        return self.is_list_removed or any(
+            FILE_LIST_DETAIL in dict(share.batch.details) for share in self.shares
+        )
 
     @property
     def is_proven(self) -> bool:

@@ -102,6 +102,13 @@ class NodeAndNetwork:
         )
         return BatchNodes(self, self._in_turn(source), is_link=True)
 
+    def with_network_of(self, link: BatchLink) -> Self:
+        """Trust a link's network unless the user has named one. The caller must then accept no other batch than the link's."""
+        if self.is_network_named or link.network in {None, self.trusted}:
+            return self
+        source = BatchSource(batch=link.batch, node=link.node, network=link.network, is_from_link=True)
+        return replace(self, trusted=link.network, source=source)
+
     def recorded(self, batch: bytes, network: bytes | None) -> BatchSource | None:
         """Return the source from which a batch was fetched, or None if the user's own node and network apply."""
         source = self.fetched.find(batch, network)

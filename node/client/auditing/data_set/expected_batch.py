@@ -1,0 +1,55 @@
+"""Compares the batch that a data set proves to be with the one that the user's link names.
+
+Any key of a network can register a changed copy under the same title, and that copy verifies as a batch of its own.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from facechain.consensus.audit.batch_versions import predecessor_in, version_number
+from facechain.node.client.base.errors import CheckFailedError
+from facechain.node.client.base.hash_parsing import SHORT_ID_DIGITS
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from facechain.consensus.audit.batch_evidence import RegisteredBatch
+    from facechain.media.dataset.link import BatchLink
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ExpectedBatch:
+    """The batch that the user's link names."""
+
+    link: BatchLink
+    is_required: bool
+    """Whether another batch fails the check. Otherwise the link was given for its network, and the user is only told."""
+
+    def matches(self, batch: RegisteredBatch) -> bool:
+        """Return whether a verified batch is the link's, or a part of it."""
+        if self.link.network not in {None, batch.provenance.network_id}:
+            return False
+        if any(part.id == self.link.batch for part in batch.parts):
+            return True
+        # Versions with the same images share their group, whose id means the oldest registration.
+        return not batch.is_version and batch.provenance.header.group == self.link.batch
+
+    def compare(self, path: Path, batch: RegisteredBatch) -> str | None:
+        """Say that `path` has another batch than the link's, or return None. Raise CheckFailedError if `is_required`."""
+        if self.matches(batch):
+            return None
+        found = f"batch {_short(batch.id)}, registered by key {_short(batch.provenance.author)}"
+        if predecessor_in(batch.details) is not None:
+            found += f" as version {version_number(batch.details)} of a data set"
+        if self.link.network not in {None, batch.provenance.network_id}:
+            found += ", on another network"
+        text = f"{path} is not the link's batch {_short(self.link.batch)}, but {found}"
+        if self.is_required:
+            raise CheckFailedError(text, advice="get the link's batch with `facechain fetch LINK`")
+        return text
+
+
+def _short(digest: bytes) -> str:
+    return digest.hex()[:SHORT_ID_DIGITS]
