@@ -77,8 +77,8 @@ class AuditRun:
 
     def complete(self, audit: Audit) -> Audit:
         """Generate the image of a single audit again, and note whether the node is cut off."""
+        from facechain.node.client.auditing.image.audit import with_cut_off
         from facechain.node.client.auditing.image.regenerator import regenerate_one
-        from facechain.node.client.auditing.trust.cut_off import with_cut_off
 
         async def run(client: NodeApi) -> Audit:
             return await regenerate_one(client, await with_cut_off(client, audit), self.policy)

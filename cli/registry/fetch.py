@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from facechain.cli.common.options import (
+    ListOption,
     LongNameOption,
     api_option,
     data_dir_option,
@@ -53,6 +54,12 @@ if TYPE_CHECKING:
     help="Take only the first N images, and the remaining ones of their people.",
 )
 @click.option(
+    "--only",
+    cls=ListOption,
+    metavar="PATTERN",
+    help="Of a published folder, take only the files or folders that match, such as 'masks' or '*.csv'. Repeatable.",
+)
+@click.option(
     "--include-model",
     is_flag=True,
     help="Also get the generator's file, if its author has published it, and check its hash. It is not run.",
@@ -84,6 +91,7 @@ def fetch(
     proof: Path | None = None,
     verbose: bool = False,
     include_model: bool = False,
+    only: tuple[str, ...] = (),
 ) -> int:
     """Download a published batch as a data set, with its labels and card.
 
@@ -106,16 +114,15 @@ def fetch(
     from facechain.node.client.base.node_url import without_credentials
     from facechain.node.client.fetching.fetch import restore_batch
 
-    if include_model and proof is not None:
-        raise UsageError(
-            "--include-model needs a node, and --from asks none", advice="fetch the batch by its link"
-        )
+    if (include_model or only) and proof is not None:
+        option = "--include-model" if include_model else "--only"
+        raise UsageError(f"{option} needs a node, and --from asks none", advice="fetch the batch by its link")
     with bars() as progress:
         if batch_id is not None and proof is None:
             batch = read_link(batch_id) if is_web_address(batch_id) else batch_id
             with node_client(api, data_dir, trust_network) as node:
                 fetched = node.fetch(
-                    batch, out, count=count, include_model=include_model, on_progress=progress
+                    batch, out, count=count, only=only, include_model=include_model, on_progress=progress
                 )
             check = ["audit", str(fetched.path), *["--api", without_credentials(api)] * is_api_named(api)]
         elif batch_id is None and proof is not None:
@@ -132,6 +139,10 @@ def fetch(
     emit(fetched.to_json(), as_json=as_json, lines=lines + newer_version_lines(fetched.newer_version))
     _say_limits(fetched, is_offline=proof is not None)
     _say_how_to_complete(fetched)
+    if count is not None and not only and fetched.attachments:
+        say(
+            "--count limits only the images. To leave the attachments out, add a pattern for the images, as in --only '*.png'."
+        )
     if fetched.is_complete and not as_json:
         trust = [] if trust_network is None else ["--trust-network", trust_network]
         trust += ["--data-dir", str(data_dir.root)] * (not trust and is_typed("data_dir"))
@@ -140,7 +151,9 @@ def fetch(
 
 
 def _suggest_check(fetched: FetchedBatch, check: list[str]) -> None:
-    options = ["--regenerate"] * fetched.names_portraits + ["--subset"] * bool(fetched.not_requested)
+    options = ["--regenerate"] * fetched.names_portraits + ["--subset"] * bool(
+        fetched.not_requested or fetched.attachments_not_requested
+    )
     if fetched.model_file is not None:
         options += ["--regenerate", "--generator", str(fetched.path / fetched.model_file)]
     elif fetched.is_model_published:
@@ -221,7 +234,8 @@ def _facts(fetched: FetchedBatch, *, is_offline: bool) -> Iterator[tuple[str, ob
             fetched.generated,
             "from the seed" + ", because the node did not send them" * (not is_offline),
         ),
-        ("left out", fetched.not_requested, "beyond --count"),
+        ("left out", fetched.not_requested, "that --count or --only did not choose"),
+        ("left out", fetched.attachments_not_requested, "of the attachments, which --only did not choose"),
         (
             "kept",
             fetched.kept,

@@ -6,6 +6,8 @@ cannot be written on some systems is allowed, and its author is warned.
 
 from __future__ import annotations
 
+import fnmatch
+import os
 import re
 import unicodedata
 from collections.abc import Iterable, Iterator
@@ -69,6 +71,14 @@ def listed_folders(names: Iterable[str]) -> set[str]:
     marks = (OWN_REGISTRATION, OWN_LIST)
     found = (name.rpartition("/") for name in names if name.endswith(marks) and not is_system_file(name))
     return {folder + slash for folder, slash, file in found if file in marks}
+
+
+def paths_matching(paths: Iterable[str], pattern: str) -> list[str]:
+    """Return the paths that a user's pattern names, by themselves or through a folder above them, at any depth."""
+    plain = pattern.replace(os.sep, "/").removeprefix("./").strip("/")
+    forms = (f"*/{form}{below}" for form in (plain, plain.replace("**/", "")) for below in ("", "/*"))
+    rule = re.compile("|".join(map(fnmatch.translate, forms)))
+    return [path for path in paths if rule.match(f"/{path}")]
 
 
 def with_folders(paths: Iterable[str]) -> Iterator[str]:

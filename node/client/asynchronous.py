@@ -19,12 +19,11 @@ from facechain.media.files.temporary import temporary_folder
 from facechain.node.settings.data_dir import DataDir
 
 from .auditing.data_set.results import BatchAudit, DataSetAudit
-from .auditing.image.audit import Audit, audit_hash, audit_image
+from .auditing.image.audit import Audit, audit_hash, audit_image, with_cut_off
 from .auditing.image.bulk_audit import audit_each
 from .auditing.image.bulk_inputs import each_input, read_target
 from .auditing.image.image_reading import AuditedImage, open_image, read_image, read_image_file
 from .auditing.image.regenerator import RegenerationPolicy, regenerate_each, regenerate_one
-from .auditing.trust.cut_off import with_cut_off
 from .auditing.trust.trust_store import TrustStore, read_network
 from .base.api_tokens import api_token
 from .base.asyncio_bridge import in_thread
@@ -370,6 +369,7 @@ class AsyncNodeClient:
         count: int | None = None,
         on_progress: Progress = lambda _step, _done, _total: None,
         include_model: bool = False,
+        only: Iterable[str] = (),
     ) -> FetchedBatch:
         """Download a published batch as a data set, and check each file against the chain. See `is_complete`.
 
@@ -385,6 +385,7 @@ class AsyncNodeClient:
                 Default: a folder in the current one that is named after the batch's title.
             count: take only this many images from the start, and the remaining ones of the last person.
             include_model: also get the generator's file, if its author has published it. It is not run.
+            only: of a published folder, take only the files or folders that match these patterns, such as `*.csv`.
             on_progress: called from other threads with the step's name, the count done and the total.
 
         Raises:
@@ -400,6 +401,7 @@ class AsyncNodeClient:
             folder,
             count=count,
             include_model=include_model,
+            only=(only,) if isinstance(only, str) else tuple(only),
             on_progress=on_progress,
         )
 

@@ -6,10 +6,11 @@ in bytes. The paths stay on disk: a download finds each by the offset of its lin
 
 from __future__ import annotations
 
+import posixpath
 import sys
 import threading
 from array import array
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import nullcontext
 from dataclasses import dataclass
@@ -32,6 +33,9 @@ K = TypeVar("K")
 V = TypeVar("V")
 
 SHOWN_FILES: Final = 200
+SHOWN_RARE_FILES: Final = 50
+"""So many further attachments are shown if their suffix is rare, so that thousands of masks do not hide the licence."""
+SHOWN_OF_A_KIND: Final = 5
 USUAL_COPIES: Final = 8
 """A file may have this many paths before further ones count against `EXTRA_COPY_BYTES_MAX`."""
 EXTRA_COPY_BYTES_MAX: Final = 4 * 2**30
@@ -52,7 +56,7 @@ class FolderOverview:
     summary: FolderSummary
     first: tuple[ListedFile, ...]
     attachments: tuple[ListedFile, ...]
-    """Like `first`, at most `SHOWN_FILES`."""
+    """The first `SHOWN_FILES`, and some later ones of other kinds."""
     readme: ListedFile | None
     fits_in_zip: bool
 
@@ -183,6 +187,7 @@ def _split(line: bytes) -> ListedFile:
 def _survey(files: FileList) -> tuple[FolderOverview, PackedFiles]:
     first, attachments, readmes = list[ListedFile](), list[ListedFile](), list[ListedFile]()
     images, attached = PackedFiles(), PackedFiles()
+    kinds = Counter[str]()
     extra_bytes = path_bytes = 0
 
     def noted() -> Iterator[ListedFile]:
@@ -194,8 +199,11 @@ def _survey(files: FileList) -> tuple[FolderOverview, PackedFiles]:
                 extra_bytes += file.size_bytes
             if len(first) < SHOWN_FILES:
                 first.append(file)
-            if not file.is_image and len(attachments) < SHOWN_FILES:
-                attachments.append(file)
+            if not file.is_image and len(attachments) < SHOWN_FILES + SHOWN_RARE_FILES:
+                kind = posixpath.splitext(file.path)[1]
+                if len(attachments) < SHOWN_FILES or kinds[kind] < SHOWN_OF_A_KIND:
+                    attachments.append(file)
+                    kinds[kind] += 1
             if not file.is_image and file.path.lower() in _README_NAMES:
                 readmes.append(file)
             yield file

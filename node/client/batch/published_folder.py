@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import fnmatch
 import os
-import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -23,6 +21,7 @@ from facechain.media.files.listed_paths import (
     clashing,
     illegal_on_windows,
     is_own_name,
+    paths_matching,
     why_unsafe,
     with_folders,
 )
@@ -124,10 +123,7 @@ def matching_names(
     """Return the files that a pattern names, by themselves or through a folder above them, at any depth."""
     found: set[str] = set()
     for pattern in patterns:
-        plain = pattern.replace(os.sep, "/").removeprefix("./").strip("/")
-        forms = (f"*/{form}{below}" for form in (plain, plain.replace("**/", "")) for below in ("", "/*"))
-        rule = re.compile("|".join(map(fnmatch.translate, forms)))
-        if not (matches := [name for name in names if rule.match(f"/{name}")]):
+        if not (matches := paths_matching(names, pattern)):
             raise BatchRejected(
                 f"{option} {pattern!r} matches no file in {path}",
                 advice="give a path inside that folder, in quotes, such as 'masks' or '*_seg.png'",

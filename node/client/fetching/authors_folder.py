@@ -6,7 +6,7 @@ Only the files `facechain.*` are added, at the top. Without the list, the images
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.media.dataset.attachments import RecordedFile, recorded_list
 from facechain.media.dataset.fetched_texts import listed_registration
-from facechain.media.dataset.file_list import LIST_BYTES_MAX, FileList
+from facechain.media.dataset.file_list import LIST_BYTES_MAX, FileList, ListedFile
 from facechain.media.dataset.layout import IMAGES, REGISTRATION_FILE
 from facechain.media.dataset.registration_file import read_registration, write_registration
 from facechain.media.errors import FileRejected
@@ -23,13 +23,24 @@ from facechain.media.files.bounded_read import read_file
 from facechain.media.files.file_names import is_litter
 from facechain.media.files.file_sources import FolderSource
 from facechain.media.files.image_finder import join_names
-from facechain.media.files.listed_paths import OWN_CHECKSUMS, OWN_FILES, OWN_LIST, OWN_REGISTRATION
+from facechain.media.files.listed_paths import (
+    OWN_CHECKSUMS,
+    OWN_FILES,
+    OWN_LIST,
+    OWN_REGISTRATION,
+    paths_matching,
+)
 from facechain.media.files.temporary import is_temporary
 from facechain.media.system.resources import free_bytes
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.attachment_download import download_list
-from facechain.node.client.base.errors import CheckFailedError, ClientError, RefusedError, UnreachableError
-from facechain.node.client.base.node_requests import NodeRefused
+from facechain.node.client.base.errors import (
+    CheckFailedError,
+    ClientError,
+    RefusedError,
+    UnreachableError,
+    UsageError,
+)
 
 from .data_set_files import create_folder
 from .fetch_nodes import FetchNodes, is_gone
@@ -79,7 +90,7 @@ async def find_authors_folder(
     if isinstance(data, ClientError):
         if isinstance(data, UnreachableError) or await in_thread(_has_other_files, folder, batch):
             raise data
-        if isinstance(data, NodeRefused) and is_gone(data):
+        if is_gone(data):
             return NoList(warning=f"the batch's file list was {data.code}, {_NUMBERED}")
         advice = "For those, fetch from the author's node into a new folder"
         return NoList(
@@ -137,6 +148,33 @@ class AuthorsFolder:
         self._paths = self._files.paths_in(batch)
         self._tree = TreeWriter(folder, batch.provenance.block_time_ms, self._files, written)
         self._warnings: list[str] = []
+        self._chosen: set[str] | None = None
+        """The paths that are wanted, unless all are."""
+        self._not_requested = 0
+
+    def choose(self, patterns: Sequence[str]) -> None:
+        """Take only the files that these patterns name. Raise UsageError if one names none."""
+        self._chosen = set()
+        for pattern in patterns:
+            if not (matches := paths_matching((file.path for file in self._files), pattern)):
+                tops = sorted({file.path.partition("/")[0] for file in self._files})
+                raise UsageError(
+                    f"--only {pattern!r} matches no file of the batch, whose top folder has {join_names(tops)}",
+                    advice="give a path inside the author's folder, in quotes, such as 'masks' or '*.csv'",
+                )
+            self._chosen.update(matches)
+
+    def is_chosen(self, path: str) -> bool:
+        """Return whether the caller has asked for a file."""
+        return self._chosen is None or path in self._chosen
+
+    def _wanted_attachments(self) -> Iterator[ListedFile]:
+        """Yield the chosen attachments, and those of earlier runs, so that they are checked and counted."""
+        return (
+            file
+            for file in self._files.attachments()
+            if self.is_chosen(file.path) or self._tree.exists(file.path)
+        )
 
     def claim(self, link: str | None, on_progress: Progress) -> None:
         """Prepare a new or empty folder, that of an earlier run, or one that matches the list. Refuse any other."""
@@ -182,13 +220,11 @@ class AuthorsFolder:
         )
 
     def image_files(
-        self, images: Sequence[BatchMember], on_progress: Progress, total: int
+        self, images: Sequence[BatchMember], on_count: Callable[[int], object]
     ) -> ListedImageFiles:
-        """Look which of the batch's `images` are there."""
+        """Look which of the batch's `images` are there. `on_count` is called with the number of finished ones."""
         paths = {image.stem: path for image, path in zip(images, self._paths, strict=True)}
-        return ListedImageFiles(
-            self._folder, lambda done: on_progress("fetch", done, total), self._tree, paths
-        )
+        return ListedImageFiles(self._folder, on_count, self._tree, paths)
 
     async def finish(
         self,
@@ -205,7 +241,7 @@ class AuthorsFolder:
             nodes, self._tree, lambda done: on_progress("attached bytes", done, total)
         )
         by_file = {image.record.file_hash: image for image in gone}
-        await attachments.gather(self._files.attachments, by_file)
+        await attachments.gather(self._wanted_attachments, by_file)
         for file in (file for file in attachments.gone if self._tree.exists(file.path)):
             if await nodes.confirm_gone(by_file[file.digest]):
                 await in_thread(images.remove_path, file.path, file.digest)
@@ -213,7 +249,11 @@ class AuthorsFolder:
                 images.undeleted.append(file.path)
         await in_thread(images.sync)
         absent = {images.name_of(image.stem) for image in (*gone, *unwanted)}
-        await in_thread(self._write_checksums, absent.union(file.path for file in attachments.gone))
+        left_out = await in_thread(self._attachments_left_out)
+        self._not_requested = len(left_out)
+        await in_thread(
+            self._write_checksums, absent.union(left_out, (file.path for file in attachments.gone))
+        )
         if images.not_written:
             self._warnings.append(
                 "these images were withdrawn or erased. Their files are yours and were not deleted, so delete them "
@@ -225,10 +265,14 @@ class AuthorsFolder:
             )
         return attachments
 
+    def _attachments_left_out(self) -> list[str]:
+        others = (file.path for file in self._files.attachments() if not self.is_chosen(file.path))
+        return [path for path in others if not self._tree.exists(path)]
+
     def _attachment_bytes(self) -> int:
         """Return the attachments' size, unless they would fill the disk. A list can name one file a million times."""
-        total, free = self._files.summary().attachment_bytes, free_bytes(self._folder)
-        lacking = (file.size_bytes for file in self._files.attachments() if not self._tree.exists(file.path))
+        total, free = sum(file.size_bytes for file in self._wanted_attachments()), free_bytes(self._folder)
+        lacking = (file.size_bytes for file in self._wanted_attachments() if not self._tree.exists(file.path))
         if free is not None and total > free and (needed := sum(lacking)) > free:
             raise RefusedError(
                 f"the batch's attachments need {needed:,} bytes, and the disk of {self._folder} has {free:,} free",
@@ -247,6 +291,7 @@ class AuthorsFolder:
         return replace(
             found,
             attachments=attachments.present,
+            attachments_not_requested=self._not_requested,
             missing_attachments=tuple(attachments.missing),
             unsupported_paths=unsupported,
             failed={path: reason for path, reason in failed.items() if path not in unsupported},

@@ -38,6 +38,7 @@ from facechain.node.client.auditing.data_set.batch_download import (
     read_with_other_parts,
 )
 from facechain.node.client.auditing.data_set.batch_proofs import ProofReader, merge_proofs
+from facechain.node.client.auditing.trust.batch_nodes import find_nodes
 from facechain.node.client.auditing.trust.node_and_network import NodeAndNetwork
 from facechain.node.client.base.asyncio_bridge import in_thread, run_offline
 from facechain.node.client.base.connection_errors import has_local_remedy
@@ -45,6 +46,7 @@ from facechain.node.client.base.errors import (
     CheckFailedError,
     ClientError,
     ExitCode,
+    NotFoundError,
     RefusedError,
     UnreachableError,
     UsageError,
@@ -53,7 +55,7 @@ from facechain.node.client.base.links import batch_link
 from facechain.node.client.base.node_url import without_credentials
 from facechain.node.client.base.versions import newer_version
 
-from .authors_folder import AuthorsFolder, find_authors_folder, holds_tree
+from .authors_folder import AuthorsFolder, NoList, find_authors_folder, holds_tree
 from .authors_labels import AuthorsLabels, gather_labels
 from .authors_model import with_model
 from .data_set_files import claim_folder, holds_fetched, save_texts
@@ -94,13 +96,14 @@ async def fetch_and_remember(
     count: int | None,
     on_progress: Progress,
     include_model: bool = False,
+    only: Sequence[str] = (),
 ) -> FetchedBatch:
     """Fetch the batch that a link or an id names; see `AsyncNodeClient.fetch`.
 
     A request whose connection is dropped is repeated a few times. If a node stays away or lacks files, the link's
     mirrors and the user's own node are asked, as the module `fetch_nodes` describes.
     """
-    candidates = await replace(trust, client=trust.node.persistent()).find(batch)
+    candidates = await find_nodes(replace(trust, client=trust.node.persistent()), batch)
     source, read = (
         candidates.source,
         read_with_other_parts if isinstance(batch, BatchLink) else read_registered_batch,
@@ -118,7 +121,9 @@ async def fetch_and_remember(
         return found
 
     nodes = FetchNodes(candidates, verify_at)
-    request = _Request(folder=folder, count=count, include_model=include_model, on_progress=on_progress)
+    request = _Request(
+        folder=folder, count=count, include_model=include_model, only=only, on_progress=on_progress
+    )
     try:
         async with candidates:
             fetched = await nodes.run(partial(_fetch, nodes, trust, source, request))
@@ -145,6 +150,7 @@ class _Request:
     count: int | None
     on_progress: Progress
     include_model: bool = False
+    only: Sequence[str] = ()
 
 
 async def _fetch(
@@ -168,6 +174,8 @@ async def _fetch(
         WrittenFiles(None if trust.data_dir is None else trust.data_dir.fetched, batch.id)
     ) as written:
         tree = await find_authors_folder(nodes, folder, written)
+        if request.only:
+            await in_thread(_choose, tree, request.only)
         claim = partial(tree.claim, on_progress=on_progress) if isinstance(tree, AuthorsFolder) else None
         await in_thread(_prepare, folder, batch, link, count, claim)
         # 3. Remember the source.
@@ -188,6 +196,21 @@ async def _fetch(
         )
     newer = await newer_version(nodes.client, batch.parts[0].id)
     return replace(fetched, warnings=(*fetched.warnings, *warnings), newer_version=newer)
+
+
+def _choose(tree: AuthorsFolder | NoList, patterns: Sequence[str]) -> None:
+    if isinstance(tree, AuthorsFolder):
+        tree.choose(patterns)
+    elif tree.is_missing:
+        raise NotFoundError(
+            "--only needs the author's paths, but no node sent the file list, or this folder was first fetched without it",
+            advice="fetch from the author's node into a new folder",
+        )
+    else:
+        raise UsageError(
+            "--only chooses among the paths of a published folder, and this batch is fetched as numbered images",
+            advice="to take only some of them, use --count",
+        )
 
 
 def _remember(trust: NodeAndNetwork, source: BatchSource) -> list[str]:
@@ -342,11 +365,11 @@ async def _fill_tree(
     images = await in_thread(lambda: list(batch.images()))
     gone = {image.stem: image for image in images if image.is_withdrawn or image.is_erased}
     remaining = [image for image in images if image.stem not in gone]
-    wanted = remaining[:count]
-    files, rest = (
-        await in_thread(tree.image_files, images, on_progress, len(wanted)),
-        remaining[len(wanted) :],
-    )
+    wanted: list[BatchMember] = []
+    files = await in_thread(tree.image_files, images, lambda done: on_progress("fetch", done, len(wanted)))
+    wanted += [image for image in remaining if tree.is_chosen(files.name_of(image.stem))][:count]
+    taken = {image.stem for image in wanted} if len(wanted) < len(remaining) else None
+    rest = [] if taken is None else [image for image in remaining if image.stem not in taken]
     wanted += (image for image in rest if image.stem in files.earlier)
     await _remove_gone(nodes, gone, files)
     saved = await _save_proof(folder / OWN_PROOF, batch, nodes.client)

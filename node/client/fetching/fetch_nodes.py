@@ -29,7 +29,7 @@ from facechain.node.client.base.errors import (
     RefusedError,
     UnreachableError,
 )
-from facechain.node.client.base.node_requests import NodeRefused, NotANode
+from facechain.node.client.base.node_requests import NotANode
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -210,7 +210,7 @@ class FetchNodes:
 
 def is_gone(error: ClientError) -> bool:
     """Return whether a node refused a file because it was withdrawn or erased."""
-    return isinstance(error, NodeRefused) and error.code in _GONE
+    return error.code in _GONE
 
 
 def _removed(batch: RegisteredBatch) -> set[tuple[bytes, int | None]]:

@@ -52,7 +52,9 @@ class FetchedBatch:
     """The registered columns that only the author has."""
     warnings: tuple[str, ...]
     not_requested: int = 0
-    """The number of images that were left out because only the first ones were asked for."""
+    """The number of images that were left out because only some were asked for."""
+    attachments_not_requested: int = 0
+    """The number of attachments that were left out for that reason."""
     awaits_checkpoint: bool = False
     """Whether no checkpoint covers the batch yet, so that other machines need headers to verify the folder's proof."""
     title: str | None = None
@@ -92,8 +94,9 @@ class FetchedBatch:
             return ExitCode.FAILED
         if len(self.withdrawn) == self.registered:
             return ExitCode.WITHDRAWN
+        is_empty = not self.images and not self.not_requested
         if self.registration is Result.VERIFIED and (
-            self.missing or self.missing_attachments or self.unsupported_paths or not self.images
+            self.missing or self.missing_attachments or self.unsupported_paths or is_empty
         ):
             return ExitCode.NOT_FOUND
         return self.registration.exit_code

@@ -20,6 +20,7 @@ from facechain.media.errors import MissingPackageError
 from facechain.media.files.image_finder import join_names
 from facechain.media.files.listed_paths import OWN_LIST
 from facechain.node.client.auditing.image.regenerator import RegenerationPolicy
+from facechain.node.client.auditing.trust.batch_nodes import BatchNodes, find_nodes, remembered_nodes
 from facechain.node.client.auditing.trust.cut_off import cut_off_warning
 from facechain.node.client.auditing.trust.node_and_network import NodeAndNetwork
 from facechain.node.client.base.asyncio_bridge import in_thread, run_offline
@@ -46,7 +47,6 @@ from .results import DataSetAudit
 if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import RegisteredBatch
     from facechain.node.client.auditing.image.bulk_audit import Audited
-    from facechain.node.client.auditing.trust.batch_nodes import BatchNodes
     from facechain.node.client.auditing.trust.fetched_batches import BatchSource
 
     from .results import BatchAudit
@@ -121,7 +121,7 @@ class Auditor(AuditOptions):
 
     async def audit_named(self, given: BatchLink | bytes | str) -> BatchAudit:
         """Audit the records of the batch that a link, an id or the start of an id names."""
-        nodes = await self.trust.find(given)
+        nodes = await find_nodes(self.trust, given)
 
         async def read(there: NodeAndNetwork) -> RegisteredBatch:
             if isinstance(given, BatchLink):
@@ -194,7 +194,7 @@ class Auditor(AuditOptions):
         batches = []
         for batch, network in await in_thread(with_images_in, contents, proofs):
             parts = [part.evidence.batch.statement.id for part in proofs[batch, network].parts]
-            nodes, read = await self.trust.remembered(batch, network), partial(_read_parts, parts)
+            nodes, read = await remembered_nodes(self.trust, batch, network), partial(_read_parts, parts)
             found, source = (
                 (await read(self.trust), None) if nodes is None else await self._read_at_first(nodes, read)
             )
@@ -243,7 +243,7 @@ class Auditor(AuditOptions):
             batch = await in_thread(partial(choose_proof, folder, proofs, is_only=is_only))
             return folder, batch, trust.of_proof(batch.id, batch.provenance.network_id).source
         named = await in_thread(named_in, folder)
-        nodes = None if named is None else await trust.remembered(named.batch, named.network_id)
+        nodes = None if named is None else await remembered_nodes(trust, named.batch, named.network_id)
         if nodes is not None:
             batch, source = await self._read_at_first(nodes, partial(_read_folders_batch, folder))
             # The folder's files can name the fetched batch and still lead to another one.

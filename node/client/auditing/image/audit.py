@@ -166,6 +166,13 @@ async def audit_image(
     return replace(found, likeness=likeness, lookup=lookup)
 
 
+async def with_cut_off(client: NodeApi, audit: Audit) -> Audit:
+    """Return the audit of one image with its `cut_off_warning`. An image that was not found has its own reasons."""
+    from facechain.node.client.auditing.trust.cut_off import cut_off_warning
+
+    return replace(audit, cut_off=await cut_off_warning(client)) if audit.claims else audit
+
+
 async def portable_proof(client: NodeApi, found: Audit) -> bytes | None:
     """Return a proof file for an audited image, if possible one that others can verify with only the genesis file.
 

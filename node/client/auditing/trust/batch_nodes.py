@@ -6,10 +6,14 @@ False evidence and withdrawals are answers, so they end the search. No node is c
 
 from __future__ import annotations
 
+import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final, Self, TypeVar
 
+from facechain.media.dataset.link import BatchLink
+from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.connection_errors import has_local_remedy
 from facechain.node.client.base.errors import (
     CheckFailedError,
@@ -17,12 +21,16 @@ from facechain.node.client.base.errors import (
     NotFoundError,
     RefusedError,
     UnreachableError,
+    UsageError,
 )
-from facechain.node.client.base.node_requests import NotANode
-from facechain.node.client.base.node_url import without_credentials
+from facechain.node.client.base.hash_parsing import parse_short_id
+from facechain.node.client.base.links import read_batch_id
+from facechain.node.client.base.node_requests import TOKEN_CODE, NotANode
+from facechain.node.client.base.node_url import API_VARIABLE, base_url, without_credentials
+
+from .fetched_batches import BatchSource
 
 if TYPE_CHECKING:
-    from .fetched_batches import BatchSource
     from .node_and_network import NodeAndNetwork
 
 ResultT = TypeVar("ResultT")
@@ -125,7 +133,7 @@ class BatchNodes:
         try:
             found = (await there.node.persistent().status()).network_id
         except ClientError as error:
-            is_refused = isinstance(error, RefusedError)
+            is_refused = error.code == TOKEN_CODE
             if source.node != self._trust.node.api and not (has_local_remedy(error) or _is_redirect(error)):
                 error.advice = (
                     "to send this node your token, name it with --api" if is_refused else _NAME_ANOTHER
@@ -139,6 +147,69 @@ class BatchNodes:
                 f"the node at {there.node.api} is on network {found.hex()}, and not on {source.network.hex()}"
             )
             self.drop(there, CheckFailedError(message, advice=_NAME_ANOTHER))
+
+
+async def find_nodes(trust: NodeAndNetwork, given: BatchLink | bytes | str) -> BatchNodes:
+    """Return the nodes to ask about the batch that a link, an id or the start of an id names."""
+    if isinstance(given, BatchLink):
+        return _of_link(trust, given)
+    start = parse_short_id(given) if isinstance(given, str) else None
+    if start is not None and not trust.is_node_named:
+        given = await in_thread(trust.fetched.complete, start, trust.trusted) or given
+    batch = await read_batch_id(trust.node, given)
+    # If the user has a network, an id means a batch there.
+    remembered = await remembered_nodes(trust, batch, trust.trusted)
+    own = BatchSource(batch=batch, node=trust.node.api, network=trust.trusted)
+    return remembered or BatchNodes(trust, [own], checks_network=False)
+
+
+def _of_link(trust: NodeAndNetwork, link: BatchLink) -> BatchNodes:
+    """Return the nodes of a link's batch. Raise RefusedError if the user named another network."""
+    network = link.network or trust.trusted
+    is_other_network = network != trust.trusted
+    if is_other_network and trust.is_network_named:
+        raise RefusedError(
+            f"the link is for network {(network or b'').hex()}, but you trust network {(trust.trusted or b'').hex()}",
+            advice="check the link and --trust-network",
+        )
+    source = BatchSource(
+        batch=link.batch,
+        node=trust.node.api if trust.is_node_named else base_url(link.node),
+        network=network,
+        is_from_link=is_other_network,
+        mirrors=link.mirrors,
+    )
+    return BatchNodes(trust, _in_turn(trust, source), is_link=True)
+
+
+async def remembered_nodes(trust: NodeAndNetwork, batch: bytes, network: bytes | None) -> BatchNodes | None:
+    """Return the nodes of the `recorded` source. On the user's own network, the user's own node comes first."""
+    source = await in_thread(trust.recorded, batch, network)
+    if source is None:
+        return None
+    return BatchNodes(trust, _in_turn(trust, source, prefers_own=source.network == trust.trusted))
+
+
+def _in_turn(trust: NodeAndNetwork, source: BatchSource, *, prefers_own: bool = False) -> list[BatchSource]:
+    """Return a source once for each node to try: its own, its mirrors, and the user's. `--api` allows only that one."""
+    own, nodes = trust.node.api, [source.node, *filter(_is_valid, source.mirrors)]
+    is_running = trust.data_dir is not None and trust.data_dir.run_file.exists()
+    has_node = is_running or bool(os.environ.get(API_VARIABLE))
+    if trust.is_node_named:
+        nodes = [own]
+    elif has_node and prefers_own:
+        nodes.insert(0, own)
+    elif has_node or source.network == trust.trusted:
+        nodes.append(own)
+    return [replace(source, node=node) for node in dict.fromkeys(nodes)]
+
+
+def _is_valid(url: str) -> bool:
+    try:
+        base_url(url)
+    except UsageError:
+        return False
+    return True
 
 
 def _address(there: NodeAndNetwork) -> str:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from facechain.consensus.audit.not_found_reliability import format_iso_time, why_cut_off
@@ -11,7 +10,6 @@ from facechain.node.client.base.errors import ClientError
 from facechain.node.client.base.responses import Fields
 
 if TYPE_CHECKING:
-    from facechain.node.client.auditing.image.audit import Audit
     from facechain.node.client.base.low_level_client import NodeApi
 
 
@@ -27,8 +25,3 @@ async def cut_off_warning(client: NodeApi | None) -> str | None:
                     "and does not cover later withdrawals"
                 )
     return None
-
-
-async def with_cut_off(client: NodeApi, audit: Audit) -> Audit:
-    """Return the audit of one image with its `cut_off_warning`. An image that was not found has its own reasons."""
-    return replace(audit, cut_off=await cut_off_warning(client)) if audit.claims else audit

@@ -10,7 +10,6 @@ Only the user's own node gets the user's token. The module `batch_nodes` goes on
 
 from __future__ import annotations
 
-import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
@@ -19,16 +18,11 @@ from pathlib import Path
 from typing import Self
 
 from facechain.media.dataset.link import BatchLink
-from facechain.node.client.base.asyncio_bridge import in_thread
-from facechain.node.client.base.errors import RefusedError, UsageError
-from facechain.node.client.base.hash_parsing import parse_short_id
-from facechain.node.client.base.links import read_batch_id
+from facechain.node.client.base.errors import UsageError
 from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.client.base.node_requests import COMMAND_PATIENCE_SECONDS
-from facechain.node.client.base.node_url import API_VARIABLE, base_url
 from facechain.node.settings.data_dir import DataDir
 
-from .batch_nodes import BatchNodes
 from .fetched_batches import BatchSource, FetchedBatches
 from .trust_store import TrustStore, read_network, trust_store
 
@@ -71,37 +65,6 @@ class NodeAndNetwork:
         """What `fetch` has remembered."""
         return FetchedBatches(None if self.data_dir is None else self.data_dir.fetched)
 
-    async def find(self, given: BatchLink | bytes | str) -> BatchNodes:
-        """Return the nodes to ask about the batch that a link, an id or the start of an id names."""
-        if isinstance(given, BatchLink):
-            return self._of_link(given)
-        start = parse_short_id(given) if isinstance(given, str) else None
-        if start is not None and not self.is_node_named:
-            given = await in_thread(self.fetched.complete, start, self.trusted) or given
-        batch = await read_batch_id(self.node, given)
-        # If the user has a network, an id means a batch there.
-        remembered = await self.remembered(batch, self.trusted)
-        own = BatchSource(batch=batch, node=self.node.api, network=self.trusted)
-        return remembered or BatchNodes(self, [own], checks_network=False)
-
-    def _of_link(self, link: BatchLink) -> BatchNodes:
-        """Return the nodes of a link's batch. Raise RefusedError if the user named another network."""
-        network = link.network or self.trusted
-        is_other_network = network != self.trusted
-        if is_other_network and self.is_network_named:
-            raise RefusedError(
-                f"the link is for network {(network or b'').hex()}, but you trust network {(self.trusted or b'').hex()}",
-                advice="check the link and --trust-network",
-            )
-        source = BatchSource(
-            batch=link.batch,
-            node=self.node.api if self.is_node_named else base_url(link.node),
-            network=network,
-            is_from_link=is_other_network,
-            mirrors=link.mirrors,
-        )
-        return BatchNodes(self, self._in_turn(source), is_link=True)
-
     def with_network_of(self, link: BatchLink) -> Self:
         """Trust a link's network unless the user has named one. The caller must then accept no other batch than the link's."""
         if self.is_network_named or link.network in {None, self.trusted}:
@@ -127,26 +90,6 @@ class NodeAndNetwork:
         source = self.recorded(batch, network)
         return self if source is None else replace(self, trusted=network, source=source)
 
-    async def remembered(self, batch: bytes, network: bytes | None) -> BatchNodes | None:
-        """Return the nodes of the `recorded` source. On the user's own network, the user's own node comes first."""
-        source = await in_thread(self.recorded, batch, network)
-        if source is None:
-            return None
-        return BatchNodes(self, self._in_turn(source, prefers_own=source.network == self.trusted))
-
-    def _in_turn(self, source: BatchSource, *, prefers_own: bool = False) -> list[BatchSource]:
-        """Return a source once for each node to try: its own, its mirrors, and the user's. `--api` allows only that one."""
-        own, nodes = self.node.api, [source.node, *filter(_is_valid, source.mirrors)]
-        is_running = self.data_dir is not None and self.data_dir.run_file.exists()
-        has_node = is_running or bool(os.environ.get(API_VARIABLE))
-        if self.is_node_named:
-            nodes = [own]
-        elif has_node and prefers_own:
-            nodes.insert(0, own)
-        elif has_node or source.network == self.trusted:
-            nodes.append(own)
-        return [replace(source, node=node) for node in dict.fromkeys(nodes)]
-
     @asynccontextmanager
     async def of(self, source: BatchSource | None) -> AsyncIterator[Self]:
         """Yield the node and the network of a source, which the caller must use for that one batch.
@@ -160,11 +103,3 @@ class NodeAndNetwork:
         else:
             async with NodeApi(source.node, patience_seconds=COMMAND_PATIENCE_SECONDS) as client:
                 yield replace(self, client=client, trusted=source.network, source=source)
-
-
-def _is_valid(url: str) -> bool:
-    try:
-        base_url(url)
-    except UsageError:
-        return False
-    return True

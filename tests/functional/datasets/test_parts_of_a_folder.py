@@ -1,0 +1,58 @@
+"""`fetch --only` takes a part of a published folder, and later runs add to it."""
+
+import subprocess
+from pathlib import Path
+from urllib.request import urlopen
+
+import pytest
+
+from facechain.cli.main import run
+from facechain.node.image_store import stored_list
+from support.commands import failure, output
+from support.folder_trees import image, read_tree, write_tree
+
+FACES = {"ann/1.png": image(1), "ann/2.png": image(2), "bob/1.png": image(3)}
+SET = FACES | {f"ann/{number}.txt": b"%d" % number for number in range(8)} | {"tables/ages.csv": b"ann,30\n"}
+
+
+@pytest.fixture
+def publish(keeper, capsys, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write_tree("ours", SET)
+    return lambda *options: output(
+        capsys, "submit", "--batch", "ours", "--key", "sam", "--wait", "1", *options
+    )["link"]
+
+
+def test_parts_add_up_to_the_whole_and_each_verifies_as_a_subset(publish, capsys):
+    fetch, expected = ("fetch", publish("--publish-folder"), "--out", "theirs"), set()
+    for options, added in (
+        (("--only", "*.csv"), {"tables/ages.csv"}),
+        (("--only", "bob/", "--only", "ann/0.txt"), {"bob/1.png", "ann/0.txt"}),
+        (("--only", "*.png", "--count", "1"), {"ann/1.png"}),
+    ):
+        assert run([*fetch, *options]) == 0
+        assert "--subset" in capsys.readouterr().err
+        assert read_tree("theirs").keys() == (expected := expected | added)
+        assert (run(["verify", "theirs", "--subset"]), run(["verify", "theirs"])) == (0, 1)
+        subprocess.run(["sha256sum", "--quiet", "-c", "facechain.sha256"], cwd="theirs", check=True)
+    assert run(list(fetch)) == run(["verify", "theirs"]) == 0
+    assert read_tree("theirs") == SET
+
+
+def test_sample_says_how_to_leave_the_attachments_out(publish, capsys):
+    assert run(["fetch", publish("--publish-folder"), "--count", "1"]) == 0
+    assert "--only '*.png'" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("options, cause", [(("--publish-folder",), "has ann, bob"), ((), "use --count")])
+def test_pattern_that_can_match_nothing_is_refused_before_a_folder_is_made(publish, capsys, options, cause):
+    code, text = failure(capsys, "fetch", publish(*options), "--only", "masks", "--out", "theirs")
+    assert (code, cause in text, Path("theirs").exists()) == (3, True, False)
+
+
+def test_page_shows_a_table_that_comes_after_many_other_attachments(publish, monkeypatch):
+    monkeypatch.setattr(stored_list, "SHOWN_FILES", 6)
+    with urlopen(publish("--publish-folder")) as answer:
+        page = answer.read()
+    assert (b"tables/ages.csv" in page, b"ann/7.txt" in page) == (True, False)
