@@ -16,6 +16,7 @@ import importlib
 import json
 import os
 import random
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -66,6 +67,8 @@ def check(given: argparse.Namespace) -> dict[str, int]:
 
     if unknown := set(given.only or ()) - SCENARIOS.keys():
         sys.exit(f"there is no scenario {min(unknown)}; choose from {', '.join(SCENARIOS)}")
+    if any(SCENARIOS[name].on_fuse for name in given.only or SCENARIOS) and not shutil.which("bindfs"):
+        sys.exit("the scenarios on a FUSE mount need bindfs; install it, or choose others with --only")
     for module in PRELOADED:
         importlib.import_module(module)
     files.cluster_scatter = files.size_histogram = lambda *_: None  # they would take most of the time

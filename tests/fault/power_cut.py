@@ -36,11 +36,15 @@ class Cutter:
         """
         site, committed = self._site, [draw.random() < 0.5 for _ in self._site.disks]
         site.reset()
+        if scenario.on_fuse:
+            site.mount_share()
         command, outcome = self._run_until_cut(scenario, draw)  # 1
         is_node_running = scenario.has_node or scenario.line.startswith(START)
         folders = ("author", "images", "work", *(() if is_node_running else ("node",)))
         answers, before = command.answers(), site.files(*folders)
         site.cut_power(committed)  # 2
+        if scenario.on_fuse:
+            site.mount_share()
         failure = "lost"
         try:
             if outcome.had_succeeded:

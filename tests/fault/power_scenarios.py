@@ -27,6 +27,8 @@ class Scenario:
     registers: tuple[tuple[int, int, bool], ...] = ()
     """The new batches, as `Site.batches` describes them."""
     erases: bool = False
+    on_fuse: bool = False
+    """Whether the command writes to `../share`, which needs bindfs."""
     refusal: str | None = None
     """What the repeated command may say if the cut came after all its work. `check` must then pass all the same."""
 
@@ -186,6 +188,17 @@ SCENARIOS: Final = {
         line=f"db backup --with-keys --out out/today {ON_NODE}",
         check=check_backup,
         refusal="has a finished backup",
+    ),
+    "backup-fuse": Scenario(
+        line=f"db backup --with-keys --out ../share/out/today {ON_NODE}",
+        check=check_backup,
+        refusal="has a finished backup",
+        on_fuse=True,
+    ),
+    "fetch-fuse": Scenario(
+        line="fetch {folder_link} --out ../share/out",
+        check=lambda site: check_tree(site, "out", "published"),
+        on_fuse=True,
     ),
     "restore": Scenario(
         line=f"db restore backup {NEW_SERVER}", check=lambda site: check_restored(site, "new"), has_node=False

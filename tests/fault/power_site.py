@@ -28,7 +28,7 @@ from facechain.node.client.base.errors import NotFoundError, RefusedError
 from facechain.node.client.witnessing.vote_file import VoteFile
 from facechain.node.maintenance.stored_chain import stored_chain
 from facechain.node.settings.data_dir import DataDir
-from fault.power_disks import Disk
+from fault.power_disks import Disk, system
 from fault.power_processes import Command
 from support.deadline import wait_until
 from support.folder_trees import write_tree
@@ -53,6 +53,7 @@ class Site:
         self.root, self.work, self._without_sync = root, root / "work", without_sync
         self.disks = [Disk(root / name) for name in ("node", "author", "images", "work")]
         self._started: list[Command] = []
+        self._has_share = False
         os.environ.update(FACECHAIN_API=f"http://{API}", FACECHAIN_DATA_DIR=str(root / "author/data"))
 
     def prepare(self) -> None:
@@ -86,8 +87,20 @@ class Site:
         for disk in self.disks:
             disk.save()
 
+    def mount_share(self) -> None:
+        """Show `work/` as `share/` too, through FUSE, which answers syncfs(2) without reaching the disk."""
+        (self.root / "share").mkdir(exist_ok=True)
+        system("bindfs", self.work, self.root / "share")
+        self._has_share = True
+
+    def _unmount_share(self) -> None:
+        if self._has_share:
+            system("umount", "--lazy", self.root / "share")
+        self._has_share = False
+
     def reset(self) -> None:
         self.kill_all()
+        self._unmount_share()
         for disk in self.disks:
             disk.reset()
 
@@ -153,6 +166,7 @@ class Site:
         for disk, after_commit in zip(self.disks, committed, strict=True):
             disk.cut_power(after_commit=after_commit)
         self.kill_all()
+        self._unmount_share()
         for disk in self.disks:
             disk.power_on()
 
