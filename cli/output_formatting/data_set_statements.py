@@ -109,11 +109,12 @@ def _is_worth_naming(name: str) -> bool:
 def _by_kind(names: Sequence[str]) -> list[str]:
     """Replace the names of many files with one suffix by their number, as in `1,000 .cls files`. Large kinds come first."""
     kinds: dict[str, list[str]] = {}
-    for name in names:
+    for name in filter(_is_worth_naming, names):
         kinds.setdefault(posixpath.splitext(name)[1].lower(), []).append(name)
     large = {suffix: files for suffix, files in kinds.items() if suffix and len(files) > _NAMED_OF_A_KIND_MAX}
     counted = sorted(large, key=lambda suffix: -len(large[suffix]))
-    others = (name for name in names if posixpath.splitext(name)[1].lower() not in large)
+    grouped = {name for files in large.values() for name in files}
+    others = (name for name in names if name not in grouped)
     return [*(f"{len(large[suffix]):,} {suffix} files" for suffix in counted), *others]
 
 

@@ -133,21 +133,28 @@ def fetch(
             check = ["verify", str(fetched.path)]
         else:
             raise UsageError("name either the link or the id of a batch, or its proof file with --from")
-    for warning in fetched.warnings:
-        say(f"warning: {warning}")
-    lines = _lines(fetched, is_offline=proof is not None, verbose=verbose)
-    emit(fetched.to_json(), as_json=as_json, lines=lines + newer_version_lines(fetched.newer_version))
-    _say_limits(fetched, is_offline=proof is not None)
-    _say_how_to_complete(fetched)
-    if count is not None and not only and fetched.attachments:
-        say(
-            "--count limits only the images. To leave the attachments out, add a pattern for the images, as in --only '*.png'."
-        )
+    is_sample = count is not None and not only
+    _report(fetched, as_json=as_json, verbose=verbose, is_offline=proof is not None, is_sample=is_sample)
     if fetched.is_complete and not as_json:
         trust = [] if trust_network is None else ["--trust-network", trust_network]
         trust += ["--data-dir", str(data_dir.root)] * (not trust and is_typed("data_dir"))
         _suggest_check(fetched, [*check, *trust])
     return fetched.exit_code
+
+
+def _report(
+    fetched: FetchedBatch, *, as_json: bool, verbose: bool, is_offline: bool, is_sample: bool
+) -> None:
+    for warning in fetched.warnings:
+        say(f"warning: {warning}")
+    lines = _lines(fetched, is_offline=is_offline, verbose=verbose)
+    emit(fetched.to_json(), as_json=as_json, lines=lines + newer_version_lines(fetched.newer_version))
+    _say_limits(fetched, is_offline=is_offline)
+    _say_how_to_complete(fetched)
+    if is_sample and fetched.attachments:
+        say(
+            "--count limits only the images. To leave the attachments out, add a pattern for the images, as in --only '*.png'."
+        )
 
 
 def _suggest_check(fetched: FetchedBatch, check: list[str]) -> None:

@@ -153,9 +153,7 @@ def verify(
     """
     choice = exact_choice(regenerate_choice(regenerate=regenerate, no_regenerate=no_regenerate), exact=exact)
     is_data_set = _is_data_set(image, proof)
-    if batch is not None and not is_data_set:
-        raise UsageError("--batch needs a data set and the proof of its batch", advice="leave it out")
-    if not (is_data_set or choice or more) and (files := _result_and_image(image, proof)):
+    if not (is_data_set or choice or more or batch) and (files := _result_and_image(image, proof)):
         return _verify_result(*files, signer, trust, as_json=as_json)
     trusted = trusted_network(network, data_dir)
     named = None if trusted is None else trusted.hex()
@@ -178,7 +176,7 @@ def verify(
         commands = NextCommands(api=None, trust_network=network, data_dir=data_dir)
         output = AuditOutput(None, None, commands, as_json=as_json, exact=exact, verbose=verbose)
         return _verify_data_set(image, auditor, output)
-    _check_single_proof(regenerate=bool(choice), exact=exact, has_more=bool(more))
+    _check_single_proof(regenerate=bool(choice), exact=exact, has_more=bool(more), batch=batch)
     if proof is None:
         return _verify_role(image, height, trusted, headers, data_dir, as_json=as_json)
     return _verify_image(image, proof, named, headers, data_dir, verbose=verbose, as_json=as_json)
@@ -200,12 +198,14 @@ def _result_and_image(first: Path, second: Path | None) -> tuple[Path, Path | No
     return (first, second) if is_result_file(first) else None
 
 
-def _check_single_proof(*, regenerate: bool, exact: bool, has_more: bool) -> None:
+def _check_single_proof(*, regenerate: bool, exact: bool, has_more: bool, batch: str | None) -> None:
     """Refuse the options that only a data set can use."""
     advice = "save it with `facechain audit FOLDER --proof FILE`"
     if regenerate:
         option = "--exact" if exact else "--regenerate"
         raise UsageError(f"{option} needs a data set and the proof of its batch", advice=advice)
+    if batch is not None:
+        raise UsageError("--batch needs a data set and the proof of its batch", advice=advice)
     if has_more:
         raise UsageError("several proofs need a data set with the proof of its batch", advice=advice)
 

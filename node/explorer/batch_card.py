@@ -77,13 +77,9 @@ def card_view(
         row |= portrait_columns(recipe.seed, 0, recipe.options, "")
     authored = {column.name: column.kind for column in published or () if column.name not in row}
     refusal, suffixes = _sample_files(context, data)
-    if (folder := folder_view(snapshot, context.objects, data)) and folder["lacks_files"]:
-        refusal = Refusal.LACKS_FILES
-    elif folder and not folder["fits_in_zip"]:
-        refusal = Refusal.TOO_LARGE
-    elif not folder and _lacks_description(
-        snapshot, context, parts, header, has_labels=published is not None
-    ):
+    if folder := folder_view(snapshot, context.objects, data):
+        refusal = _folder_refusal(folder) or refusal
+    elif _lacks_description(snapshot, context, parts, header, has_labels=published is not None):
         refusal = Refusal.LACKS_FILES
     refusal = Refusal.HIDDEN if is_hidden else refusal
     counted = f"{data['images']:,} image{'' if data['images'] == 1 else 's'}"
@@ -122,6 +118,12 @@ def card_view(
         "install": _INSTALL,
         "has_faces": context.config.faces and not context.config.read_token and data["is_whole"],
     }
+
+
+def _folder_refusal(folder: Mapping[str, Any]) -> Refusal | None:
+    if folder["lacks_files"]:
+        return Refusal.LACKS_FILES
+    return None if folder["fits_in_zip"] else Refusal.TOO_LARGE
 
 
 def _lacks_description(
