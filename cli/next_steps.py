@@ -67,7 +67,7 @@ class _Situation:
             return self._use_usual_key()
         if isinstance(error, ClientError) and error.message.startswith(NO_KEY):
             return self._get_key()
-        if isinstance(error, ClientError) and error.message.startswith(TOKEN_CODE):
+        if isinstance(error, ClientError) and error.code == TOKEN_CODE:
             return self._get_token()
         return None
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from facechain.cli.common.options import examples, is_typed, json_option, node_settings_options
+from facechain.cli.common.options import examples, json_option, node_settings_options
 from facechain.cli.common.output import columns, emit
 from facechain.cli.errors import CommandError, ExitCode, NotFoundError
 
@@ -42,7 +42,7 @@ def doctor(*, data_dir: Path | None, config: Path | None, as_json: bool) -> int:
 
     settings = load_config(overrides={"data_dir": data_dir}, environment=os.environ, config_file=config)
     with acting_for_owner(settings.data_dir):
-        if expects_node(settings, is_named=is_typed("data_dir") or config is not None):
+        if expects_node(settings, is_named=data_dir is not None or config is not None):
             findings = _examine(settings)
         else:
             findings = [*examine_installation(settings), *examine_user_files(settings)]

@@ -26,7 +26,7 @@ _COMPILED: Final = {
 
 
 def expects_node(config: NodeConfig, *, is_named: bool) -> bool:
-    """Return whether `doctor` must check a node. `is_named` says that the command line names the data directory."""
+    """Return whether `doctor` must check a node. `is_named` says that an option or a variable names the data directory."""
     layout = config.layout
     traces = (config.genesis_file, layout.config_file, layout.store, layout.log_file, layout.objects)
     try:

@@ -4,6 +4,7 @@ import sys
 
 import pytest
 
+from facechain.cli.main import run
 from facechain.node.maintenance import doctor_installation
 from facechain.node.settings.config import NodeConfig
 from support.commands import output
@@ -17,12 +18,25 @@ def root(tmp_path, monkeypatch):
 
 
 def test_doctor_checks_the_installation_and_asks_for_no_network(root, capsys, monkeypatch):
+    monkeypatch.delenv("FACECHAIN_DATA_DIR")
+    monkeypatch.setenv("XDG_DATA_HOME", str(root))
     found = {item["name"]: item["state"] for item in output(capsys, "doctor")}
     assert found == dict.fromkeys(("Python", "packages", "ONNX Runtime", "node"), "good")
     assert not root.exists()
     monkeypatch.setitem(sys.modules, "PIL.Image", None)
     (cure,) = filter(None, (item["cure"] for item in output(capsys, "doctor", code=2)))
     assert cure.endswith("--force-reinstall Pillow")
+
+
+def test_empty_folder_in_the_variable_is_checked_as_a_node(root, monkeypatch):
+    examined = []
+    # The checks themselves would try the default ports.
+    monkeypatch.setattr(
+        "facechain.cli.operate.doctor._examine", lambda settings: examined.append(settings) or []
+    )
+    root.mkdir()
+    run(["doctor"])
+    assert [settings.data_dir for settings in examined] == [root]
 
 
 @pytest.mark.parametrize(
