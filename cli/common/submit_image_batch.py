@@ -85,7 +85,6 @@ def submit_batch_folder(
             batches.
     """
     from facechain.media.dataset.published_model import RISKS, PublishedModel
-    from facechain.node.client.submitting.likely_mistakes import with_warnings
 
     options: DraftOptions = {"wait": wait, "private": private, "encrypt": encrypt, "unpublished": unpublished}
     options |= {"key_name": key}
@@ -103,12 +102,8 @@ def submit_batch_folder(
             say(f"warning: {RISKS}")
         reporter = SubmissionReporter(target, progress, on_receipt)
         author = ledger_key_info(target.data_dir, key).public
-        if mistakes := find_mistakes(folder, target, options, author, has_chosen=bool(attach or register)):
-            folder = with_warnings(folder, mistakes)
-            for mistake in mistakes:
-                reporter.warn(mistake.warning)
-            if may_ask and can_ask() and any(mistake.is_asked_about for mistake in mistakes):
-                _ask_despite(mistakes)
+        mistakes = find_mistakes(folder, target, options, author, has_chosen=bool(attach or register))
+        folder = _despite(mistakes, folder, reporter, may_ask=may_ask)
         receipt = reporter.finish(_submit(folder, key, target, reporter.options, options))
     if reporter.failed_uploads:
         raise reporter.failed_uploads[0]
@@ -147,9 +142,18 @@ def say_meant_command(mistakes: Sequence[LikelyMistake]) -> None:
         say_command(f"If that is not what you mean, {changed_command(options)}")
 
 
-def _ask_despite(mistakes: Sequence[LikelyMistake]) -> None:
-    say_meant_command(mistakes)
-    confirm_signing("Sign the batch as it is? That cannot be undone.", is_waived=False)
+def _despite(
+    mistakes: Sequence[LikelyMistake], folder: BatchFolder, reporter: SubmissionReporter, *, may_ask: bool
+) -> BatchFolder:
+    """Warn of the mistakes, ask whether to go on if that is possible, and return the batch with the warnings."""
+    from facechain.node.client.submitting.likely_mistakes import with_warnings
+
+    for mistake in mistakes:
+        reporter.warn(mistake.warning)
+    if may_ask and can_ask() and any(mistake.is_asked_about for mistake in mistakes):
+        say_meant_command(mistakes)
+        confirm_signing("Sign the batch as it is? That cannot be undone.", is_waived=False)
+    return with_warnings(folder, mistakes)
 
 
 def _submit(

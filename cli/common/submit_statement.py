@@ -114,7 +114,7 @@ def loss_guard(question: str, *, instead: Sequence[str], force: bool, is_waived:
     from facechain.node.client.submitting.shared_images import LossGuard
 
     def before_loss(is_image: bool) -> None:  # noqa: FBT001 - a callback
-        for line in () if is_image else instead:
+        for line in () if is_image or force else instead:
             say_command(line)
         confirm_signing(question, is_waived=is_waived or force)
 

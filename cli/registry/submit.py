@@ -74,7 +74,6 @@ if TYPE_CHECKING:
         "facechain submit --batch faces/ --title 'Test people' --wait 1",
         "facechain submit --batch outputs/ --key alice --unpublished --model sdxl --model-version 1.0",
         "facechain submit --batch our-faces/ --publish-folder --register faces --terms 'CC BY 4.0'",
-        "facechain submit --batch dataset.zip --upload-only",
     ),
 )
 @path_option("--batch", help="Folder, zip archive or image, or a folder that `facechain produce` wrote.")
@@ -320,15 +319,16 @@ def _plan(
     from facechain.node.client.base.api_tokens import ask_node
     from facechain.node.client.base.asyncio_bridge import run_offline
     from facechain.node.client.submitting.daily_quota import dry_run_warnings
+    from facechain.node.client.submitting.likely_mistakes import with_warnings
     from facechain.node.client.submitting.planning import draft_batch, plan_batch
 
     with bars() as progress:
         folder = read_folder(batch, progress, **reading)
     has_chosen = bool(reading["attach"] or reading["register"])
     mistakes = find_mistakes(folder, target, options, _author(key, target), has_chosen=has_chosen)
-    folder, draft = draft_batch(folder, **options)
+    folder, draft = draft_batch(with_warnings(folder, mistakes), **options)
     genesis = _genesis(target)
-    plan = plan_batch(folder, draft, genesis).with_warnings([mistake.warning for mistake in mistakes])
+    plan = plan_batch(folder, draft, genesis)
     if genesis.params.max_author_day_bytes:
         check = partial(
             dry_run_warnings, author=_author(key, target), folder=folder, draft=draft, params=genesis.params
@@ -337,7 +337,7 @@ def _plan(
             plan = plan.with_warnings(ask_node(target.api, target.data_dir, check))
         except (CommandError, OSError, UnicodeError):  # a dry run needs no valid address or token
             plan = plan.with_warnings(run_offline(check(None)))
-    for warning in plan.warnings:
+    for warning in (*plan.warnings, *plan.likely_mistakes):
         say(f"warning: {warning}")
     say_meant_command(mistakes)
     return plan
@@ -366,7 +366,7 @@ def _emit_plan(plan: BatchPlan, *, is_uploaded: bool, as_json: bool) -> None:
         shown |= [registered_row(plan.registered)]
     if plan.folder is not None:
         shown |= public_folder_rows(plan.folder, is_uploaded=is_uploaded)
-    for name in ("width", "height", "left_out", "warnings", "folder", "registered"):
+    for name in ("width", "height", "left_out", "warnings", "folder", "registered", "likely_mistakes"):
         del shown[name]
     emit(content, as_json=as_json, lines=facts((name, plain(value)) for name, value in shown.items()))
 

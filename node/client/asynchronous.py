@@ -627,7 +627,7 @@ class AsyncNodeClient:
     async def _with_likely_mistakes(
         self, folder: BatchFolder, options: DraftOptions, *, has_chosen: bool
     ) -> BatchFolder:
-        """Add to a batch's warnings what the command `submit` would ask about."""
+        """Note in a batch what the command `submit` would ask about."""
         from .submitting.likely_mistakes import likely_mistakes, with_warnings
 
         return with_warnings(

@@ -134,6 +134,8 @@ class BatchFolder:
     """The paths, sizes and hashes of all files, if the folder is published as it is."""
     image_groups: tuple[ImageGroup, ...] = ()
     """The images by their paths. Empty unless they are from an ordinary folder, and are claimed to be AI-generated."""
+    likely_mistakes: tuple[str, ...] = ()
+    """Warnings about what the author has probably not meant, for the plan and the receipt."""
 
     @property
     def omitted(self) -> tuple[str, ...]:

@@ -301,6 +301,8 @@ class SubmissionReceipt:
     """The paths and attachments that are public. None unless the folder was published as it is."""
     registered: tuple[tuple[str, int], ...] = ()
     """The images of an ordinary folder, as patterns with their counts. Empty for a resumed submission."""
+    likely_mistakes: tuple[str, ...] = ()
+    """The warnings that the command `submit` asks about at a terminal. Empty if the batch was signed before."""
 
     @property
     def batch(self) -> bytes | None:
@@ -357,6 +359,7 @@ class SubmissionReceipt:
             "objects": dict(self.objects),
             "left_out": list(self.left_out),
             "warnings": list(self.warnings),
+            "likely_mistakes": list(self.likely_mistakes),
             "batch": None if self.batch is None else self.batch.hex(),
             "title": self.title,
             "publication": self.publication,

@@ -414,6 +414,7 @@ class BatchDelivery:
             model_file=None if (model := self.draft.published_model) is None else model.name,
             folder=None if self._upload.listed is None else self._upload.listed.summary,
             registered=self._registered_groups,
+            likely_mistakes=() if self._folder is None else self._folder.likely_mistakes,
             has_earlier_model=self.draft.has_earlier_model,
             replaces=self.draft.replaces,
             is_version=bool(self.draft.version_key),

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -129,8 +129,7 @@ async def erase(
         raise RefusedError(f"nothing was erased: {'; '.join(dict.fromkeys(warnings))}", advice=WHO_MAY)
     named = [(request.batch, request.record) for request in requests]
     mined = [(request.batch, request.record) for request in requests if request in planned]
-    if withheld:  # the erasure has begun, so it is too late to ask
-        guard = replace(guard, before_loss=lambda _is_image: None)
+    guard = guard.without_question() if withheld else guard  # the erasure has begun, so it is too late to ask
     warnings += await guard.check(client, "erase", mined, is_image=all(at is not None for _, at in mined))
     warnings += await attachment_warnings(client, target, named, is_erasure=True)
     sent = await _send(client, author, requests, withheld)

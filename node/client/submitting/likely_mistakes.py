@@ -93,7 +93,7 @@ async def likely_mistakes(
 
 def with_warnings(folder: BatchFolder, mistakes: Sequence[LikelyMistake]) -> BatchFolder:
     """Return the batch with the warnings of these mistakes, which its plan and its receipt then have."""
-    return replace(folder, warnings=(*folder.warnings, *(mistake.warning for mistake in mistakes)))
+    return replace(folder, likely_mistakes=tuple(mistake.warning for mistake in mistakes))
 
 
 def _signed_batches(outbox: Outbox, draft: Draft) -> list[tuple[OutboxBatch, Draft]]:

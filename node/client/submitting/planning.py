@@ -73,6 +73,8 @@ class BatchPlan:
     """The paths and attachments that would become public. None unless the folder is published as it is."""
     registered: tuple[tuple[str, int], ...] = ()
     """The images of an ordinary folder that would be registered as AI-generated, as patterns with their counts."""
+    likely_mistakes: tuple[str, ...] = ()
+    """The warnings that the command `submit` would ask about at a terminal."""
 
     def with_warnings(self, further: Sequence[str]) -> BatchPlan:
         """Return the plan with further warnings."""
@@ -227,4 +229,5 @@ def plan_batch(folder: BatchFolder, draft: Draft, genesis: Genesis) -> BatchPlan
         terms=draft.terms,
         folder=None if folder.file_list is None else FileList.of(folder.file_list).summary(),
         registered=counted_patterns(folder.image_groups),
+        likely_mistakes=folder.likely_mistakes,
     )

@@ -9,8 +9,8 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, Literal
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Final, Literal, Self
 
 from facechain.media.dataset.title import safe_title
 from facechain.node.client.base.errors import ClientError, NotFoundError, RefusedError
@@ -39,6 +39,10 @@ class LossGuard:
 
     It may raise an error, and then nothing is signed.
     """
+
+    def without_question(self) -> Self:
+        """Return a guard that warns and refuses like this one, but does not call `before_loss`."""
+        return replace(self, before_loss=lambda _is_image: None)
 
     async def check(
         self,

@@ -80,7 +80,7 @@ def test_yes_goes_on_and_the_same_command_is_not_asked_again(typed, options, ans
 
 def test_script_gets_a_warning_and_a_plain_set_none(typed, capsys):
     write_tree("ours", MIXED)
-    assert "unlike groups" in output(capsys, *PUBLISH)["warnings"][0]
+    assert "unlike groups" in output(capsys, *PUBLISH)["likely_mistakes"][0]
     write_tree("plain", {f"{name}/1.png": image(10 + number) for number, name in enumerate("abcde")})
     assert "warning" not in typed("submit", "--batch", "plain", "--publish-folder", *SIGNED)
 
@@ -154,6 +154,6 @@ def test_erasing_attachments_names_the_versions_that_still_have_them(typed, caps
 def test_python_client_gets_the_warning_and_can_choose(typed):
     folder = write_tree("ours", MIXED)
     with NodeClient() as node:
-        assert "unlike groups" in node.dry_run(folder, publish_folder=True).warnings[0]
+        assert "unlike groups" in node.dry_run(folder, publish_folder=True).likely_mistakes[0]
         receipt = node.submit(folder, key=SUBMITTER, publish_folder=True, register=["fake"])
-    assert (receipt.registered, receipt.warnings) == ((("fake/*.png", 3),), ())
+    assert (receipt.registered, receipt.likely_mistakes) == ((("fake/*.png", 3),), ())

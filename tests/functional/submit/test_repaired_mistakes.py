@@ -34,7 +34,7 @@ def result_of(capsys, path):
 
 def test_printed_command_ends_the_claim_and_leaves_the_version_whole(capsys):
     second = output(capsys, *CORRECTED, "--replaces", output(capsys, *PUBLISH, "--register", "*")["link"])
-    command = shlex.split(re.search("`facechain (.*)`", second["warnings"][0])[1])
+    command = shlex.split(re.search("`facechain (.*)`", second["likely_mistakes"][0])[1])
     assert command[:4] == ["retract", "ours/fake/logo.png", "ours/real", "--keep-attached"]
     assert len(output(capsys, *command)["statements"]) == 3
     assert [result_of(capsys, f"ours/{name}") for name in SET] == ["verified"] * 2 + ["withdrawn"] * 3
@@ -51,7 +51,7 @@ def test_version_after_the_withdrawal_may_attach_the_file_but_a_stranger_may_not
         capsys, "retract", "ours/real", "ours/fake/logo.png", "--keep-attached", "--reason", "real", *SIGNED
     )
     second = output(capsys, *CORRECTED, "--replaces", first)
-    assert second["warnings"] == []
+    assert second["warnings"] == second["likely_mistakes"] == []
     output(capsys, "fetch", second["link"], "--out", "theirs")
     theirs = output(capsys, *CORRECTED, "--key", "other")
     assert len(output(capsys, "fetch", theirs["link"], "--out", "copy", code=1)["missing_attachments"]) == 3
