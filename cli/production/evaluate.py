@@ -29,7 +29,7 @@ from facechain.cli.help_pages import USUAL, SectionedCommand
 if TYPE_CHECKING:
     from facechain.gan.metrics.evaluate import Evaluation
 
-NETWORKS = ("efficientnet-lite0", "inception", "inception-torchvision", "dlib-face", "resnet18", "dinov2")
+NETWORKS = ("efficientnet-lite0", "inception", "dlib-face", "resnet18", "dinov2", "inception-torchvision")
 
 
 def _generator_options(command: Callable[..., object]) -> Callable[..., object]:
