@@ -332,14 +332,15 @@ def _finish(
     distances = _evaluate(run, evaluate) if evaluate and result.finished else {}
     person, verdict = run.person_guarantee(), run.verdict()
     content = {**_facts(run, result), **person.facts, **distances}
-    warnings = [*announced, *person.warnings]
-    if result.finished and not verdict.is_varied:
-        warnings.append(verdict.describe_variety())
     if as_json:
-        content |= {"variety": verdict.variety, "losses_settled": verdict.has_settled}
-        content["warnings"] = list(dict.fromkeys(warnings))
+        content |= {
+            "variety": verdict.variety,
+            "variety_is_low": not verdict.is_varied,
+            "losses_settled": verdict.has_settled,
+            "warnings": list(dict.fromkeys((*announced, *person.warnings))),
+        }
     show(content, as_json=as_json)
-    for warning in warnings:
+    for warning in person.warnings:
         if warning not in announced:
             say(f"warning: {warning}")
     if result.finished:
@@ -349,8 +350,7 @@ def _finish(
 
 def _say_verdict(verdict: "RunVerdict", advice: TrainingAdvice) -> None:
     """Say how a finished run came out, and what the user can run next."""
-    if verdict.is_varied:
-        say(verdict.describe_variety())
+    say(verdict.describe_variety() if verdict.is_varied else f"warning: {verdict.describe_variety()}")
     say(verdict.describe_losses())
     for step in filter(None, (advice.generate(), advice.train_further())):
         say_command(step)

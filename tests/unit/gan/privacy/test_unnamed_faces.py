@@ -104,7 +104,7 @@ def test_train_warns_of_scenes_and_names_the_steps_that_will_refuse_them(tmp_pat
     trained, said = command(
         capsys, "train", "--data", data, "--out", tmp_path / "run", "--preset=tiny", "--images=8", *options
     )
-    assert trained["warnings"][0] == NOT_ALIGNED
+    assert trained["warnings"] == [NOT_ALIGNED]
     for announced in (NOT_ALIGNED, "privacy-report will refuse", "produce --reference will refuse"):
         assert announced in said
 

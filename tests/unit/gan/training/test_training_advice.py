@@ -78,7 +78,7 @@ def test_a_finished_run_is_judged_and_leads_on(capsys):
     printed = capsys.readouterr()
     result = json.loads(printed.out)
     assert re.search(r"warning: the faces have \d+% of the variety of real ones", printed.err)
-    assert (result["variety"] < 0.4, "much alike" in result["warnings"][-1]) == (True, True)
+    assert (result["variety"] < 0.4, result["variety_is_low"]) == (True, True)
     assert (result["losses_settled"], "too short to tell" in printed.err) == (None, True)
     follow(printed.err, "generate")
     assert len(list(Path("run-faces").rglob("*.png"))) >= 64
