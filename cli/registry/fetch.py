@@ -153,7 +153,7 @@ def _report(
     _say_how_to_complete(fetched)
     if is_sample and fetched.attachments:
         say(
-            "--count limits only the images. To leave the attachments out, add a pattern for the images, as in --only '*.png'."
+            "--count limits only the images. To leave the attachments out, add --only with the folder or a pattern of the images."
         )
 
 

@@ -1,8 +1,8 @@
 """Decides what a batch's zip holds, and makes it with the writer that `fetch` uses.
 
-Whether all images, the file list and the published labels can be had is decided before the first byte.
- If an image turns out to be missing later, or anything
-in the download is withdrawn, erased or hidden before its end, it fails. Nothing is written to disk.
+Whether all images, the file list and the published labels can be had is decided before the first byte. If an
+image turns out to be missing later, or anything in the download is withdrawn, erased or hidden before its end, it fails.
+Nothing is written to disk.
 """
 
 from __future__ import annotations

@@ -38,7 +38,7 @@ from facechain.node.client.auditing.data_set.batch_download import (
     read_with_other_parts,
 )
 from facechain.node.client.auditing.data_set.batch_proofs import ProofReader, merge_proofs
-from facechain.node.client.auditing.trust.batch_nodes import find_nodes
+from facechain.node.client.auditing.trust.batch_nodes import NotPublished, find_nodes
 from facechain.node.client.auditing.trust.node_and_network import NodeAndNetwork
 from facechain.node.client.base.asyncio_bridge import in_thread, run_offline
 from facechain.node.client.base.connection_errors import has_local_remedy
@@ -126,7 +126,7 @@ async def fetch_and_remember(
     )
     try:
         async with candidates:
-            fetched = await nodes.run(partial(_fetch, nodes, trust, source, request))
+            fetched = await nodes.run(partial(_fetch, nodes, trust, candidates.origin, request))
     except UnreachableError as error:
         if nodes.answered and has_local_remedy(error):
             error.advice = f"{error.advice}, and run the command again to continue"
@@ -192,7 +192,7 @@ async def _fetch(
     if written.error is not None:
         warnings.append(
             f"cannot record which files were written ({written.error.strerror}), so a later fetch will take them "
-            "for yours, and will not delete withdrawn images; to avoid that, name a writable folder with --data-dir"
+            "for yours, and will not delete withdrawn images; to avoid that, fetch into a new folder, with a writable --data-dir"
         )
     newer = await newer_version(nodes.client, batch.parts[0].id)
     return replace(fetched, warnings=(*fetched.warnings, *warnings), newer_version=newer)
@@ -214,7 +214,9 @@ def _choose(tree: AuthorsFolder | NoList, patterns: Sequence[str]) -> None:
 
 
 def _remember(trust: NodeAndNetwork, source: BatchSource) -> list[str]:
-    """Store a batch's source, or return a warning."""
+    """Store a batch's source, or return a warning. A link without mirrors leaves the known ones in place."""
+    if not source.mirrors and (known := trust.fetched.find(source.batch, source.network)) is not None:
+        source = replace(source, mirrors=known.mirrors)
     try:
         trust.fetched.remember(source)
     except OSError as error:
@@ -470,7 +472,7 @@ def _check_available(batch: RegisteredBatch, *, advice: str | None) -> None:
             raise NoTrustAnchor(f"{UNVOUCHED_TEXT}: {reason.text}", advice=advice or reason.remedy)
     for part in batch.parts:
         if (publication := part.provenance.publication) is not Publication.PUBLISHED:
-            raise RefusedError(
+            raise NotPublished(
                 f"batch {batch.id.hex()} is {publication}, so nodes do not hand out its images",
                 advice="ask its author; viewers of an encrypted batch use `facechain view show`",
             )

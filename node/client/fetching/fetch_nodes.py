@@ -14,9 +14,11 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.withhold_or_erase_requests import FileState
-from facechain.media.dataset.layout import PROOF_FILE
-from facechain.media.files.listed_paths import OWN_PROOF
-from facechain.node.client.auditing.data_set.batch_proofs import ProofReader, merge_proofs
+from facechain.node.client.auditing.data_set.earlier_proof import (
+    proofs_in_folder,
+    removed_in,
+    with_removals_of,
+)
 from facechain.node.client.auditing.data_set.member_audit import is_proven_gone
 from facechain.node.client.auditing.image.audit import audit_hash
 from facechain.node.client.auditing.trust.batch_nodes import NO_ANSWER
@@ -103,8 +105,7 @@ class FetchNodes:
 
     def _add(self, shown: RegisteredBatch) -> None:
         self._shown.append(shown)
-        further = [other for other in self._shown if _removed(other) - _removed(self._proven)]
-        (self.batch,) = merge_proofs([self._proven], further)
+        self.batch = with_removals_of(self._proven, self._shown)
 
     async def add_earlier_proof(self, folder: Path) -> None:
         """If the node may lag, keep out what an earlier fetch into `folder` found to be withdrawn or erased.
@@ -113,9 +114,8 @@ class FetchNodes:
         """
         if self._cut_off is None and self._nodes.is_first(self._prover):
             return
-        for path in (folder / PROOF_FILE, folder / OWN_PROOF):
-            with suppress(ClientError):
-                self._add(await in_thread(ProofReader(trust=self._prover).read_one, path))
+        for shown in await in_thread(proofs_in_folder, self._prover, folder):
+            self._add(shown)
 
     async def gather(self, get: Callable[[NodeApi], Awaitable[Collection[bytes]]]) -> None:
         """Call `get` with one node after another, until the hashes that it returns as still lacking are none."""
@@ -166,7 +166,7 @@ class FetchNodes:
         except NO_ANSWER as error:
             self._nodes.drop(there, error)
             return False
-        if found is not None and _removed(found) - _removed(self.batch):
+        if found is not None and removed_in(found) - removed_in(self.batch):
             await self._adopt(there, found)
             raise _NewWithdrawals
         self._asked[there.node.api] = None
@@ -200,10 +200,10 @@ class FetchNodes:
     def warnings(self) -> list[str]:
         """Say why further nodes were asked, and what the answer may not know of."""
         found = [*self._nodes.passed_over(), *(f"the node at {node} lacks files" for node in self._lacking)]
-        if _removed(self.batch) - _removed(self._proven):
+        if removed_in(self.batch) - removed_in(self._proven):
             found.append(
                 f"the node at {self._prover.node.api} does not know of withdrawals or erasures that another node or "
-                "the folder's earlier proof shows, and they were kept"
+                "the folder's earlier proof shows, so those images were left out"
             )
         return found if self._cut_off is None else [*found, self._cut_off]
 
@@ -211,12 +211,6 @@ class FetchNodes:
 def is_gone(error: ClientError) -> bool:
     """Return whether a node refused a file because it was withdrawn or erased."""
     return error.code in _GONE
-
-
-def _removed(batch: RegisteredBatch) -> set[tuple[bytes, int | None]]:
-    """Return what is withdrawn or erased, as pairs of a part's id and a position. None stands for the whole part."""
-    images = {(part.id, index) for part in batch.parts for index in part.withdrawn | part.erased}
-    return {*images, *((part.id, None) for part in batch.parts if part.claim.result is Result.WITHDRAWN)}
 
 
 async def _stopped_at(client: NodeApi, digests: Collection[bytes]) -> set[bytes]:

@@ -127,6 +127,10 @@ class WrittenFiles:
         modified_ns, inode, changed_ns, _ = _STAMP.unpack(self._stamps[path])
         if state.st_mtime_ns > modified_ns:
             return False
+        if (
+            state.st_mtime_ns < modified_ns and state.st_ctime_ns > changed_ns
+        ):  # as after `cp -p` over the file
+            return False
         return bool(_inode(state) == inode or state.st_ctime_ns == changed_ns)
 
     def close(self) -> None:

@@ -1,7 +1,9 @@
 """A link leads on to its mirrors and to the reader's own node, and no further node undoes what an earlier one said."""
 
 import asyncio
+import os
 import shutil
+import socket
 import urllib.error
 import urllib.request
 from contextlib import ExitStack
@@ -260,3 +262,33 @@ def test_set_without_its_list_gets_no_zip_and_does_not_verify_as_whole(lab, caps
     fetch(capsys, str(lab.link), *reader, code=1)
     for command in ("audit", "verify"):
         assert "the author's file list is missing" in said(capsys, command, "theirs", *reader)
+
+
+def test_audit_at_a_lagging_mirror_keeps_the_withdrawal_that_the_folder_proves(lab, capsys, reader):
+    link = lab.link_to(lab.node.url, lab.mirror().url)
+    fetch(capsys, link, *reader)
+    lab.do("retract", str(lab.link), "--reason", "a mistake")
+    said(
+        capsys, "fetch", str(lab.link), "--out", "theirs", *reader, code=7
+    )  # the plain link keeps the mirror
+    (record,) = Path(reader[1], "fetched").glob("*.json")
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        record.write_text(
+            record.read_text().replace(lab.node.url, f"http://127.0.0.1:{unused.getsockname()[1]}")
+        )
+        assert "answered" in said(capsys, "audit", "theirs", *reader, code=7)
+
+
+def test_fetch_by_id_remembers_the_authors_node(lab, capsys):
+    fetch(capsys, str(lab.link))
+    fetch(capsys, lab.link.batch.hex())  # the user's own node is asked first, and is down
+    assert fetch(capsys, lab.link.batch.hex())["nodes"] == [lab.node.url]
+
+
+def test_older_file_that_the_user_copied_over_a_fetched_one_stays(lab, capsys, reader):
+    fetch(capsys, str(lab.link), *reader)
+    os.utime(write_tree("old", {"ages.csv": b"ann"}) / "ages.csv", (1, 1))
+    shutil.copy2("old/ages.csv", "theirs/ages.csv")
+    assert run(["fetch", str(lab.link), "--out", "theirs", *reader]) != 0
+    assert Path("theirs/ages.csv").read_bytes() == b"ann"

@@ -42,7 +42,7 @@ def test_parts_add_up_to_the_whole_and_each_verifies_as_a_subset(publish, capsys
 
 def test_sample_says_how_to_leave_the_attachments_out(publish, capsys):
     assert run(["fetch", publish("--publish-folder"), "--count", "1"]) == 0
-    assert "--only '*.png'" in capsys.readouterr().err
+    assert "add --only" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("options, cause", [(("--publish-folder",), "has ann, bob"), ((), "use --count")])

@@ -3,6 +3,7 @@
 import shutil
 import tarfile
 import zipfile
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ import pytest
 from facechain.cli.main import run
 from facechain.consensus.base.hashing import sha256
 from facechain.node.client import CheckFailedError, read_link, verify_data_set
+from facechain.node.client.auditing.data_set.expected_batch import ExpectedBatch
 from facechain.node.keys.keystore import Keystore
 from support.chain import PRODUCER
 from support.commands import output
@@ -126,3 +128,16 @@ def test_listed_file_whose_record_has_other_pixels_does_not_verify(keeper, capsy
     output(capsys, "fetch", link, "--out", "ours", code=2)
     for command in ("verify", "audit"):
         assert "does not have the registered pixels" in said(capsys, command, "ours", code=2)
+
+
+def test_batch_that_names_the_links_id_as_its_group_is_another_batch(link, capsys):
+    real = verify_data_set(Path("set"), batch=read_link(link)).batches[0].batch
+    part = real.parts[0]
+    claimed = replace(
+        part.provenance, header=replace(part.provenance.header, group=bytes([7]) * 32), stages=()
+    )
+    forged = replace(real, parts=(replace(part, provenance=claimed),))
+    assert not forged.is_version
+    assert not ExpectedBatch(link=replace(read_link(link), batch=bytes([7]) * 32), is_required=True).matches(
+        forged
+    )

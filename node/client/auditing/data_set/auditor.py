@@ -39,6 +39,7 @@ from .batch_check import check_batch
 from .batch_download import BatchPruned, read_registered_batch, read_with_other_parts
 from .batch_proofs import ProofReader, choose_proof
 from .claimed_batch import find_folder_batch, named_in
+from .earlier_proof import proofs_in_folder, with_removals_of
 from .expected_batch import ExpectedBatch
 from .fetched_proofs import proofs_inside, with_images_in
 from .loose_check import LooseCheck
@@ -176,8 +177,11 @@ class Auditor(AuditOptions):
         if not found and not (own and expected.is_required):
             claimed = [(path, batch) for batch in proofs]
         for place, batch in claimed:
-            if (text := expected.compare(place, batch)) is not None:
+            if (text := expected.compare(place, batch, subset=self.subset)) is not None:
                 self.listener.other_batch(text)
+        for batch in own if expected.is_required else ():
+            if (text := expected.doubt_about_author(batch)) is not None:
+                self.listener.note(text)
         return own if expected.is_required else proofs
 
     async def _fetched_batches(self, data_set: DataSet) -> list[RegisteredBatch]:
@@ -248,8 +252,19 @@ class Auditor(AuditOptions):
             batch, source = await self._read_at_first(nodes, partial(_read_folders_batch, folder))
             # The folder's files can name the fetched batch and still lead to another one.
             if nodes.source.batch in {batch.id, batch.plain_id}:
-                return folder, batch, source
-        return folder, await _read_folders_batch(folder, trust), None
+                is_further = source is not None and source.node != nodes.source.node
+                return folder, await self._despite_lag(batch, folder, source, is_further=is_further), source
+        batch = await _read_folders_batch(folder, trust)
+        return folder, await self._despite_lag(batch, folder, None, is_further=False), None
+
+    async def _despite_lag(
+        self, batch: RegisteredBatch, folder: Contents, source: BatchSource | None, *, is_further: bool
+    ) -> RegisteredBatch:
+        """Add the withdrawals in a folder's own proof, if the node that answered is a further one or is cut off."""
+        async with self.trust.of(source) as there:
+            if not is_further and await cut_off_warning(there.node) is None:
+                return batch
+            return with_removals_of(batch, await in_thread(proofs_in_folder, there, folder.path))
 
     async def _check_folders(
         self, found: list[_Found], rest: Contents | None

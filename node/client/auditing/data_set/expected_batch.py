@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from facechain.consensus.audit.batch_versions import predecessor_in, version_number
+from facechain.consensus.statement import group_id
 from facechain.node.client.base.errors import CheckFailedError
 from facechain.node.client.base.hash_parsing import SHORT_ID_DIGITS
 
@@ -34,11 +35,29 @@ class ExpectedBatch:
         if any(part.id == self.link.batch for part in batch.parts):
             return True
         # Versions with the same images share their group, whose id means the oldest registration.
-        return not batch.is_version and batch.provenance.header.group == self.link.batch
+        # The id is computed, because an author can write any group into the header of a single part.
+        roots = (part.provenance.header.records_root for part in batch.parts)
+        return not batch.is_version and group_id(roots) == self.link.batch
 
-    def compare(self, path: Path, batch: RegisteredBatch) -> str | None:
-        """Say that `path` has another batch than the link's, or return None. Raise CheckFailedError if `is_required`."""
+    def doubt_about_author(self, batch: RegisteredBatch) -> str | None:
+        """Say that a matching batch may be another key's, if the link has the id of a group. That covers only the images."""
+        if any(part.id == self.link.batch for part in batch.parts):
+            return None
+        author = _short(batch.provenance.author)
+        return f"this link names the images, but not their author; compare key {author} with the one on the link's page"
+
+    def compare(self, path: Path, batch: RegisteredBatch, *, subset: bool = False) -> str | None:
+        """Say that `path` has another batch than the link's, or return None. Raise CheckFailedError if `is_required`.
+
+        One part of a required batch passes only as a `subset`.
+        """
         if self.matches(batch):
+            is_part = len(batch.parts) < batch.provenance.header.part_count
+            if is_part and self.is_required and not subset:
+                raise CheckFailedError(
+                    f"{path} has only a part of the link's batch {_short(self.link.batch)}",
+                    advice="get all of it with `facechain fetch LINK`, or add --subset",
+                )
             return None
         found = f"batch {_short(batch.id)}, registered by key {_short(batch.provenance.author)}"
         if predecessor_in(batch.details) is not None:

@@ -131,7 +131,7 @@ class BatchAudit:
     has_unknown_files: bool = False
     """Whether a folder with a file list has hidden files that are neither litter nor the Hub's bookkeeping."""
     is_list_removed: bool = False
-    """Whether the folder also has `facechain.fcproof`, which comes only with that list. The audit fails then."""
+    """Whether the folder has `facechain.fcproof`, but not its file list. The audit fails then."""
     lacks_published_labels: bool = False
     """Whether the author published labels, and the folder does not have their file."""
     cut_off: str | None = None

@@ -42,6 +42,10 @@ _NAME_ANOTHER: Final = "name another node of the batch's network with --api"
 _REDIRECTS: Final = range(300, 400)
 
 
+class NotPublished(RefusedError):
+    """The batch is private or encrypted. That is an answer, so no further node is asked."""
+
+
 class BatchNodes:
     """The nodes that may be asked about one batch, in order. Use it with `async with`."""
 
@@ -52,10 +56,13 @@ class BatchNodes:
         *,
         checks_network: bool = True,
         is_link: bool = False,
+        origin: BatchSource | None = None,
     ) -> None:
         """With `is_link`, the first node is the author's choice, so its refusal of strangers is final."""
         self._trust, self._sources = trust, sources
         self._checks_network, self._is_link = checks_network, is_link
+        self.origin = origin or sources[0]
+        """The source to remember. It differs from the first one if the user's own node is asked before the author's."""
         self._stack = AsyncExitStack()
         self._opened: dict[str, NodeAndNetwork] = {}
         self._errors: dict[str, ClientError] = {}
@@ -89,6 +96,8 @@ class BatchNodes:
         async for there in self.each():
             try:
                 return there, await ask(there)
+            except NotPublished:
+                raise
             except NO_ANSWER as error:
                 self.drop(there, error)
         raise self.failure()
@@ -187,7 +196,11 @@ async def remembered_nodes(trust: NodeAndNetwork, batch: bytes, network: bytes |
     source = await in_thread(trust.recorded, batch, network)
     if source is None:
         return None
-    return BatchNodes(trust, _in_turn(trust, source, prefers_own=source.network == trust.trusted))
+    return BatchNodes(
+        trust,
+        _in_turn(trust, source, prefers_own=source.network == trust.trusted),
+        origin=None if trust.is_node_named else source,
+    )
 
 
 def _in_turn(trust: NodeAndNetwork, source: BatchSource, *, prefers_own: bool = False) -> list[BatchSource]:
