@@ -95,16 +95,14 @@ def fetch(
 ) -> int:
     """Download a published batch as a data set, with its labels and card.
 
-    LINK is the address of the batch's page. It names the node and the network, which are remembered for audits of
-    this batch alone. If that node is gone or lacks files, the link's mirrors and your own node are asked, unless
-    you name a node with --api. ID is the id of a batch or of one part, or at least its first 12 digits.
+    LINK is the address of the batch's page. Its node and network are remembered for this batch alone. If that node is
+    gone or lacks files, the link's mirrors and your own node are asked. ID is at least 12 digits of a batch's or part's id.
 
-    Each file is checked against the chain.
-    Portraits that the node lacks are generated from the batch's seed. Withdrawn and erased images are left out.
-    The folder also gets the batch's proof file. To continue after a stop, or to update the folder, run the command again.
+    Each file is checked against the chain, and the folder gets a proof file. Missing portraits are generated from their
+    seed. Withdrawn and erased images are left out. To continue or to update the folder, run the command again.
 
-    A folder that was published as it is arrives with its author's paths and files. If --out has those files already,
-    only the files facechain.* are added, and none of yours is replaced or deleted.
+    A published folder arrives with its author's paths. If --out has those files already, only facechain.* is added.
+    None of your files is replaced or deleted.
 
     The exit code is 1 if the batch or some of its files were not found, 2 if a check failed, 7 if the batch is withdrawn
     or disputed, and 8 if you have no trust anchor for the node's chain.
