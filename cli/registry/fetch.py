@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     "--only",
     cls=ListOption,
     metavar="PATTERN",
-    help="Of a published folder, take only the files or folders that match, such as 'masks' or '*.csv'. Repeatable.",
+    help="Take only the matching paths, such as '*.csv'. Repeatable.",
 )
 @click.option(
     "--include-model",
