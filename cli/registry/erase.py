@@ -96,7 +96,7 @@ def _milder_commands() -> list[str]:
     given = click.get_current_context().meta.get(ARGUMENTS, ())
     retract = ["retract" if word == "erase" else word for word in given]
     return [
-        f"To delete only the files that are no images, {changed_command({'--attachments': None})}",
+        f"To delete only the file list and the attachments, and keep the registered images, {changed_command({'--attachments': None})}",
         f"To withdraw a later version and keep the earlier ones, {changed_command({'--reason': 'TEXT'}, retract)}",
     ]
 

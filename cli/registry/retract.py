@@ -138,7 +138,7 @@ def _plan(
         plan = partial(plan_retractions, outbox=outbox, target=wanted, record=record)
     key = ledger_key_info(signing.data_dir, signing.key).public
     payloads = signing.ask(partial(plan, key=key, reason=reason, guard=guard, keep_attached=keep_attached))
-    if not keep_attached:  # then the lists are meant to name the files
+    if not keep_attached:  # with that option, the author wants the lists to go on naming the files
         named, first = (
             [(item.target, item.record) for item in payloads],
             WithdrawalTarget(digest=payloads[0].target),

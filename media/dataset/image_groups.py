@@ -36,6 +36,7 @@ _GENERATED: Final = frozenset(_GENERATED_WORDS.split())
 _TELLING: Final = _GENERATED | frozenset(_OTHER_WORDS.split())
 _WORD: Final = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")
 _NUMBER: Final = re.compile(r"[0-9]+")
+_HASH: Final = re.compile(r"[a-f]{5,}|[A-F]{5,}")
 _SAME_FORMAT: Final = {"jpeg": "jpg", "jpe": "jpg", "tiff": "tif", "heif": "heic"}
 
 _Kind = tuple[int, str, frozenset[str]]
@@ -130,9 +131,14 @@ def _telling_words(name: str) -> set[str]:
 
 
 def _unnumbered(names: Iterable[str]) -> set[str]:
-    """Return the names without a digit, if most of the names have one."""
+    """Return the names without a digit, if most of the names have one.
+
+    The first of a series does not count, such as `face.png` beside `face (1).png`. Nor does a hash without a numeral.
+    """
     counts = Counter(names)
-    plain = {name for name in counts if not _NUMBER.search(name)}
+    stems = {name: name.rpartition(".")[0] or name for name in counts if not _NUMBER.search(name)}
+    series = {_NUMBER.split(name)[0].rstrip(" (-_.") for name in counts if stems and name not in stems}
+    plain = {name for name, stem in stems.items() if stem not in series and not _HASH.fullmatch(stem)}
     is_rare = sum(counts[name] for name in plain) <= (1 - _NUMBERED_SHARE) * counts.total()
     return plain if is_rare else set()
 

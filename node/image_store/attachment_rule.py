@@ -15,6 +15,7 @@ from facechain.media.dataset.attachments import AttachmentKind
 from facechain.node.index.batch_groups import GroupIndex
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.proofs.file_serving_status import FileStates, FileStatus
+from facechain.node.proofs.key_successors import with_successors
 
 from .attachment_status import AttachingBatch, withholds_image
 from .label_status import parts_of
@@ -84,14 +85,17 @@ class AttachmentRule:
     def _withholds(self, batch: bytes, author: bytes, digest: bytes, status: FileStatus | None) -> bool:
         if status is None or status.state is FileState.PUBLISHED:  # most files need no further look-up
             return False
-        # A new version has the rights of the author's earlier one, if this node has the file for that.
-        places = filter(
-            None, map(self.chain.place_of, (batch, *self.uploads.listed.batches_attaching(digest)))
-        )
-        since = min(
-            (place for place in places if self.chain.header_at(place)[1].author == author), default=None
-        )
-        return withholds_image(self.chain, status, author, since)
+        if not withholds_image(self.chain, status, author, self.chain.place_of(batch)):
+            return False
+        # A new version has the rights of the author's earlier one, if this node was given the file for that.
+        others = self.uploads.listed.batches_attaching(digest, with_lost=True)
+        for place in filter(None, map(self.chain.place_of, others)):
+            earlier_key = self.chain.header_at(place)[1].author
+            if withholds_image(self.chain, status, earlier_key, place):
+                continue
+            if author in with_successors(self.chain, earlier_key):
+                return False
+        return True
 
     def batches_serving(self, digest: bytes) -> list[bytes]:
         """Return the ids of a few batches for which this node hands out the attachment with this hash."""

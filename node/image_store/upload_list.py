@@ -203,10 +203,10 @@ class UploadList:
         """Return the ids of the batches that have attached files."""
         return [row[0] for row in self._rows("SELECT DISTINCT batch FROM attachments")]
 
-    def batches_attaching(self, digest: bytes) -> list[bytes]:
-        """Return the ids of a few batches that have an attached file with this hash."""
-        query = "SELECT batch FROM attachments WHERE digest = ? AND NOT is_lost LIMIT 16"
-        return [row[0] for row in self._rows(query, digest)]
+    def batches_attaching(self, digest: bytes, *, with_lost: bool = False) -> list[bytes]:
+        """Return the ids of a few batches that have an attached file with this hash. `with_lost` adds those that lost it."""
+        query = "SELECT batch FROM attachments WHERE digest = ? AND (? OR NOT is_lost) LIMIT 16"
+        return [row[0] for row in self._rows(query, digest, with_lost)]
 
     def is_longer_than(self, count: int) -> bool:
         return bool(self._rows("SELECT 1 FROM files LIMIT 1 OFFSET ?", count))

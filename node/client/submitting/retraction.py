@@ -5,9 +5,8 @@ The target is a batch of images, one image, or a stage (a recorded step in makin
 
 from __future__ import annotations
 
-from collections import Counter
+import asyncio
 from collections.abc import Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -19,11 +18,12 @@ from facechain.consensus.withhold_or_erase_requests import KEEP_ATTACHED_TAG
 from facechain.media.files.image_finder import each_image, join_names
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError, NotFoundError, RefusedError, UsageError
+from facechain.node.client.base.node_requests import NodeRefused
 from facechain.node.client.batch.batch_rejection import BatchRejected
 
 from .batch_parts import target_parts
 from .lost_batches import note_withdrawal
-from .shared_images import BATCHES_NAMED_MAX, DEFAULT_GUARD, LossGuard
+from .shared_images import DEFAULT_GUARD, LossGuard
 from .withdrawal_targets import WithdrawalTarget, claims_of, is_administrator
 
 if TYPE_CHECKING:
@@ -63,10 +63,8 @@ async def plan_retractions(
         named, record = await find_retracted(client, target, key=key, record=record)
         parts, is_image = (named,), named != target.digest
     payloads = [await draft_retraction(client, outbox, part, record=record, reason=reason) for part in parts]
-    further = await _attached_losses(client, [target.digest]) if is_image and not keep_attached else []
-    await guard.check(
-        client, "withdraw", [(part, record) for part in parts], is_image=is_image, further=further
-    )
+    targets = [(part, record) for part in parts]
+    await guard.check(client, "withdraw", targets, is_image=is_image, keep_attached=keep_attached)
     return payloads
 
 
@@ -83,49 +81,45 @@ async def plan_image_retractions(
     """Return the unsigned withdrawals of these image files, and of the images in these folders and zip archives.
 
     An image that is not registered, that is another key's or that is withdrawn already is skipped with a warning. So
-    an interrupted run can be repeated.
+    an interrupted run can be repeated. A withdrawn image that is still served as an attachment is withdrawn again,
+    unless `keep_attached` is set.
 
     Raises:
         NotFoundError: no image is left to withdraw.
     """
     reason += KEEP_ATTACHED_TAG if keep_attached else ""
     is_admin = await is_administrator(client, key)
+    images = await in_thread(_hash_images, paths)
+    found = () if keep_attached else await client.find([digest for _, digest in images])
+    still_served = {image.hash for image in found if image.attached_by}
     chosen, skipped = dict[tuple[bytes, int], bytes](), list[str]()
-    for name, digest in await in_thread(_hash_images, paths):
+    for name, digest in images:
         claims = await client.file_registrations(digest)
         claim = next(
             (item for item in claims if item.author == key), claims[0] if claims and is_admin else None
         )
-        if claim is None or claim.batch is None or claim.record is None or claim.is_retracted:
+        if claim is None or claim.batch is None or claim.record is None:
             skipped.append(name)
-        else:
+        elif not claim.is_retracted or digest in still_served:
             chosen[claim.batch, claim.record] = digest
-    reasons = "not registered as these files by this key, or withdrawn already"
+        else:
+            skipped.append(name)
+    reasons = (
+        f"this key has not registered these exact files, or they are withdrawn already: {join_names(skipped)}"
+    )
     if not chosen:
-        raise NotFoundError(f"nothing is withdrawn, because the images are {reasons}: {join_names(skipped)}")
+        raise NotFoundError(f"nothing is withdrawn, because {reasons}")
     if skipped:
-        guard.on_warning(f"these images are skipped, because they are {reasons}: {join_names(skipped)}")
+        guard.on_warning(f"some images are skipped, because {reasons}")
     part, record = next(iter(chosen))
     await draft_retraction(client, outbox, part, record=record, reason=reason)  # it checks the reason
-    further = [] if keep_attached else await _attached_losses(client, list(chosen.values()))
-    await guard.check(client, "withdraw", list(chosen), is_image=True, further=further)
+    await guard.check(client, "withdraw", list(chosen), is_image=True, keep_attached=keep_attached)
     return [Retract(target=part, record=record, reason=reason) for part, record in chosen]
 
 
 def _hash_images(paths: Sequence[Path]) -> list[tuple[str, bytes]]:
     """Return the name and the file hash of each image in `paths`. Raises BatchRejected."""
     return [(image.name, sha256(image.read())) for image in each_image(paths, error=BatchRejected)]
-
-
-async def _attached_losses(client: NodeApi, file_hashes: Sequence[bytes]) -> list[str]:
-    """Name the batches that attach these files, and would lose them too."""
-    counts = Counter[bytes]()
-    with suppress(ClientError):  # the withdrawal does not depend on this remark
-        counts.update(batch for image in await client.find(file_hashes) for batch in image.attached_by)
-    return [
-        f"batch {batch.hex()} would lose {count:,} of its attachments, unless it is yours and you add --keep-attached"
-        for batch, count in counts.most_common(BATCHES_NAMED_MAX)
-    ]
 
 
 async def send_retractions(
@@ -140,14 +134,38 @@ async def send_retractions(
     """Sign and send withdrawals, and return their statuses once all have `wait` confirmations."""
     for target, is_whole in {(payload.target, payload.record is None) for payload in payloads}:
         await in_thread(note_withdrawal, outbox, target, is_whole=is_whole)
-    sent = [
-        await author.say(client, Kind.RETRACT, item, wait=0, timeout=timeout_seconds) for item in payloads
-    ]
+    sent: list[StatementStatus] = []
+    try:
+        for item in payloads:
+            patience_seconds = timeout_seconds if sent else 0
+            sent.append(await _send_patiently(client, author, item, patience_seconds))
+    except ClientError as error:
+        if sent:
+            error.advice = (
+                f"{len(sent):,} of the {len(payloads):,} withdrawals were sent. When they are in a block, run the "
+                "command again for the rest"
+            )
+        raise
     if not wait:
         return sent
     # A key's statements enter the chain in order, so only the wait for the last one takes time.
     waits = (client.wait(item.id, confirmations=wait, timeout_seconds=timeout_seconds) for item in sent[::-1])
     return [await waiting for waiting in waits][::-1]
+
+
+async def _send_patiently(
+    client: NodeApi, author: Author, payload: Retract, patience_seconds: float
+) -> StatementStatus:
+    """Send one withdrawal. A node takes only so many statements of a key before a block, and says when to try again."""
+    clock = asyncio.get_running_loop().time
+    deadline = clock() + patience_seconds
+    while True:
+        try:
+            return await author.say(client, Kind.RETRACT, payload, wait=0, timeout=0)
+        except NodeRefused as error:
+            if error.retry_after_seconds is None or clock() + error.retry_after_seconds > deadline:
+                raise
+            await asyncio.sleep(error.retry_after_seconds)
 
 
 async def find_retracted(

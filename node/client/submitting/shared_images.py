@@ -6,12 +6,13 @@ These checks guard against the author's own mistakes, and therefore take the nod
 from __future__ import annotations
 
 import logging
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, Literal, Self
 
+from facechain.consensus.base.errors import DecodeError
 from facechain.media.dataset.title import safe_title
 from facechain.node.client.base.errors import ClientError, NotFoundError, RefusedError
 from facechain.node.client.base.responses import Fields
@@ -51,12 +52,12 @@ class LossGuard:
         targets: Sequence[tuple[bytes, int | None]],
         *,
         is_image: bool,
-        further: Sequence[str] = (),
+        keep_attached: bool = False,
     ) -> list[str]:
         """Pass the warnings to `on_warning`, and return them. Each target is a part and a position, or None for all.
 
-        A user who names an image (`is_image`) wants it gone from every version, and is not refused. `further`
-        has the warnings about losses that the caller has found.
+        A user who names an image (`is_image`) wants it gone from every version, and is not refused. Batches that
+        attach the files are named too, unless a withdrawal leaves those to them (`keep_attached`).
 
         Raises:
             RefusedError: the target is a replaced version, and other batches would lose images.
@@ -72,6 +73,7 @@ class LossGuard:
                 raise
             warnings = [f"it is not known whether other batches lose images: {error.message}"]
             is_replaced = has_losses = False
+        further = [] if keep_attached else await _attached_losses(client, action, targets)
         warnings += further
         if is_replaced and not (is_image or self.force):
             raise RefusedError(
@@ -119,6 +121,38 @@ async def _losses(
         except NotFoundError as error:  # also for a stage, and from a node of release 0.8.0
             is_pruned |= error.code == "evidence-unavailable"
     return losses, is_pruned
+
+
+async def _attached_losses(
+    client: NodeApi, action: Action, targets: Sequence[tuple[bytes, int | None]]
+) -> list[str]:
+    """Name the other batches that attach the targets' files, and would lose them too."""
+    records = defaultdict[bytes, set[int | None]](set)
+    for part, record in targets:
+        records[part].add(record)
+    attaching = dict[bytes, tuple[bytes, ...]]()
+    for part, wanted in records.items():
+        with suppress(ClientError, DecodeError):  # the request does not depend on this remark
+            hashes = await registered_files(client, part)
+            named = [digest for at, digest in enumerate(hashes) if None in wanted or at in wanted]
+            found = await client.find(named) if named else ()
+            attaching |= {image.hash: image.attached_by for image in found if image.attached_by}
+    whole = {part for part, wanted in records.items() if None in wanted}
+    counts = Counter(batch for batches in attaching.values() for batch in batches if batch not in whole)
+    unless = ", unless it is yours and you add --keep-attached" if action == "withdraw" else ""
+    return [
+        f"batch {batch.hex()} would lose {count:,} of its attachments{unless}"
+        for batch, count in counts.most_common(BATCHES_NAMED_MAX)
+    ]
+
+
+async def registered_files(client: NodeApi, part: bytes) -> Sequence[bytes]:
+    """Return the file hash of each record of a part. A statement that is no batch has none."""
+    from facechain.consensus.payloads import ImageBatch
+    from facechain.consensus.statement import Statement
+
+    payload = Statement.decode(await client.statement_bytes(part)).decode_payload()
+    return payload.records.file_hashes() if isinstance(payload, ImageBatch) else ()
 
 
 def _sentences(losses: Sequence[Fields]) -> list[str]:

@@ -2,10 +2,13 @@
 
 import re
 import shlex
+from itertools import count
 
 import pytest
 
 from facechain.cli.main import run
+from facechain.node.client.base.low_level_client import NodeApi
+from facechain.node.client.base.node_requests import NodeRefused
 from facechain.node.image_store.operator_hidden import HiddenImages
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.data_dir import DataDir
@@ -62,7 +65,7 @@ def test_any_other_withdrawal_or_erasure_stops_the_file(capsys, later):
     second = output(capsys, *CORRECTED, "--replaces", output(capsys, *PUBLISH, "--register", "*")["link"])
     output(capsys, "retract", "ours/fake/logo.png", "--keep-attached", "--reason", "a logo", *SIGNED)
     assert run([*later, "ours/fake/logo.png", *SIGNED]) == 0
-    assert ("would lose 1 of its attachments" in capsys.readouterr().err) == (later[0] == "retract")
+    assert "would lose 1 of its attachments" in " ".join(capsys.readouterr().err.split())
     found = output(capsys, "fetch", second["link"], "--out", "theirs", code=1)
     assert found["missing_attachments"] == ["fake/logo.png"]
 
@@ -85,3 +88,55 @@ def test_operator_hides_one_attachment_and_shows_it_again(keeper, capsys, data_d
     assert output(capsys, "fetch", link, "--out", "theirs", code=1)["missing_attachments"] == [name]
     assert run(["node", "picture", "show", f"ours/{name}"]) == 0
     output(capsys, "fetch", link, "--out", "theirs")
+
+
+def test_plain_withdrawal_of_a_folder_stops_the_files_that_were_kept(capsys):
+    second = output(capsys, *CORRECTED, "--replaces", output(capsys, *PUBLISH, "--register", "*")["link"])
+    output(capsys, "retract", "ours/real", "--keep-attached", "--reason", "photographs", *SIGNED)
+    command = ("retract", "ours/real", "--reason", "a person", *SIGNED)
+    assert len(output(capsys, *command)["statements"]) == 2
+    found = output(capsys, "fetch", second["link"], "--out", "theirs", code=1)
+    assert found["missing_attachments"] == ["real/a/0.png", "real/b/0.png"]
+    assert "withdrawn already" in failure(capsys, *command)[1]
+
+
+@pytest.mark.parametrize(
+    "command, lost",
+    [(("retract", "--reason", "x"), 2), (("retract", "--reason", "x", "--record", "1"), 1), (("erase",), 2)],
+)
+def test_batch_that_attaches_the_images_of_a_link_is_named(capsys, command, lost):
+    photographs = output(capsys, "submit", "--batch", "ours/real", *SIGNED)["link"]
+    folder = output(capsys, *CORRECTED)["batch"]
+    assert run([*command, photographs, *SIGNED]) == 0
+    assert f"batch {folder} would lose {lost} of its attachments" in " ".join(capsys.readouterr().err.split())
+
+
+@pytest.mark.parametrize("retry_after_seconds", [0, 10**6])
+def test_withdrawal_of_a_folder_waits_for_a_busy_node_or_says_how_far_it_came(
+    capsys, monkeypatch, retry_after_seconds
+):
+    output(capsys, *PUBLISH, "--register", "*")
+    calls, submit = count(), NodeApi.submit
+
+    async def refuse_every_other(client, statement):
+        if next(calls) % 2:
+            raise NodeRefused("rate-limited", "too many statements", retry_after_seconds=retry_after_seconds)
+        return await submit(client, statement)
+
+    monkeypatch.setattr(NodeApi, "submit", refuse_every_other)
+    command = ("retract", "ours", "--reason", "wrong", *SIGNED)
+    if retry_after_seconds:
+        assert run(list(command)) == 5
+        assert "1 of the 5 withdrawals were sent" in capsys.readouterr().err
+    else:
+        assert len(output(capsys, *command)["statements"]) == 5
+
+
+def test_version_by_a_renewed_key_keeps_what_a_stranger_registered_later(capsys):
+    first = output(capsys, *CORRECTED)["link"]
+    output(capsys, "submit", "--batch", "ours/real", "--private", "--key", "other", "--wait", "1")
+    output(capsys, "key", "new", "renewed", "--no-passphrase")
+    output(capsys, "key", "rotate", "renewed", *SIGNED)
+    second = output(capsys, *CORRECTED, "--replaces", first, "--key", "renewed")
+    output(capsys, "fetch", second["link"], "--out", "theirs")
+    assert read_tree("theirs") == SET

@@ -20,6 +20,8 @@ def files(*patterns, count=20):
         (files("train/{}/1.png", "test/{}/1.png"), "*/*/1.png (40)"),
         (files("{0}/front.png", "{0}/left.png", "{0}/smile.png"), "*/*.png (60)"),
         (files("a photo of a man {}.png", "an old woman smiling {}.png"), "*.png (40)"),
+        (["face.png", *files("face ({}).png")], "*.png (21)"),
+        (["deadbeef.png", *files("a{}bcdef.png")], "*.png (21)"),
         (files("real_esrgan_{}.png"), "real_esrgan_*.png (20)"),
     ],
 )
