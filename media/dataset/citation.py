@@ -22,8 +22,13 @@ _LATEX: Final = str.maketrans(
 )
 
 
-def bibtex(*, batch: bytes, title: str, author: str, year: int, version: int, url: str) -> str:
-    """Return the entry. The title and the author are plain text, and stay text in LaTeX."""
+def bibtex(
+    *, batch: bytes, title: str, author: str, year: int, version: int, url: str, prints_url: bool = False
+) -> str:
+    """Return the entry. The title and the author are plain text, and stay text in LaTeX.
+
+    `prints_url` repeats the link in `howpublished`, because the standard styles do not print the field `url`.
+    """
     fields = {
         "author": f"{{{author.translate(_LATEX)}}}",
         "title": f"{{{title.translate(_LATEX)}}}",
@@ -31,5 +36,7 @@ def bibtex(*, batch: bytes, title: str, author: str, year: int, version: int, ur
         "note": f"Data set, version {version}",
         "url": quote(url, safe=":/?=[]%+#,", errors="replace"),
     }
+    if prints_url:
+        fields["howpublished"] = f"\\url{{{fields['url']}}}"
     body = ",\n".join(f"  {name} = {{{value}}}" for name, value in fields.items())
     return f"@misc{{facechain-{batch.hex()[:_KEY_DIGITS]},\n{body}\n}}"

@@ -65,12 +65,18 @@ class Published:
     cited_link: str | None = None
     """The link with its mirrors, for the citation on a page. The files of a folder have only the plain one."""
 
-    def citation(self, title: str, credit: str | None) -> dict[str, object]:
+    def citation(self, title: str, credit: str | None, *, prints_url: bool = False) -> dict[str, object]:
         """Return the properties that say how to cite the batch. `credit` is what its model's licence asks for."""
         known = self.properties()
         year, url = int(str(known["datePublished"])[:4]), self.cited_link or str(known["url"])
         entry = bibtex(
-            batch=self.batch, title=title, author=self.author, year=year, version=self.version, url=url
+            batch=self.batch,
+            title=title,
+            author=self.author,
+            year=year,
+            version=self.version,
+            url=url,
+            prints_url=prints_url,
         )
         return {"citeAs": entry, "version": f"{self.version}.0.0", "creditText": credit}
 
@@ -123,7 +129,7 @@ def croissant_for_page(
     """
     content = _content(about, table) | published.properties() | {"isLiveDataset": True}
     content["name"] = title or about.title
-    content |= published.citation(title or about.title, about.credit)
+    content |= published.citation(title or about.title, about.credit, prints_url=True)
     if has_zip:
         archive = _file_object(_ARCHIVE, f"{files_url}/{ZIP_FILE}", "application/zip")
         inside = [{**item, "containedIn": {"@id": _ARCHIVE}} for item in _distribution(about, None)]

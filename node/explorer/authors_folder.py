@@ -1,17 +1,22 @@
-"""Prepares what a batch's page shows of a published folder: its README, its attachments and its first paths."""
+"""Prepares what a batch's page shows of a published folder: its README, and its files by groups."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any
 
 from facechain.consensus.audit.batch_versions import FILE_LIST_DETAIL
 from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.media.dataset.file_list import ListedFile
+from facechain.media.errors import FileRejected
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.views.batch_parts import stage_details
 from facechain.node.api.views.served_folder import README_BYTES, is_withheld, served_folder
+
+from .file_groups import FileGroup, groups_of
+from .readme_html import readme_html
 
 
 def folder_view(
@@ -33,15 +38,30 @@ def folder_view(
         is_published = snapshot.files.state(snapshot.chain, file.digest) is FileState.PUBLISHED
         return is_published and not folder.objects.hides(file.digest)
 
-    attachments = [(file, folder.holds(file)) for file in overview.attachments if is_shown(file)]
+    groups: tuple[FileGroup, ...] = ()
+    with suppress(FileRejected, OSError):  # the list may have been deleted since the overview was read
+        groups = groups_of(folder.stored_list)
+    rows = [
+        (
+            group,
+            [(file, not file.is_image and folder.holds(file)) for file in group.examples if is_shown(file)],
+        )
+        for group in groups
+    ]
+    held = [folder.holds(file) for file in overview.attachments if file.size_bytes and is_shown(file)]
+    has_no_image = data["files"].lacking > 0 and not data["files"].held and not data["is_provable"]
+    readme = folder.readme_text()
+    is_markdown = overview.readme is not None and overview.readme.path.lower().endswith(".md")
     return {
         "route": f"v1/batches/{folder.batch.hex()}/attachments/",
         "list_hash": folder.recorded.digest.hex(),
         "totals": overview.summary,
-        "attachments": attachments,
-        "images": [file for file in overview.first if file.is_image and is_shown(file)],
-        "lacks_files": not all(is_held for _, is_held in attachments),
+        "groups": [(group, files) for group, files in rows if files],
+        "is_all_grouped": sum(group.count for group in groups) == overview.summary.files,
+        "lacks_files": not all(held),
+        "is_elsewhere": has_no_image and not any(held),
         "fits_in_zip": overview.fits_in_zip,
-        "readme": folder.readme_text(),
+        "readme": readme,
+        "readme_html": readme_html(readme) if readme and is_markdown else None,
         "is_readme_cut": overview.readme is not None and overview.readme.size_bytes > README_BYTES,
     }

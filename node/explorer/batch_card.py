@@ -95,7 +95,7 @@ def card_view(
     )
     table = summarize_table([encode_row(row)], counted=())
     croissant = croissant_for_page(
-        card.description_of(about),
+        card.description_of(about if _names_generator(about.model) else replace(about, model=None)),
         replace(table, types={**table.types, **authored}),
         _registration(snapshot, data, link),
         title=data["title"],
@@ -116,8 +116,16 @@ def card_view(
         "operator_url": context.config.operator_url,
         "load": _LOAD_FOLDER if folder else _LOAD,
         "install": _INSTALL,
-        "has_faces": context.config.faces and not context.config.read_token and data["is_whole"],
+        "has_faces": context.config.faces
+        and not context.config.read_token
+        and data["is_whole"]
+        and not (folder and folder["is_elsewhere"]),
     }
+
+
+def _names_generator(model: object) -> bool:
+    """Return False for the stage that only carries the terms or the title of a batch without a model."""
+    return not (isinstance(model, Stage) and model.name == "unnamed" and not any(model.artifact))
 
 
 def _folder_refusal(folder: Mapping[str, Any]) -> Refusal | None:

@@ -7,7 +7,6 @@ from urllib.request import urlopen
 import pytest
 
 from facechain.cli.main import run
-from facechain.node.image_store import stored_list
 from support.commands import failure, output
 from support.folder_trees import image, read_tree, write_tree
 
@@ -51,8 +50,25 @@ def test_pattern_that_can_match_nothing_is_refused_before_a_folder_is_made(publi
     assert (code, cause in text, Path("theirs").exists()) == (3, True, False)
 
 
-def test_page_shows_a_table_that_comes_after_many_other_attachments(publish, monkeypatch):
-    monkeypatch.setattr(stored_list, "SHOWN_FILES", 6)
-    with urlopen(publish("--publish-folder")) as answer:
-        page = answer.read()
-    assert (b"tables/ages.csv" in page, b"ann/7.txt" in page) == (True, False)
+def page_of(link):
+    with urlopen(link) as answer:
+        return answer.read().decode()
+
+
+def test_page_shows_the_top_folder_first_and_the_other_files_in_groups(publish):
+    write_tree("ours", {"terms.md": b"Ask us", "README.md": b"# Our *faces*"})
+    page = page_of(publish("--publish-folder", "--terms", "Ask us"))
+    texts = ("<h3>Our <em>faces</em></h3>", ">terms.md</a>", ">tables/ages.csv</a>", "ann/*.txt", "8 files")
+    places = [page.index(text) for text in texts]
+    assert places == sorted(places)
+    assert ("facechain fetch" in page, "howpublished" in page, "generator unnamed" in page) == (
+        True,
+        True,
+        False,
+    )
+
+
+def test_page_of_a_set_that_is_hosted_elsewhere_offers_no_fetch(publish):
+    page = page_of(publish("--publish-folder", "--no-objects"))
+    offers = [text in page for text in ("hosts them elsewhere", "facechain fetch", "/faces/user-17")]
+    assert offers == [True, False, False]

@@ -1,0 +1,44 @@
+"""A page shows a stranger's README safely, and a long file list as a few groups."""
+
+import pytest
+
+from facechain.media.dataset.file_list import ListedFile
+from facechain.node.explorer.file_groups import group_files
+from facechain.node.explorer.readme_html import readme_html
+
+
+@pytest.mark.parametrize(
+    "text, expected",
+    [
+        ("---\nlicense: mit\n---\n# Faces", "<h3>Faces</h3>"),
+        ("<img src=x onerror=y>", "<p>&lt;img src=x onerror=y&gt;</p>"),
+        ("![a <b>](https://other.example/a.png)", "<p>a &lt;b&gt;</p>"),
+        ("[a](javascript:alert(1))", "<p>[a](javascript:alert(1))</p>"),
+        ("[a](../v1/status) [b](data:image/png;base64,AA)", "<p><a>a</a> <a>b</a></p>"),
+        (
+            "[a](https://lab.example)",
+            '<p><a href="https://lab.example" rel="nofollow ugc noopener">a</a></p>',
+        ),
+        ("|a|\n|-:|", "<table><thead><tr><th>a</th></tr></thead></table>"),
+    ],
+)
+def test_readme_loads_nothing_and_links_only_to_the_web(text, expected):
+    assert readme_html(text).replace("\n", "") == expected
+
+
+def test_small_readme_cannot_make_a_huge_table():
+    assert "<table" not in readme_html("|a" * 300 + "\n" + "|-" * 300 + "\n" + "b\n" * 300)
+
+
+def test_groups_count_every_file_and_begin_with_the_top_folder():
+    paths = ["LICENSE", "labels.csv"]
+    for name in ("faces/{}/{}.png", "faces/{}/{}.txt", "masks/{}/{}.png"):
+        paths += [name.format(person, number) for person in range(30) for number in range(30)]
+    files = [ListedFile(path, bytes(32), 1, path[0] + path[-1] == "fg") for path in sorted(paths)]
+    assert [(group.pattern, group.count) for group in group_files(files)] == [
+        ("LICENSE", 1),
+        ("labels.csv", 1),
+        ("faces/*/*.png", 900),
+        ("faces/*/*.txt", 900),
+        ("masks/*/*.png", 900),
+    ]
