@@ -64,6 +64,11 @@ _IMAGES_IN_TABLE: Final = (
 """Match an image in base64 or as it is. Each begins with fixed bytes, which makes the search fast."""
 _PREVIEWS: Final = ("docProps/thumbnail.", "Thumbnails/thumbnail.")
 """Where office programs keep the preview of a document."""
+_DOCUMENT_MARKS: Final = frozenset(("[Content_Types].xml", "META-INF/manifest.xml"))
+"""A zip archive with one of these files is a document of Microsoft Office or LibreOffice."""
+_ILLUSTRATIONS: Final = ("word/media/", "ppt/media/", "xl/media/", "Pictures/")
+ILLUSTRATIONS_MAX: Final = 100
+"""A document may have so many logos and figures. With more, it counts as an archive of images."""
 _ARCHIVE_ERRORS: Final = (
     *(zipfile.BadZipFile, tarfile.TarError, zlib.error, lzma.LZMAError),
     *(EOFError, OSError, RuntimeError, ValueError),
@@ -135,9 +140,21 @@ def _members(name: str, file: IO[bytes], head: bytes) -> Iterator[tuple[str, IO[
 
 def _zip_members(file: IO[bytes]) -> Iterator[tuple[str, IO[bytes]]]:
     with zipfile.ZipFile(file) as archive:
+        illustrations = _illustrations(archive.namelist())
         for member in archive.infolist():
             with archive.open(member) as inner:
+                if member.filename in illustrations and format_of(inner.read(BLOCK_BYTES)) is not None:
+                    continue
+                inner.seek(0)
                 yield member.filename, inner
+
+
+def _illustrations(names: list[str]) -> set[str]:
+    """Return the files that may be the logos and figures of a document. Any other archive has none."""
+    if _DOCUMENT_MARKS.isdisjoint(names):
+        return set()
+    found = {name for name in names if name.startswith(_ILLUSTRATIONS)}
+    return found if len(found) <= ILLUSTRATIONS_MAX else set()
 
 
 def _tar_members(file: IO[bytes]) -> Iterator[tuple[str, IO[bytes]]]:

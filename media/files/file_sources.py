@@ -395,6 +395,10 @@ def check_count(path: Path, count: int, error: type[FileRejected]) -> None:
         ).with_values(expected=f"at most {FILES_MAX} files", got="more")
 
 
+LINK: Final = "a link"
+COPY_WITHOUT_LINKS: Final = "`cp -RL FOLDER NEW_FOLDER` copies a folder with files in place of its links"
+
+
 def link_error(what: str, error: type[FileRejected]) -> FileRejected:
     """Return the error that refuses a symbolic link.
 
@@ -402,8 +406,8 @@ def link_error(what: str, error: type[FileRejected]) -> FileRejected:
     """
     return error(
         f"{what} is a symbolic link, which is not followed",
-        advice="put a copy in its place, or name it by itself",
-    ).with_values(expected="a plain file", got="a link")
+        advice=f"put a copy in its place, or name it by itself. {COPY_WITHOUT_LINKS}",
+    ).with_values(expected="a plain file", got=LINK)
 
 
 def check_size(size_bytes: int, max_bytes: int, what: str, error: type[FileRejected]) -> None:

@@ -1,6 +1,6 @@
 """Reads an ordinary folder as a batch: images of several sizes, mixed with captions, tables and other files.
 
-Images are grouped by size. Every omitted file is reported, and all damaged images are reported in one error.
+Images are grouped by size. Every omitted file is reported, and one error covers all damaged images.
 """
 
 from __future__ import annotations
@@ -11,10 +11,13 @@ from itertools import groupby
 from pathlib import Path
 from typing import Final
 
-from facechain.media.files.file_sources import Source
+from facechain.media.dataset.image_groups import group_images
+from facechain.media.files.file_sources import COPY_WITHOUT_LINKS, LINK, Source
 from facechain.media.files.image_finder import split_images
+from facechain.media.files.listed_paths import paths_matching
 from facechain.media.files.nested_archives import NestedSource
 from facechain.media.formats.identification import IMAGE_SUFFIXES, SUFFIXES
+from facechain.media.system.command_lines import join_words
 
 from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts
@@ -22,6 +25,8 @@ from .image_list_as_folder import ListedImages
 from .parallel_hashing import Progress, examine_each
 
 SKIPPED: Final = "to leave them out, add --skip-damaged"
+REASONS_MAX: Final = 5
+"""Most invalid images that an error names, and most patterns that it suggests for them."""
 OPTIONAL_SUFFIXES: Final = tuple(IMAGE_SUFFIXES - SUFFIXES)
 """The file extensions of GIF and APNG images. Damaged files of these types are skipped without failing the batch.
 
@@ -68,7 +73,7 @@ def read_images_of(
 
     Raises:
         BatchRejected: there is no image, or some are invalid and `skip_damaged` is not set. The error names
-            all invalid images. Those with `OPTIONAL_SUFFIXES` are always skipped, unless they were listed
+            the first invalid images. Those with `OPTIONAL_SUFFIXES` are always skipped, unless they were listed
             one by one.
     """
     chosen, others = split_images(path, source, beside=beside, error=BatchRejected)
@@ -82,7 +87,11 @@ def read_images_of(
         else:
             images.append(found)
     if damaged and not ((skip_damaged or may_skip) and images):
-        raise _combined_error(damaged, len(chosen))
+        valid = {image.name for image in images}
+        patterns = (
+            _patterns_for([name for name in chosen if name not in valid], chosen) if path.is_dir() else []
+        )
+        raise _combined_error(damaged, len(chosen), patterns)
     single = _without_packed_copies(source, images)
     copies = {image.name for image in images} - {image.name for image in single}
     sizes = {size: rank for rank, size in enumerate(dict.fromkeys(map(_size, single)))}
@@ -114,11 +123,35 @@ def _without_packed_copies(source: Source, images: list[ImageFacts]) -> list[Ima
     return [image for image in images if not source.is_packed(image.name) or image.file_hash not in beside]
 
 
-def _combined_error(damaged: Sequence[BatchRejected], count: int) -> BatchRejected:
-    """Combine the errors of all damaged images into one. `count` is the total number of images."""
+def _patterns_for(invalid: Sequence[str], names: Sequence[str]) -> list[str]:
+    """Return a few patterns that match exactly the `invalid` images among `names`, or none if there are no such."""
+    patterns = [group.pattern for group in group_images(invalid)]
+    if len(patterns) > REASONS_MAX:
+        return []
+    matched = {name for pattern in patterns for name in paths_matching(names, pattern)}
+    return patterns if matched == set(invalid) else []
+
+
+def _combined_error(damaged: Sequence[BatchRejected], count: int, patterns: Sequence[str]) -> BatchRejected:
+    """Combine the errors of all damaged images into one. `count` is the total number of images.
+
+    `patterns` match the damaged ones. They may be sound files of another kind, such as depth maps.
+    """
+    steps = []
+    has_links = any(error.got == LINK for error in damaged)
+    if len(damaged) < count:
+        if patterns and not has_links:
+            options = join_words([word for pattern in patterns for word in ("--attach", pattern)])
+            steps.append(f"to publish them unregistered, use --publish-folder with {options}")
+        steps.append(SKIPPED)
     if len(damaged) == 1:
         (only,) = damaged
-        only.advice = "; ".join(filter(None, (only.advice, SKIPPED if count > 1 else None))) or None
+        only.advice = "; ".join(filter(None, (only.advice, *steps))) or None
         return only
-    reasons = "; ".join(map(str, damaged))
-    return BatchRejected(f"{len(damaged)} of {count} images cannot be registered: {reasons}", advice=SKIPPED)
+    if has_links:
+        steps.insert(0, f"submit a copy: {COPY_WITHOUT_LINKS}")
+    reasons = "; ".join(map(str, damaged[:REASONS_MAX]))
+    if len(damaged) > REASONS_MAX:
+        reasons += f"; and {len(damaged) - REASONS_MAX:,} more"
+    advice = "; ".join(steps) or next((error.advice for error in damaged if error.advice), None)
+    return BatchRejected(f"{len(damaged)} of {count} images cannot be registered: {reasons}", advice=advice)
