@@ -51,7 +51,7 @@ def folder_view(
     held = [folder.holds(file) for file in overview.attachments if file.size_bytes and is_shown(file)]
     has_no_image = data["files"].lacking > 0 and not data["files"].held and not data["is_provable"]
     readme = folder.readme_text()
-    is_markdown = overview.readme is not None and overview.readme.path.lower().endswith(".md")
+    is_markdown = overview.readme is not None and overview.readme.path.lower() == "README.md".lower()
     return {
         "route": f"v1/batches/{folder.batch.hex()}/attachments/",
         "list_hash": folder.recorded.digest.hex(),
