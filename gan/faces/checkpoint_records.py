@@ -2,7 +2,8 @@
 
 A run's `stage.json` names the run's last generator. An earlier checkpoint learned from the same data, from the same
 starting weights and on the same terms, so it keeps those. It gets its own hash and length, and none of the
-evaluations and privacy measurements, which were made of other weights.
+evaluations and privacy measurements, which were made of other weights. The data set is named only if the run still has
+a checkpoint with the same hash, because another run may have had the same settings and other faces.
 """
 
 from __future__ import annotations
@@ -51,11 +52,15 @@ def records_of_checkpoint(
         return ()
     trained = training_record(stages)
     if trained is None:
-        return _of_unfinished_run(loaded, run)
+        return _of_unfinished_run(loaded, run, is_saved_there=is_saved_there)
     recorded = dict(trained.details)
+    if not is_saved_there and recorded.get("images_seen") == str(loaded.images_seen):
+        return ()  # the run's own generator of this length has another hash
     is_covered = is_saved_there and _covers(recorded, loaded)
     kept = {name: text for name, text in recorded.items() if is_covered or name in _OF_THE_RUN}
     details = make_details(kept | training_facts(loaded))
+    if not is_saved_there:
+        return (replace(trained, artifact=loaded.digest, inputs=(), details=details),)
     before = [record for record in stages[: stages.index(trained)] if record.stage_type is StageType.DATASET]
     labels = {record.label for record in stages} - {record.label for record in before}
     inputs = tuple(name for name in trained.inputs if name not in labels)
@@ -105,9 +110,11 @@ def _has_settings_of(run: Path, loaded: LoadedGenerator) -> bool:
     return False
 
 
-def _of_unfinished_run(loaded: LoadedGenerator, run: Path) -> tuple[StageRecord, ...]:
+def _of_unfinished_run(
+    loaded: LoadedGenerator, run: Path, *, is_saved_there: bool
+) -> tuple[StageRecord, ...]:
     """Return the records of a checkpoint whose run was killed or still goes on. Private data is not named."""
-    data = () if loaded.config.privacy.active else _data_record(run)
+    data = _data_record(run) if is_saved_there and not loaded.config.privacy.active else ()
     name, source = model_name(loaded.config.preset), data[0].label if data else None
     training = make_record(
         StageType.TRAINING, name, training_facts(loaded), source=source, artifact=loaded.digest

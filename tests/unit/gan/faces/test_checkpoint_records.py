@@ -66,12 +66,6 @@ def linked(target, link):
     return link
 
 
-def kept_alone(run):
-    best = (run / EARLY / FILE).rename(run / "best.safetensors")
-    shutil.rmtree(run / "checkpoints")
-    return best
-
-
 @pytest.mark.parametrize(
     "name",
     [
@@ -81,9 +75,8 @@ def kept_alone(run):
         lambda run: shutil.copy(run / EARLY / FILE, run / FILE).parent,
         lambda run: linked(run / EARLY, run / "best"),
         lambda run: linked(run / EARLY / FILE, run.parent / "best.safetensors"),
-        kept_alone,
     ],
-    ids=["folder", "file", "copy", "copied over the result", "linked folder", "linked file", "moved"],
+    ids=["folder", "file", "copy", "copied over the result", "linked folder", "linked file"],
 )
 def test_a_checkpoint_keeps_the_data_and_terms_of_its_run_but_no_measurement(run, name):
     of_run = read_stages(run / "stage.json")
@@ -95,6 +88,14 @@ def test_a_checkpoint_keeps_the_data_and_terms_of_its_run_but_no_measurement(run
 @pytest.mark.parametrize("name", [".", FILE, LAST, f"{LAST}/{FILE}"])
 def test_the_last_generator_has_all_records_of_its_run(run, name):
     assert records(run / name) == read_stages(run / "stage.json")
+
+
+def test_a_checkpoint_that_the_run_no_longer_has_keeps_the_terms_but_names_no_data(run):
+    best = (run / EARLY / FILE).rename(run / "best.safetensors")
+    (training,) = records(best)
+    assert (training.inputs, terms_of(training)) == ((), TERMS)
+    (run / "stage.json").unlink()
+    assert [record.stage_type for record in records(best)] == [StageType.TRAINING]
 
 
 def test_a_checkpoint_of_a_run_that_never_ended_names_its_data(run):
@@ -111,6 +112,9 @@ def test_a_generator_from_elsewhere_takes_nothing_from_the_run_in_which_it_lies(
         assert (training.name, terms_of(training)) == ("mine", None)
     (training,) = records(shutil.copy(BUILT_IN["celeba-32"], run / "copy.safetensors"))
     assert terms_of(training) == CELEBA_TERMS
+    shutil.rmtree(run / "checkpoints")
+    (training,) = records(shutil.copy(other / FILE, run / "other.safetensors"))
+    assert (training.name, training.inputs, terms_of(training)) == ("other", (), None)
 
 
 @pytest.mark.slow
