@@ -25,7 +25,7 @@ from facechain.gan.data.generated_duplicates import DEFAULT_RMS_LEVELS, unique_i
 from facechain.gan.device import Device
 from facechain.gan.errors import FilterError, MissingPackageError, PrivacyError
 from facechain.gan.faces.generation import Renderer
-from facechain.gan.faces.load_generator import open_any_generator
+from facechain.gan.faces.load_generator import open_any_generator, run_folder
 from facechain.gan.json_files import read_document
 from facechain.gan.model.checkpoints import (
     GENERATOR_FILE,
@@ -38,7 +38,14 @@ from facechain.gan.model.checkpoints import (
 from facechain.gan.model.config import Family
 from facechain.gan.model.networks import make_discriminator
 from facechain.gan.portrait_training.labels import LABELS_FILE, read_labels
-from facechain.gan.provenance_records import StageRecord, find_label, make_record, read_stages, write_stages
+from facechain.gan.provenance_records import (
+    StageRecord,
+    find_label,
+    make_record,
+    read_stages,
+    training_record,
+    write_stages,
+)
 from facechain.gan.training.dp.person_guarantee import PEOPLE, PersonGuarantee, person_guarantee
 from facechain.gan.training.train_generator import DATASET_FILE
 from facechain.media.dataset.layout import STAGE_FILE
@@ -143,13 +150,14 @@ class PrivacyReport:
 
 
 def data_of_run(folder: Path) -> dict[str, str]:
-    """Describe the data set of the training run in `folder`.
+    """Describe the data set of the training run in `folder`, which may also be the folder of one of its checkpoints.
 
     The result has at least the keys `digest`, `heldout_share` and `resolution`.
 
     Raises:
         PrivacyError: the folder has neither a `dataset.json` nor a provenance record for its data set.
     """
+    folder = _run_of(folder)
     path = folder / DATASET_FILE
     known = read_document(path)
     if known is not None:
@@ -166,22 +174,24 @@ def data_of_run(folder: Path) -> dict[str, str]:
 def report_on(
     folder: Path, faces: FaceSet, *, device: Device, options: ReportOptions, on_step: Step = lambda _: None
 ) -> PrivacyReport:
-    """Measure what the generator in the run folder `folder` reveals about its training faces.
+    """Measure what the generator in `folder`, a run or one of its checkpoints, reveals about its training faces.
 
     The measurements include membership inference attacks, which try to tell whether a face was trained on.
 
     Raises:
-        PrivacyError: `faces` is not the generator's data set, or has too few people for the attacks.
+        PrivacyError: `faces` is not the generator's data set, or has too few people for the attacks. Also if the
+            folder's `stage.json` describes another generator.
     """
-    about = data_of_run(folder)
+    about, run = data_of_run(folder), _run_of(folder)
     loaded = load_generator(folder / GENERATOR_FILE)
     named = faces.named_by(loaded.config.people)
     if is_portraits := loaded.config.generator.family is Family.PORTRAIT:
-        named = _chosen_portraits(folder, about, named)
-    _check_data(folder, about, named)
+        named = _chosen_portraits(run, about, named)
+    _check_data(run, about, named)
+    before = _records_of(folder)
     share = float(about["heldout_share"])
     training, held_out = split_by_identity(named, holdout_share=share)
-    discriminator, missing = _discriminator(folder, loaded)
+    discriminator, missing = _discriminator(run, loaded)
     on_step("generate")
     renderer = Renderer(
         open_any_generator(folder)[0] if is_portraits else loaded, seed=REPORT_SEED, device=device
@@ -212,7 +222,6 @@ def report_on(
         "duplicate_rms_levels": DEFAULT_RMS_LEVELS,
         **unnamed_caveat(training, held_out, UNTESTED_PEOPLE),
     }
-    before = read_stages(folder / STAGE_FILE)
     guarantee = _guarantee(before)
     record = _record(before, attacks, measured, guarantee)
     kept = [stage for stage in before if stage.label != LABEL]
@@ -225,6 +234,24 @@ def report_on(
         stage=write_stages(folder, [*kept, record]),
         person=person_guarantee(guarantee, faces, training),
     )
+
+
+def _run_of(folder: Path) -> Path:
+    """Return the folder of the training run, given that folder or the folder of one of its checkpoints."""
+    run = run_folder(folder / GENERATOR_FILE)
+    return run if run == folder.resolve().parent.parent else folder
+
+
+def _records_of(folder: Path) -> tuple[StageRecord, ...]:
+    """Return the records of the folder's generator. Raise `PrivacyError` if saving them would replace another's."""
+    generator, stages = open_any_generator(folder)
+    trained = training_record(read_stages(folder / STAGE_FILE))
+    if trained is not None and trained.artifact != generator.digest:
+        raise PrivacyError(
+            f"{folder / STAGE_FILE} describes another generator than {generator.path}",
+            hint=f"to measure a checkpoint, name its own folder in {_run_of(folder) / 'checkpoints'}",
+        )
+    return stages
 
 
 def _chosen_portraits(folder: Path, about: Mapping[str, str], faces: FaceSet) -> FaceSet:

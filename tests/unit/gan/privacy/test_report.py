@@ -21,14 +21,14 @@ from facechain.gan.data.datasets import FaceSet, Pixels, open_dataset
 from facechain.gan.data.ingest_statistics import COPY, IngestStatistics
 from facechain.gan.device import Device
 from facechain.gan.errors import PrivacyError
-from facechain.gan.faces.load_generator import open_generator
+from facechain.gan.faces.load_generator import file_digest, open_generator
 from facechain.gan.model.checkpoints import load_generator, save_generator
 from facechain.gan.model.latents import latent_batch
 from facechain.gan.model.networks import make_generator
 from facechain.gan.model.presets import TINY
 from facechain.gan.privacy.membership_attacks import CALIBRATED, NEAREST
 from facechain.gan.privacy.report import REPORT_SEED, ReportOptions, report_on
-from facechain.gan.provenance_records import anchor, read_stages
+from facechain.gan.provenance_records import anchor, read_stages, write_stages
 from facechain.gan.training import moment_matching
 from facechain.gan.training.train_generator import TrainingRun
 from support.faces import made_faces, write_zip
@@ -80,13 +80,38 @@ def copy_of(folder: Path, target: Path) -> Path:
     return target
 
 
+def replace_generator(folder: Path, module: torch.nn.Module, *, images_seen: int) -> None:
+    """Make it look as if the run in `folder` had ended with these weights."""
+    path = folder / "generator.safetensors"
+    save_generator(path, module, ROOMY, images_seen=images_seen)
+    dataset, training = read_stages(folder / "stage.json")
+    write_stages(folder, [dataset, replace(training, artifact=file_digest(path))])
+
+
+def test_a_checkpoint_gets_its_own_report_and_never_that_of_the_run(
+    faces: FaceSet, cpu: Device, tmp_path: Path
+) -> None:
+    config = replace(ROOMY, total_images=2 * TINY.batch)
+    training = TrainingRun(tmp_path, config=config, faces=faces, device=cpu, holdout_share=HOLDOUT)
+    training.run(checkpoint_images=TINY.batch)
+    early, of_run = min((tmp_path / "checkpoints").iterdir()), (tmp_path / "stage.json").read_bytes()
+    report_on(early, faces, device=cpu, options=replace(OPTIONS, generated=16))
+    loaded, (dataset, trained, measured) = open_generator(early)
+    assert (dataset.stage_type, measured.stage_type) == (StageType.DATASET, StageType.PRIVACY)
+    assert trained.artifact == loaded.digest != file_digest(tmp_path / "generator.safetensors")
+
+    shutil.copy(loaded.path, tmp_path)
+    with pytest.raises(PrivacyError, match="describes another generator"):
+        report_on(tmp_path, faces, device=cpu, options=OPTIONS)
+    assert (tmp_path / "stage.json").read_bytes() == of_run
+
+
 def test_an_overfitted_generator_lights_up(honest: Path, faces: FaceSet, cpu: Device, tmp_path: Path) -> None:
     folder = copy_of(honest, tmp_path / "run")
     trained = TrainingRun(
         tmp_path / "split", config=ROOMY, faces=faces, device=cpu, holdout_share=HOLDOUT
     ).training
-    path = folder / "generator.safetensors"
-    save_generator(path, overfit(trained.images[:96]), ROOMY, images_seen=TINY.batch)
+    replace_generator(folder, overfit(trained.images[:96]), images_seen=TINY.batch)
     report = report_on(folder, faces, device=cpu, options=OPTIONS)
     told = report.to_json()
     assert "nearest generated image" in told["leaks"]  # type: ignore[operator]
@@ -215,8 +240,7 @@ def test_a_generator_of_another_step_than_the_discriminator(
     honest: Path, faces: FaceSet, cpu: Device, tmp_path: Path
 ) -> None:
     folder = copy_of(honest, tmp_path / "run")
-    path = folder / "generator.safetensors"
-    save_generator(path, load_generator(path).module, ROOMY, images_seen=4_000)
+    replace_generator(folder, load_generator(folder / "generator.safetensors").module, images_seen=4_000)
     report = report_on(folder, faces, device=cpu, options=replace(OPTIONS, generated=16))
     assert "another step" in report.missing[0]
 
