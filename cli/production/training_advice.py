@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from facechain.gan.training.next_run import NextRun
 
 _SMALLER: Final = "train smaller networks, or on fewer faces"
+_UNKNOWN_START: Final = "GENERATOR"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -76,7 +77,7 @@ class TrainingAdvice:
         from facechain.gan.training.next_run import after_end
 
         plan = after_end(self.out, self.config)
-        return None if plan is None else f"to train further, run `{self._command(plan)}`"
+        return None if plan is None else f"to train further, {self._run(plan)}"
 
     def generate(self) -> str:
         """Return how to see faces of the trained generator."""
@@ -93,7 +94,14 @@ class TrainingAdvice:
             remark = "; its ε adds to what this run has spent"
         elif plan.start is None and newest_state(self.out) is not None:
             remark = ", because no checkpoint is sound enough for --from"
-        return f"start {where} {how}{remark}: run `{self._command(plan)}`"
+        return f"start {where} {how}{remark}: {self._run(plan)}"
+
+    def _run(self, plan: NextRun) -> str:
+        """Return the advice to run the plan's command, which explains the placeholder if the command has one."""
+        step = f"run `{self._command(plan)}`"
+        if plan.start is None and self._original_start() == (_UNKNOWN_START,):
+            return f"{step}, where {_UNKNOWN_START} is the file from which this run began, with SHA-256 {self.config.start_sha256}"
+        return step
 
     def _command(self, plan: NextRun) -> str:
         from facechain.gan.data.identities import PeopleRule
@@ -129,7 +137,7 @@ class TrainingAdvice:
             return ()
         if self.start:
             return self.start
-        return (str(find_built_in(bytes.fromhex(self.config.start_sha256)) or "GENERATOR"),)
+        return (str(find_built_in(bytes.fromhex(self.config.start_sha256)) or _UNKNOWN_START),)
 
 
 @contextmanager

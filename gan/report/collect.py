@@ -220,7 +220,7 @@ def _missing(
     private = any(record.stage_type is StageType.PRIVACY for record in stages)
     generator = f"--generator {CELEBA_32.name if sources.is_built_in else 'RUN'}"
     has_inception = any(item["name"].startswith(("fid", "fd_inception")) for item in measures_of(document))
-    inception = f"facechain evaluate {generator} --data FACES --network inception-torchvision --out DIR"
+    inception = f"facechain evaluate {generator} --data FACES --network inception-torchvision --out DIR, then add --evaluation DIR to this command"
     lines = (
         (document, f"the evaluation: facechain evaluate {generator} --data FACES --out DIR"),
         (has_inception or not sources.is_built_in, f"the FID and the Inception score: {inception}"),

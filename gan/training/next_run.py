@@ -24,7 +24,7 @@ from .train_generator import VARIETY_FILE, read_stats
 SOUND_MOMENT_MAX: Final = 100.0
 """Once a loss or score has exceeded this, later checkpoints are no place to start from."""
 LEAD_IMAGES: Final = 15_000
-"""For so many images a new discriminator trains alone, but for at most a tenth of the run."""
+"""The number of images for which a new discriminator trains alone, unless a tenth of the run is less."""
 _NOT_ASSIGNED: Final = frozenset({"preset", "total_images", "seed", "start_sha256", "start_parts", "people"})
 """The fields that `facechain train` takes through options of their own."""
 
