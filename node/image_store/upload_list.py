@@ -23,6 +23,8 @@ from facechain.node.sqlite_files import connect, delete_database, is_damage, sta
 VERSION: Final = 1
 ROWS_PER_STEP: Final = 512
 """Maximum number of files in one query, and in one step of a scan of the list."""
+REPLACEMENT_TABLE: Final = "replaces_damaged_1"
+"""An empty table that marks a list which replaced a damaged one, and so may not know of files that were lost before."""
 
 _SCHEMA: Final = f"""
 BEGIN;
@@ -245,7 +247,7 @@ class UploadList:
             _log.warning("%s is damaged, so the uploads are listed again: %s", self._path, error)
             try:
                 delete_database(self._path)
-                self._connect(self._path)
+                self._connect(self._path, replaces_damaged=True)
             except (OSError, sqlite3.Error) as failure:
                 error = failure
             else:
@@ -253,7 +255,7 @@ class UploadList:
         _log.warning("%s cannot be used, so the uploads are listed in memory: %s", self._path, error)
         self._connect(None)
 
-    def _connect(self, path: Path | None) -> None:
+    def _connect(self, path: Path | None, *, replaces_damaged: bool = False) -> None:
         self._disconnect()
         self._database = database = connect(path)
         weakref.finalize(self, database.close)  # a caller without a list file need not close its store
@@ -261,6 +263,8 @@ class UploadList:
         if version > VERSION:
             raise sqlite3.NotSupportedError("a newer release wrote it")
         start_writing(database)
+        if replaces_damaged:
+            database.execute(f"CREATE TABLE IF NOT EXISTS {REPLACEMENT_TABLE} (unused INTEGER)")
         database.executescript(_SETTINGS + ("" if version else _SCHEMA) + _ATTACHMENTS_SCHEMA)
         self._read_totals(database)
 

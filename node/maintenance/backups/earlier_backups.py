@@ -21,7 +21,14 @@ from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.run_as_data_dir_owner import access_to
 
 from .non_store_files import copy_upload, files_in
-from .uploads import UnreadableListError, Upload, UploadRules, absent_uploads
+from .uploads import (
+    UnreadableListError,
+    Upload,
+    UploadRules,
+    absent_uploads,
+    is_list_replaced,
+    uploads_in_bucket,
+)
 
 NAMES: Final = ("latest", "previous")
 
@@ -64,10 +71,16 @@ class EarlierBackups:
         return upload is not None and self._take(upload, syncs=True)
 
     def _listed_but_absent(self, *, has_list: bool) -> set[Upload]:
-        """Return what the copy lists and lacks. If the node's list is unusable, every earlier upload counts as listed."""
+        """Return what the copy lists and lacks.
+
+        If the node's list is damaged, or has replaced a damaged one, every upload of an earlier backup counts as listed.
+        """
         if self._copy.upload_list.exists() or not has_list:
             with suppress(UnreadableListError):
-                return absent_uploads(self._copy)
+                absent = absent_uploads(self._copy)
+                if is_list_replaced(self._copy):
+                    absent |= set(self._absent_in(".")) - uploads_in_bucket(self._copy)
+                return absent
         return set(self._absent_in("."))
 
     def _absent_in(self, folder: str) -> Iterator[Upload]:

@@ -10,7 +10,7 @@ from typing import Self
 from facechain.media.system.command_lines import join_words
 from facechain.node.settings.data_dir import DataDir
 
-from .uploads import UnreadableListError, missing_uploads
+from .uploads import UnreadableListError, is_list_replaced, missed_among, missing_uploads
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -22,11 +22,13 @@ class LostUploads:
     node: Path | None = None
     """The data directory of which `folder` is a backup, if that is known."""
     taken: tuple[str, ...] = ()
-    """The paths of the files that the backup has from an earlier one."""
+    """The paths of the files that the backup has from an earlier one, without those that nobody is served."""
     missing: tuple[str, ...] = ()
     """The paths of the files that `folder` lacks, or has only damaged."""
     unreadable_list: str = ""
     """Why `missing` could not be determined, if so."""
+    is_list_replaced: bool = False
+    """Whether the node has replaced a damaged list of uploads, so that `doctor` may not know of the loss."""
 
     @classmethod
     def find(
@@ -37,18 +39,19 @@ class LostUploads:
         damaged: Iterable[str] = (),
         node: Path | None = None,
     ) -> Self:
-        """Examine a backup or a stopped node. `damaged` has the paths of the files that are known to lack their hash."""
-        missing, unreadable = [], ""
+        """Examine a backup or a stopped node. `damaged` has the paths of the files whose content does not match their name."""
+        missing, unreadable, is_replaced = [], "", False
         try:
-            missing = missing_uploads(layout, damaged)
+            missing, is_replaced = missing_uploads(layout, damaged), is_list_replaced(layout)
         except UnreadableListError as error:
             unreadable = str(error)
         return cls(
             folder=layout.root,
             node=node,
-            taken=tuple(sorted(taken)),
+            taken=tuple(missed_among(layout, taken)),
             missing=tuple(missing),
             unreadable_list=unreadable,
+            is_list_replaced=is_replaced,
         )
 
     def __bool__(self) -> bool:
@@ -65,9 +68,17 @@ class LostUploads:
     def advice(self) -> str:
         """Return the step that repairs the node."""
         options = [] if self.node is None else ["--data-dir", str(self.node.absolute())]
-        backup = str(self.folder.absolute()) if self.taken else "BACKUP"
+        backup = str(self._lasting_folder()) if self.taken else "BACKUP"
         restore = join_words(["facechain", "db", "restore", backup, "--uploads-only", *options])
         step = f"stop the node, run `{restore}`, and start it again"
         if not self.taken:
             step = f"if another backup has them, {step}; otherwise have their author run `facechain submit --batch FOLDER --upload-only`"
+        if self.is_list_replaced:
+            return f"{step}; to give images up instead, stop the node and delete its uploads.sqlite"
         return f"{step}; `facechain doctor` says how to give them up instead"
+
+    def _lasting_folder(self) -> Path:
+        """Return where the backup will be when the advice is read. The nightly timer renames `new` to `latest`."""
+        folder = self.folder.absolute()
+        latest = folder.with_name("latest")
+        return latest if folder.name == "new" and latest.is_dir() else folder

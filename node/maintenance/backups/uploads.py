@@ -21,7 +21,7 @@ from facechain.node.image_store.attachment_status import AttachingBatch
 from facechain.node.image_store.damaged_uploads import DamagedUploads
 from facechain.node.image_store.label_status import parts_of
 from facechain.node.image_store.operator_hidden import HiddenImages
-from facechain.node.image_store.upload_list import Location
+from facechain.node.image_store.upload_list import REPLACEMENT_TABLE, Location
 from facechain.node.index.batch_groups import GroupIndex
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.index.erasure_requests import ErasureIndex
@@ -79,24 +79,46 @@ def absent_uploads(layout: DataDir) -> set[Upload]:
     return absent | {upload for upload in damaged if not upload.is_in(layout)}
 
 
+def is_list_replaced(layout: DataDir) -> bool:
+    """Return whether the list of uploads has replaced a damaged one. Raises UnreadableListError."""
+    if not layout.upload_list.exists():
+        return False
+    with _open_list(layout) as listed:
+        return REPLACEMENT_TABLE in _tables(listed)
+
+
+def uploads_in_bucket(layout: DataDir) -> set[Upload]:
+    """Return the images that the list of uploads places in a bucket. Raises UnreadableListError."""
+    with _open_list(layout) as listed:
+        rows = listed.execute("SELECT digest FROM files WHERE location = ?", (Location.BUCKET,))
+        return {Upload(digest=digest) for (digest,) in rows}
+
+
 def _listed(layout: DataDir) -> Iterator[Upload]:
-    path = layout.upload_list.absolute()
-    if not path.exists():
+    if not layout.upload_list.exists():
         return
+    with _open_list(layout) as listed:
+        for (digest,) in listed.execute("SELECT digest FROM files WHERE location != ?", (Location.BUCKET,)):
+            yield Upload(digest=digest)
+        for table in _tables(listed) & {"labels", "attachments"}:  # release 0.8.0 has only the first
+            for batch, digest in listed.execute(f"SELECT batch, digest FROM {table}"):  # noqa: S608 - a constant
+                yield Upload(digest=digest, batch=batch)
+
+
+@contextmanager
+def _open_list(layout: DataDir) -> Iterator[sqlite3.Connection]:
+    path = layout.upload_list.absolute()
     # SQLite would otherwise leave files for its log beside the list, and a backup must not change.
     mode = "mode=ro" if path.with_name(f"{path.name}-wal").exists() else "immutable=1"
     try:
         with closing(sqlite3.connect(f"{path.as_uri()}?{mode}", uri=True)) as listed:
-            for (digest,) in listed.execute(
-                "SELECT digest FROM files WHERE location != ?", (Location.BUCKET,)
-            ):
-                yield Upload(digest=digest)
-            tables = {name for (name,) in listed.execute("SELECT name FROM sqlite_master")}
-            for table in tables & {"labels", "attachments"}:  # release 0.8.0 has only the first
-                for batch, digest in listed.execute(f"SELECT batch, digest FROM {table}"):  # noqa: S608 - a constant
-                    yield Upload(digest=digest, batch=batch)
+            yield listed
     except sqlite3.Error as error:
         raise UnreadableListError(f"{path} cannot be read ({error})") from error
+
+
+def _tables(listed: sqlite3.Connection) -> set[str]:
+    return {name for (name,) in listed.execute("SELECT name FROM sqlite_master")}
 
 
 class UploadRules:
@@ -166,10 +188,15 @@ class UploadRules:
 def missing_uploads(layout: DataDir, damaged: Iterable[str]) -> list[str]:
     """Return the paths of the uploads that a backup or a stopped node lacks, and would serve.
 
-    `damaged` has the paths of the files that are there, but lack their hash. Raises UnreadableListError.
+    `damaged` has the paths of the files whose content does not match their name. Raises UnreadableListError.
     """
-    lacking = absent_uploads(layout).union(filter(None, map(Upload.at, damaged)))
-    if not lacking:
+    return missed_among(layout, {*damaged, *(upload.path for upload in absent_uploads(layout))})
+
+
+def missed_among(layout: DataDir, paths: Iterable[str]) -> list[str]:
+    """Return those of `paths` that name uploads which the node would serve, in alphabetical order."""
+    uploads = set(filter(None, map(Upload.at, paths)))
+    if not uploads:
         return []
     with UploadRules.of(layout) as rules:
-        return sorted(upload.path for upload in lacking if rules.is_missed(upload))
+        return sorted(upload.path for upload in uploads if rules.is_missed(upload))

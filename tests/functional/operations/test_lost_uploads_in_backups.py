@@ -127,8 +127,42 @@ def test_the_timer_keeps_lost_uploads_and_fails_until_its_advice_is_followed(ser
 
 def test_the_unit_of_release_0_9_0_succeeds_and_keeps_lost_uploads(server):
     server.stored(IMAGE).unlink()
-    assert server.night(steps=slice(-1)).returncode == 0
+    done = server.night(steps=slice(2))
+    assert server.night(steps=slice(2, -1)).returncode == done.returncode == 0
     assert IMAGE in read_tree(server.latest).values()
+    assert run(shlex.split(re.search("`facechain (db restore .*?)`", joined(done.stderr))[1])) == 0
+    assert server.stored(IMAGE).read_bytes() == IMAGE
+
+
+@pytest.mark.parametrize("fault", ["absent", "rotted"])
+def test_the_timer_keeps_previous_while_it_has_the_only_copy(server, capsys, fault):
+    aside = server.latest.rename(server.root / "aside")
+    path = server.stored(IMAGE)
+    if fault == "absent":
+        path.unlink()
+    server.back_up(capsys)
+    (server.root / "backups/new").rename(server.latest)
+    aside.rename(server.latest.with_name("previous"))
+    if fault == "rotted":
+        path.unlink()
+        (server.latest / path.relative_to(server.data)).write_bytes(IMAGE[:-1] + b"?")
+    assert "the node has lost 1 of its uploads" in server.night().stderr
+    assert IMAGE in read_tree(server.latest).values()
+    assert {path.name for path in server.latest.parent.iterdir()} == {"latest", "previous"}
+    assert not (server.latest.with_name("previous") / "latest").exists()
+
+
+def test_a_lost_upload_that_was_withdrawn_is_kept_but_not_reported(server, capsys):
+    with WarmNodeProcess(server.data, server.data / "genesis.json") as node:
+        there = ("--data-dir", str(server.data), "--api", node.api, "--wait", "1")
+        done = run_command(
+            "retract", server.batch.hex(), "--reason", "outdated", "--yes", "--key", "publisher", *there
+        )
+        assert done.returncode == 0, done.stderr
+        assert node.end() == 0
+    server.stored(IMAGE).unlink()
+    assert IMAGE in server.back_up(capsys)
+    assert server.verify(capsys, "backups/new", "--require-uploads")["missing_uploads"] == []
 
 
 @pytest.mark.parametrize("content", [IMAGE, TABLE], ids=["image", "attachment"])
@@ -154,9 +188,14 @@ def test_an_image_that_the_node_has_set_aside_is_taken_until_it_is_deleted_there
     assert IMAGE not in server.back_up(capsys)
 
 
-def test_a_damaged_list_of_uploads_gives_nothing_up(server, capsys):
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_a_damaged_list_of_uploads_gives_nothing_up(server, capsys, is_restarted):
     shutil.rmtree(server.data / "objects")
     (server.data / "uploads.sqlite").write_bytes(b"no database" * 100)
+    if is_restarted:
+        with WarmNodeProcess(server.data, server.data / "genesis.json") as node:
+            assert node.end() == 0
+        assert b"no database" not in (server.data / "uploads.sqlite").read_bytes()
     contents = server.back_up(capsys)
     assert contents >= set(KEPT.values())
     assert contents.isdisjoint(ERASED.values())
