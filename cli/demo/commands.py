@@ -28,9 +28,9 @@ SHEET: Final = Path("demo-out/contact-sheet.png")
 def demo(*, sheet: Path, keep: bool) -> None:
     """Run a network, register synthetic faces and audit them, in one go.
 
-    The demo starts three validators and a miner. It generates and registers 1,000 faces, audits four images,
-    kills a validator and lets it catch up. Then it fetches the batch from another node, and proves every image
-    by generating it again. It takes about a minute. The last line of its output is a JSON summary.
+    The demo starts three validators and a miner. It generates and registers 1,000 faces, and audits four images.
+    It sends a validator two invalid blocks, kills another and lets it catch up. Then it stops the miner, fetches the
+    batch from a mirror, and proves every image by generating it again. It takes about a minute. The last line of its output is a JSON summary.
     """
     from .steps import Demonstration
 

@@ -1,4 +1,4 @@
-"""Runs the seven steps of `facechain demo`, each with a deadline.
+"""Runs the eight steps of `facechain demo`, each with a deadline.
 
 The demo starts the same commands and processes that a user would. Every value that it reports is observed
 from them, and everything that it says about the chain comes from the nodes.
@@ -23,7 +23,9 @@ from facechain.cli.testnet.node_status import NodeSnapshot
 from facechain.cli.testnet.process import clean_environment, facechain_command
 from facechain.cli.testnet.state_file import NodeRecord
 from facechain.media.dataset.registration_file import read_registration
+from facechain.node.keys.keystore import Keystore
 
+from .bad_blocks import send_bad_blocks
 from .sample_images import (
     ChainClient,
     DemoBatch,
@@ -34,6 +36,8 @@ from .sample_images import (
 )
 
 NODES: Final = 4
+MIRROR: Final = 1
+"""The position of the validator that keeps every published file. The producer's node is at 0."""
 GENERATOR: Final = "portraits"
 IMAGES: Final = 1_000
 CLUSTERS: Final = 125
@@ -68,6 +72,10 @@ class DemoOutcome:
     restarted_node_caught_up: bool = False
     images_fetched: int = 0
     batch_proven: bool = False
+    wrong_nonce: str = NOT_RUN
+    """The rule by which a validator refused a block with a wrong nonce."""
+    wrong_signature: str = NOT_RUN
+    fetched_without_producer: bool = False
     seconds: float = 0.0
 
     def failures(self) -> list[str]:
@@ -83,6 +91,9 @@ class DemoOutcome:
             "restarted_node_caught_up": True,
             "images_fetched": IMAGES,
             "batch_proven": True,
+            "wrong_nonce": "high-hash",
+            "wrong_signature": "bad-seal",
+            "fetched_without_producer": True,
         }
         observed = asdict(self)
         return [
@@ -122,9 +133,11 @@ class Demonstration:
         files = files_by_pixel_hash(self._batch)
         registered = self._wait_for_agreement(next(iter(files)))
         self._audit(registered, files)
+        self._send_bad_blocks()
         self._kill_and_restart()
         faces = write_sheet(self.sheet, registered, files)
-        self.say(f"6/7 contact sheet of {faces} faces with block and hash: {self.sheet}")
+        self.say(f"7/8 contact sheet of {faces} faces with block and hash: {self.sheet}")
+        self._stop_producer(registered)
         self._fetch_and_prove()
 
     def end(self, *, keep: bool) -> None:
@@ -138,6 +151,11 @@ class Demonstration:
                     "the nodes are still running; stop them with: facechain testnet down --dir "
                     f"{self.network.record.root}"
                 )
+                if not self.network.runs(producer := self.network.nodes[0].name):
+                    say(
+                        f"for new blocks, start the producer again: facechain testnet restart {producer} --dir "
+                        f"{self.network.record.root}"
+                    )
                 say(f"the demo's files are in {self.root}")
                 return
             if self._network is not None:
@@ -148,16 +166,18 @@ class Demonstration:
             self.outcome.seconds = round(time.monotonic() - self._started, 1)
 
     def _start_network(self) -> None:
-        self.say(f"1/7 starting {NODES} nodes: one producer and {NODES - 1} validators")
+        self.say(f"1/8 starting {NODES} nodes: one producer and {NODES - 1} validators, one of them a mirror")
         self._network = TrialNetwork.found(self.root / "network", count=NODES, mines=True)
+        with self.network.record.data_dir(self.network.nodes[MIRROR].name).config_file.open("a") as settings:
+            settings.write("mirror = true\n")
         self.network.start_all()
         views = self.network.wait_connected()
         self.outcome.nodes = sum(view.status is not None for view in views)
-        self.say(f"    all connected; explorer while this runs: {views[0].node.url}/")
+        self.say(f"    all connected; explorer while this runs: {views[MIRROR].node.url}/")
 
     def _produce(self) -> None:
         miner, *_ = self.network.nodes
-        self.say(f"2/7 producing {IMAGES:,} faces in {CLUSTERS} clusters with the generator {GENERATOR}")
+        self.say(f"2/8 producing {IMAGES:,} faces in {CLUSTERS} clusters with the generator {GENERATOR}")
         done = self._command(
             *("produce", "--generator", GENERATOR, "--count", str(IMAGES), "--clusters", str(CLUSTERS)),
             *("--variety", "studio", "--out", str(self._batch)),
@@ -175,7 +195,7 @@ class Demonstration:
         `face` is the pixel hash of one of its images. Raises CheckFailedError if nodes have the batch in
         different blocks.
         """
-        self.say("3/7 waiting until every node has the block")
+        self.say("3/8 waiting until every node has the block")
         batches = asyncio.run(self._registered_everywhere(face))
         registered = batches[0]
         if any(other != registered for other in batches):
@@ -195,7 +215,7 @@ class Demonstration:
         )
 
     def _audit(self, registered: DemoBatch, files: dict[bytes, Path]) -> None:
-        self.say("4/7 auditing a face by its hash and by its file, an edited copy, and an unregistered image")
+        self.say("4/8 auditing a face by its hash and by its file, an edited copy, and an unregistered image")
         _, second, third, fourth = self.network.nodes
         face = registered.records[len(registered.records) // 2].pixel_hash
         altered, unknown = self.root / "altered.png", self.root / "unknown.png"
@@ -240,10 +260,20 @@ class Demonstration:
             return f"{result}, of another image"
         return result
 
+    def _send_bad_blocks(self) -> None:
+        validator = self.network.nodes[2]
+        self.say(f"5/8 sending {validator.name} two invalid blocks, as a peer would")
+        producer = Keystore(self.network.record.wallet.keys).open(PRODUCER, lambda _name: b"")
+        nonce, signature = asyncio.run(send_bad_blocks(validator, producer))
+        self.say(f"    it refused the block with a wrong nonce: {nonce}")
+        self.say(f"    it refused the block with a wrong signature: {signature}")
+        self.outcome.wrong_nonce = nonce.partition(":")[0]
+        self.outcome.wrong_signature = signature.partition(":")[0]
+
     def _kill_and_restart(self) -> None:
         victim = self.network.nodes[-1]
         before = self._wait_for_one_tip(0)[-1]
-        self.say(f"5/7 killing {victim.name} (SIGKILL) at height {_height(before)}")
+        self.say(f"6/8 killing {victim.name} (SIGKILL) at height {_height(before)}")
         self.network.kill(victim.name)
         target_height = _height(before) + BLOCKS_WHILE_DOWN
         views = self.network.wait(
@@ -265,10 +295,21 @@ class Demonstration:
             f"    it caught up: all {len(views)} nodes have the same block at height {_height(restarted)}"
         )
 
+    def _stop_producer(self, registered: DemoBatch) -> None:
+        """Stop the producer's node for good, once the mirror has the batch's files and a checkpoint that covers it."""
+        producer, mirror = self.network.nodes[0], self.network.nodes[MIRROR]
+        self.say(f"8/8 stopping the producer's {producer.name} for good; {mirror.name} is its mirror")
+        self.network.wait(
+            lambda views: _can_stand_in(views[MIRROR], registered.height),
+            seconds=CATCH_UP_SECONDS,
+            what=f"{mirror.name} to have the whole batch and a checkpoint",
+        )
+        self.network.kill(producer.name)
+
     def _fetch_and_prove(self) -> None:
         """Act as a stranger who has only the batch's id and the genesis file."""
-        node = self.network.nodes[1]
-        self.say(f"7/7 fetching the batch from {node.name}, and generating every image again")
+        node = self.network.nodes[MIRROR]
+        self.say(f"    fetching the batch from {node.name}, and generating every image again")
         registration = read_registration(self._batch)
         if registration is None:
             raise CheckFailedError("the batch's folder does not name its registration")
@@ -276,6 +317,7 @@ class Demonstration:
         stranger = ("--api", str(node.url), "--data-dir", "stranger", "--trust-network", genesis)
         fetched = self._answer("fetch", registration.batch.hex(), "--out", "fetched", *stranger)
         self.outcome.images_fetched = fetched["images"]
+        self.outcome.fetched_without_producer = not self.network.runs(self.network.nodes[0].name)
         self.say(
             f"    {fetched['images']:,} images with their labels, of which {fetched['downloaded']:,} were downloaded"
         )
@@ -334,6 +376,14 @@ async def _wait_for_batch(url: str, face: bytes) -> DemoBatch:
                 if time.monotonic() > deadline:
                     raise
             await asyncio.sleep(0.1)
+
+
+def _can_stand_in(view: NodeSnapshot, height: int) -> bool:
+    """Return whether a mirror has a whole data set, and a checkpoint at `height` or above."""
+    if view.status is None:
+        return False
+    sets, checkpoint = view.status.content.get("data_sets"), view.status.content.get("checkpoint")
+    return bool(sets and sets["whole"] and checkpoint and checkpoint["height"] >= height)
 
 
 def _height(view: NodeSnapshot) -> int:

@@ -78,6 +78,9 @@ def test_everything_was_observed(shown: Run) -> None:
         "restarted_node_caught_up": True,
         "images_fetched": 1000,
         "batch_proven": True,
+        "wrong_nonce": "high-hash",
+        "wrong_signature": "bad-seal",
+        "fetched_without_producer": True,
     }
     assert height > 3
     assert seconds > 0
@@ -85,8 +88,10 @@ def test_everything_was_observed(shown: Run) -> None:
 
 @pytest.mark.timeout(DEADLINE_SECONDS + 30)
 def test_progress_is_told_and_the_sheet_is_there(shown: Run) -> None:
-    assert all(f"{step}/7" in shown.err for step in range(1, 8))
-    assert f"6/7 contact sheet of 125 faces with block and hash: {shown.sheet}" in shown.err
+    assert all(f"{step}/8" in shown.err for step in range(1, 9))
+    assert "refused the block with a wrong nonce: high-hash" in shown.err
+    assert "refused the block with a wrong signature: bad-seal" in shown.err
+    assert f"7/8 contact sheet of 125 faces with block and hash: {shown.sheet}" in shown.err
     assert "explorer while this runs: http://127.0.0.1:" in shown.err
     assert "Traceback" not in shown.err
     with Image.open(shown.sheet) as picture:

@@ -36,6 +36,9 @@ def good_outcome() -> DemoOutcome:
         restarted_node_caught_up=True,
         images_fetched=1_000,
         batch_proven=True,
+        wrong_nonce="high-hash",
+        wrong_signature="bad-seal",
+        fetched_without_producer=True,
         seconds=1.0,
     )
 
@@ -63,6 +66,9 @@ def test_the_outcome_has_the_documented_fields_in_order() -> None:
         "restarted_node_caught_up",
         "images_fetched",
         "batch_proven",
+        "wrong_nonce",
+        "wrong_signature",
+        "fetched_without_producer",
         "seconds",
     ]
     assert {
