@@ -139,7 +139,12 @@ async def _attached_losses(
             attaching |= {image.hash: image.attached_by for image in found if image.attached_by}
     whole = {part for part, wanted in records.items() if None in wanted}
     counts = Counter(batch for batches in attaching.values() for batch in batches if batch not in whole)
-    unless = ", unless it is yours and you add --keep-attached" if action == "withdraw" else ""
+    unless = ""
+    if action == "withdraw":
+        unless = (
+            ", unless it is yours and you add --keep-attached; if another key published it before your registration, "
+            "it keeps them, and only `facechain erase` stops them"
+        )
     return [
         f"batch {batch.hex()} would lose {count:,} of its attachments{unless}"
         for batch, count in counts.most_common(BATCHES_NAMED_MAX)

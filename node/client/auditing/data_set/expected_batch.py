@@ -29,7 +29,7 @@ class ExpectedBatch:
     """Whether another batch fails the check. Otherwise the link was given for its network, and the user is only told."""
 
     def matches(self, batch: RegisteredBatch) -> bool:
-        """Return whether a verified batch is the link's, or a part of it."""
+        """Return whether a verified batch is the link's. A lone part matches only a link with its own id."""
         if self.link.network not in {None, batch.provenance.network_id}:
             return False
         if any(part.id == self.link.batch for part in batch.parts):
@@ -49,7 +49,7 @@ class ExpectedBatch:
     def compare(self, path: Path, batch: RegisteredBatch, *, subset: bool = False) -> str | None:
         """Say that `path` has another batch than the link's, or return None. Raise CheckFailedError if `is_required`.
 
-        One part of a required batch passes only as a `subset`.
+        A part that has the link's id passes only as a `subset`. One that merely names the link's group never does.
         """
         if self.matches(batch):
             is_part = len(batch.parts) < batch.provenance.header.part_count
@@ -65,6 +65,9 @@ class ExpectedBatch:
         if self.link.network not in {None, batch.provenance.network_id}:
             found += ", on another network"
         text = f"{path} is not the link's batch {_short(self.link.batch)}, but {found}"
+        header = batch.provenance.header
+        if len(batch.parts) < header.part_count and header.group == self.link.batch:
+            text = f"{path} has one part that names the link's batch, which cannot be checked without the other parts"
         if self.is_required:
             raise CheckFailedError(text, advice="get the link's batch with `facechain fetch LINK`")
         return text
