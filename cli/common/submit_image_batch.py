@@ -97,6 +97,7 @@ def submit_batch_folder(
             publish_folder=publish_folder,
             attach=attach,
             register=register,
+            upload=with_objects,
         )
         if warn_of_model and any(PublishedModel.in_stage(stage.details) for stage in folder.stages):
             say(f"warning: {RISKS}")
@@ -197,6 +198,7 @@ def read_folder(
     publish_folder: bool = False,
     attach: Sequence[str] = (),
     register: Sequence[str] = (),
+    upload: bool = True,
 ) -> BatchFolder:
     """Read a batch's images, and report on stderr which files were skipped."""
     from facechain.media.files.image_finder import LeftOut
@@ -209,6 +211,7 @@ def read_folder(
         publish_folder=publish_folder,
         attach=attach,
         register=register,
+        upload=upload,
     )
     say_left_out(LeftOut(path=path, others=folder.left_out, litter=folder.litter))
     for item in folder.damaged:

@@ -76,6 +76,9 @@ def batch_json(found: BatchAudit) -> dict[str, Any]:
         "present": None if found.folder is None else found.present,
         "moved": found.moved,
         "attachments": found.attachments,
+        "shards": found.shards,
+        "unregistered_in_shards": found.unregistered_in_shards,
+        "not_looked_into": found.not_looked_into,
         "excused": found.excused,
         "tried": found.tried,
         "reproduced": found.reproduced,
@@ -164,6 +167,13 @@ def _list_lines(found: BatchAudit) -> Iterator[str]:
     if count := found.attachments:
         which = "1 attachment was" if count == 1 else f"{count:,} attachments were"
         yield f"{which} compared by hash alone. Nothing is claimed about what they hold."
+    if count := found.shards:
+        which = "1 shard has" if count == 1 else f"{count:,} shards have"
+        yield f"{which} the bytes that the author signed. Of what is inside, only the images were checked further."
+    if count := found.unregistered_in_shards:
+        yield f"Not registered: {images_text(count)} in the shards. Nothing is claimed about what they show."
+    if found.not_looked_into:
+        yield f"Compared by hash, and not looked into: {names_text(found.not_looked_into)}."
 
 
 def _completeness(found: BatchAudit) -> str:

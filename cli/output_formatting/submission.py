@@ -88,6 +88,11 @@ def public_folder_rows(folder: FolderSummary, *, is_uploaded: bool) -> Iterator[
         f"the path, size and hash of each file ({folder.files:,})"
         + (", and the files" if is_uploaded else ""),
     )
+    if folder.shards:
+        yield (
+            "shards",
+            f"{folder.shards:,} ({folder.shard_bytes:,} bytes), which you host; the names of their images are public too",
+        )
     if folder.attachments:
         more = folder.attachments - len(folder.examples)
         names = ", ".join(folder.examples) + (f" and {more:,} more" if more else "")

@@ -323,7 +323,7 @@ def _plan(
     from facechain.node.client.submitting.planning import draft_batch, plan_batch
 
     with bars() as progress:
-        folder = read_folder(batch, progress, **reading)
+        folder = read_folder(batch, progress, upload=options["upload"], **reading)
     has_chosen = bool(reading["attach"] or reading["register"])
     mistakes = find_mistakes(folder, target, options, _author(key, target), has_chosen=has_chosen)
     folder, draft = draft_batch(with_warnings(folder, mistakes), **options)

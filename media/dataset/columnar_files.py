@@ -44,6 +44,8 @@ class Row:
     """The values that are no files. A class has its name."""
     files: list[tuple[str, bytes | None]] = field(default_factory=list)
     """Each binary value, with its path or else its column. The bytes are None for an image that has only a path."""
+    file_columns: list[str] = field(default_factory=list)
+    """The column, or the field of a structure, that each of the `files` is in."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -269,9 +271,11 @@ def _without_files(row: Row, column: str, value: object) -> object:
     """Move the files in a value to the row's `files`, and return what is left, or `_FILE` if nothing is."""
     if isinstance(value, bytes):
         row.files.append((column, value))
+        row.file_columns.append(column)
     elif isinstance(value, dict) and value.keys() == {"bytes", "path"}:
         data = value["bytes"]
         row.files.append((str(value["path"] or column), data if isinstance(data, bytes) else None))
+        row.file_columns.append(column)
     elif isinstance(value, dict) and value:
         fields = {name: _without_files(row, name, inner) for name, inner in value.items()}
         return {name: inner for name, inner in fields.items() if inner is not _FILE} or _FILE

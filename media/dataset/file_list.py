@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import io
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from typing import IO, TYPE_CHECKING, Final, NamedTuple, Self, TypeVar
@@ -26,13 +26,21 @@ if TYPE_CHECKING:
 Place = TypeVar("Place", str, int)
 
 FORMAT: Final = "facechain-file-list-1"
+FORMAT_WITH_SHARDS: Final = "facechain-file-list-2"
+"""Only a list that has shards is written in this format, so that earlier releases read all others."""
 FILES_MAX: Final = 2**21
 """Most files in one list: the images of a full batch, and an attachment for each."""
 LIST_BYTES_MAX: Final = 2**29
 EXAMPLES_MAX: Final = 5
 
 _HEADING: Final = f"{FORMAT}\n".encode()
-_LINE: Final = re.compile(r"(image|attachment) ([0-9a-f]{64}) (0|[1-9][0-9]{0,9}) (.+)\n")
+_HEADING_WITH_SHARDS: Final = f"{FORMAT_WITH_SHARDS}\n".encode()
+_LINES: Final = {
+    _HEADING: re.compile(r"(image|attachment) ([0-9a-f]{64}) (0|[1-9][0-9]{0,9}) (.+)\n"),
+    _HEADING_WITH_SHARDS: re.compile(
+        r"(image|attachment|shard|image-in-shard) ([0-9a-f]{64}) (0|[1-9][0-9]{0,14}) (.+)\n"
+    ),
+}
 _LINE_BYTES_MAX: Final = PATH_BYTES_MAX + 128
 
 
@@ -43,7 +51,30 @@ class ListedFile(NamedTuple):
     digest: bytes
     size_bytes: int
     is_image: bool
-    """True for a registered image, and False for an attachment."""
+    """True for a registered image, and False for an attachment or a shard."""
+    is_shard: bool = False
+    """True for a file that holds images, and that only the author hosts."""
+    is_packed: bool = False
+    """True for an image inside a shard. Its path begins with the shard's."""
+
+    @classmethod
+    def of_line(cls, kind: str, digest: str, size: str, path: str) -> Self:
+        """Convert the four fields of a valid line."""
+        is_packed = kind == "image-in-shard"
+        return cls(
+            path, bytes.fromhex(digest), int(size), is_packed or kind == "image", kind == "shard", is_packed
+        )
+
+    @property
+    def kind(self) -> str:
+        """The first field of the line."""
+        if self.is_image:
+            return "image-in-shard" if self.is_packed else "image"
+        return "shard" if self.is_shard else "attachment"
+
+    @property
+    def is_attachment(self) -> bool:
+        return not (self.is_image or self.is_shard)
 
     @property
     def content(self) -> RecordedFile:
@@ -59,12 +90,14 @@ class FolderSummary:
     """What a file list makes public."""
 
     files: int
-    """The number of paths, of images and attachments together."""
+    """The number of paths, of images, attachments and shards together. A shard counts as one."""
     size_bytes: int
     attachments: int
     attachment_bytes: int
     examples: tuple[str, ...]
     """The paths of a few attachments, those nearest to the top first."""
+    shards: int = 0
+    shard_bytes: int = 0
 
 
 class FileList:
@@ -78,17 +111,31 @@ class FileList:
         return cls(partial(io.BytesIO, data))
 
     def __iter__(self) -> Iterator[ListedFile]:
+        """Yield the files of the folder, without the images inside its shards."""
+        return (file for file in self.lines() if not file.is_packed)
+
+    def lines(self) -> Iterator[ListedFile]:
+        """Yield the files of the folder, and the images inside its shards."""
         with self._open_file() as file:
-            if file.readline(_LINE_BYTES_MAX) != _HEADING:
-                raise FileRejected(f"the file list is not in the format {FORMAT}", advice="update facechain")
-            earlier: list[str] = []
+            if (pattern := _LINES.get(file.readline(_LINE_BYTES_MAX))) is None:
+                raise FileRejected(
+                    f"the file list is not in the format {FORMAT} or {FORMAT_WITH_SHARDS}",
+                    advice="update facechain",
+                )
+            earlier: list[ListedFile] = []
             for number, line in enumerate(iter(partial(file.readline, _LINE_BYTES_MAX), b""), 1):
-                listed = _parse(line, number)
-                _check_place(listed.path, earlier)
+                listed = _parse(pattern, line, number)
+                _check_place(listed, earlier)
                 yield listed
 
     def attachments(self) -> Iterator[ListedFile]:
-        return (file for file in self if not file.is_image)
+        return (file for file in self if file.is_attachment)
+
+    def shards(self) -> Iterator[ListedFile]:
+        with self._open_file() as stream:
+            may_have_shards = stream.readline(_LINE_BYTES_MAX) != _HEADING
+        if may_have_shards:
+            yield from (file for file in self if file.is_shard)
 
     def summary(self) -> FolderSummary:
         return summarize(self)
@@ -99,11 +146,21 @@ class FileList:
         Raises:
             FileRejected: the list is malformed, or its images are not exactly these.
         """
-        return in_record_order(((file.digest, file.path) for file in self if file.is_image), file_hashes)
+        return in_record_order(
+            ((file.digest, file.path) for file in self.lines() if file.is_image), file_hashes
+        )
 
     def paths_in(self, batch: RegisteredBatch) -> list[str]:
         """Return the `image_paths` of a whole batch, in the order of `batch.images()`."""
         return self.image_paths(digest for part in batch.parts for digest in part.records.file_hashes())
+
+
+def shard_holding(path: str, shards: Container[str]) -> str | None:
+    """Return the one of these shards that a path leads into, or None."""
+    while path := path.rpartition("/")[0]:
+        if path in shards:
+            return path
+    return None
 
 
 def in_record_order(images: Iterable[tuple[bytes, Place]], file_hashes: Iterable[bytes]) -> list[Place]:
@@ -129,18 +186,23 @@ def encode_list(files: Iterable[ListedFile]) -> bytes:
     data = io.BytesIO()
     data.write(_HEADING)
     for file in files:
-        kind = "image" if file.is_image else "attachment"
-        data.write(f"{kind} {file.digest.hex()} {file.size_bytes} {file.path}\n".encode())
+        data.write(f"{file.kind} {file.digest.hex()} {file.size_bytes} {file.path}\n".encode())
+        if file.is_shard:
+            data.seek(0)
+            data.write(_HEADING_WITH_SHARDS)  # both headings have the same length
+            data.seek(0, io.SEEK_END)
     return data.getvalue()
 
 
 def summarize(files: Iterable[ListedFile]) -> FolderSummary:
     """Count the files of a list."""
-    count = size_bytes = attachments = attachment_bytes = 0
+    count = size_bytes = attachments = attachment_bytes = shards = shard_bytes = 0
     nearest: list[tuple[int, str]] = []
     for file in files:
         count, size_bytes = count + 1, size_bytes + file.size_bytes
-        if not file.is_image:
+        if file.is_shard:
+            shards, shard_bytes = shards + 1, shard_bytes + file.size_bytes
+        elif not file.is_image:
             attachments, attachment_bytes = attachments + 1, attachment_bytes + file.size_bytes
             nearest = sorted((*nearest, (file.path.count("/"), file.path)))[:EXAMPLES_MAX]
     return FolderSummary(
@@ -149,28 +211,38 @@ def summarize(files: Iterable[ListedFile]) -> FolderSummary:
         attachments=attachments,
         attachment_bytes=attachment_bytes,
         examples=tuple(path for _, path in nearest),
+        shards=shards,
+        shard_bytes=shard_bytes,
     )
 
 
-def _parse(line: bytes, number: int) -> ListedFile:
+def _parse(pattern: re.Pattern[str], line: bytes, number: int) -> ListedFile:
     if number > FILES_MAX:
         raise FileRejected(f"the file list has more than {FILES_MAX:,} files")
-    if (found := _LINE.fullmatch(line.decode(errors="surrogateescape"))) is None:
+    if (found := pattern.fullmatch(line.decode(errors="surrogateescape"))) is None:
         raise FileRejected(f"entry {number:,} of the file list is malformed")
     kind, digest, size, path = found.groups()
     if (reason := why_unsafe(path)) is not None:
         raise FileRejected(f"the path {path!a:.80} in the file list {reason}")
-    if int(size) > ATTACHMENT_BYTES_MAX:
+    if kind != "shard" and int(size) > ATTACHMENT_BYTES_MAX:
         raise FileRejected(f"{path!a:.80} in the file list has more than {ATTACHMENT_BYTES_MAX:,} bytes")
-    return ListedFile(path, bytes.fromhex(digest), int(size), kind == "image")
+    return ListedFile.of_line(kind, digest, size, path)
 
 
-def _check_place(path: str, earlier: list[str]) -> None:
-    """Check the order, and that no file is also a folder. `earlier` has the last path and the paths that begin it."""
-    if earlier and path <= earlier[-1]:
+def _check_place(file: ListedFile, earlier: list[ListedFile]) -> None:
+    """Check the order, that no file is also a folder, and that exactly the packed images are inside shards.
+
+    `earlier` has the last file, and those whose paths begin its path.
+    """
+    path = file.path
+    if earlier and path <= earlier[-1].path:
         raise FileRejected(f"the path {path!a:.80} in the file list is repeated or out of order")
-    while earlier and not path.startswith(earlier[-1]):
+    while earlier and not path.startswith(earlier[-1].path):
         earlier.pop()
-    if earlier and path[len(earlier[-1])] == "/":
-        raise FileRejected(f"the file list has {earlier[-1]!a:.80} both as a file and as a folder")
-    earlier.append(path)
+    around = [other for other in earlier if path[len(other.path)] == "/"] if earlier else earlier
+    for other in around:
+        if not (file.is_packed and other.is_shard):
+            raise FileRejected(f"the file list has {other.path!a:.80} both as a file and as a folder")
+    if file.is_packed and not around:
+        raise FileRejected(f"the file list has no shard for the image {path!a:.80}")
+    earlier.append(file)

@@ -3,17 +3,26 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import IO, Final
 
+from facechain.media.errors import FileRejected
 from facechain.media.files.file_sources import HEAD_BYTES
 from facechain.media.files.image_finder import is_folder_or_archive
+from facechain.media.files.listed_paths import OWN_LIST
 from facechain.media.files.nested_archives import is_tar_file
 from facechain.media.files.unreadable_forms import why_unreadable
+
+from .file_list import FileList
 
 PARQUET_START: Final = b"PAR1"
 ARROW_FILE_START: Final = b"ARROW1"
 _ARROW_STREAM_START: Final = b"\xff\xff\xff\xff"
+_RECORD_IO_START: Final = bytes.fromhex("0a23d7ce")
+_LMDB_MAGIC: Final = bytes.fromhex("dec0efbe")
+_LMDB_MAGIC_AT: Final = 16
+_OPAQUE_SUFFIXES: Final = (".rec", ".lmdb", "/data.mdb")
 
 
 def holds_many(path: Path) -> bool:
@@ -23,6 +32,7 @@ def holds_many(path: Path) -> bool:
         or is_tar_file(path)
         or is_columnar_file(path)
         or bool(unreadable_form(path))
+        or (is_opaque(path.name, head_of(path)) and folder_of_shard(path) is not None)
     )
 
 
@@ -30,6 +40,29 @@ def is_columnar(name: str, head: bytes) -> bool:
     """Return whether a file that starts with `head` is in Parquet or Arrow. An Arrow stream also needs its suffix."""
     is_stream = head.startswith(_ARROW_STREAM_START) and name.lower().endswith(".arrow")
     return is_stream or head.startswith((PARQUET_START, ARROW_FILE_START))
+
+
+def is_opaque(name: str, head: bytes) -> bool:
+    """Return whether a file that starts with `head` is in RecordIO or LMDB, or is named like one."""
+    has_magic = head.startswith(_RECORD_IO_START) or head.startswith(_LMDB_MAGIC, _LMDB_MAGIC_AT)
+    return has_magic or f"/{name.lower()}".endswith(_OPAQUE_SUFFIXES)
+
+
+def folder_of_shard(path: Path) -> Path | None:
+    """Return the folder above a file whose file list has it as a shard, if there is one. The list is not verified."""
+    if not path.is_file():
+        return None
+    for folder in dict.fromkeys((*path.parents, *path.absolute().parents)):
+        with suppress(FileRejected, OSError, ValueError):
+            if (listed := folder / OWN_LIST).is_file():
+                name = path.absolute().relative_to(folder.absolute()).as_posix()
+                files = FileList(partial(_open_list, listed))
+                return folder if any(file.path == name for file in files.shards()) else None
+    return None
+
+
+def _open_list(path: Path) -> IO[bytes]:
+    return path.open("rb")
 
 
 def is_columnar_file(path: Path) -> bool:

@@ -23,9 +23,16 @@ from facechain.consensus.base.hashing import HASH_BYTES
 from facechain.consensus.image_records import RECORD_BYTES
 from facechain.media.errors import FileRejected, MissingPackageError
 from facechain.media.files.file_names import NUMBERING_FILE, is_litter, is_system_file, system_prefix_of
-from facechain.media.files.file_sources import HEAD_BYTES, StreamSource, link_error, read_path, unreadable
+from facechain.media.files.file_sources import (
+    HEAD_BYTES,
+    FolderSource,
+    StreamSource,
+    link_error,
+    read_path,
+    unreadable,
+)
 from facechain.media.files.image_finder import LeftOut, is_folder_or_archive
-from facechain.media.files.listed_paths import OWN_PROOF
+from facechain.media.files.listed_paths import OWN_FILES, OWN_PROOF
 from facechain.media.files.nested_archives import is_tar_file, open_everything
 from facechain.media.files.tar_archive import TAR_SUFFIXES
 from facechain.media.files.text_decoding import decode_text
@@ -37,7 +44,7 @@ from . import layout
 from .card import CARD_BYTES_MAX
 from .columnar_files import ColumnarFile, Row, describe_columnar, read_rows
 from .file_kinds import FileKind, holds_image, kind_of, pillow_decodes
-from .forms import unreadable_form
+from .forms import folder_of_shard, unreadable_form
 from .label_tables import (
     SIDECARS,
     TABLE_SUFFIXES,
@@ -123,6 +130,8 @@ class Contents:
         closed = data_set.source.litter
         self._closed = [name.removeprefix(self._prefix) for name in closed if name.startswith(self._prefix)]
         self.location = location
+        self.is_one_shard = isinstance(data_set.source, _OneShard)
+        """Whether the user named one shard of a published folder, so that its other files are not looked at."""
         self.is_listed = location is not None and location.is_listed
         """Whether a file list says what each file is, so that `scan` does nothing."""
         self._listed = tuple(batch.prefix for batch in data_set.batches if batch.is_listed)
@@ -524,6 +533,25 @@ class DataSet:
         ):
             first = BatchLocation(prefix="", is_produced=False)
         return self.divide([first])[0][0]
+
+
+def open_one_shard(path: Path, *, error: type[FileRejected] = FileRejected) -> DataSet | None:
+    """Return a shard that lies in its published folder, with that folder's own files. Return None for any other path."""
+    if (folder := folder_of_shard(path)) is None:
+        return None
+    name = path.absolute().relative_to(folder.absolute()).as_posix()
+    return DataSet(folder, _OneShard(folder, name, error), NestingBudget())
+
+
+class _OneShard(FolderSource):
+    """A published folder that shows only one shard, and the files `facechain.*`."""
+
+    def __init__(self, folder: Path, shard: str, error: type[FileRejected]) -> None:
+        self._shard = shard
+        super().__init__(folder, follow_links=True, error=error)
+
+    def _walk(self) -> Iterator[str]:
+        return (name for name in (self._shard, *OWN_FILES) if (self._root / name).is_file())
 
 
 @contextmanager

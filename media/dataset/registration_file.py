@@ -18,6 +18,8 @@ from .layout import REGISTRATION_FILE
 from .table import read_text
 
 FORMAT: Final = "facechain-registration-1"
+FORMAT_WITH_SHARDS: Final = "facechain-registration-shards-1"
+"""Has the same fields. Release 0.9.0 stops at it and asks for an update, before it can fail the folder for its list."""
 FILE_BYTES_MAX: Final = 2**23
 
 
@@ -37,6 +39,7 @@ class FolderRegistration:
     """The version of the texts that `fetch` wrote. Releases up to 0.7.0 name none."""
     link: str | None = None
     """The link from which the folder was fetched. Use it only through `checked_link`."""
+    has_shards: bool = False
 
 
 def write_registration(folder: Path, registration: FolderRegistration, name: str = REGISTRATION_FILE) -> None:
@@ -47,7 +50,7 @@ def write_registration(folder: Path, registration: FolderRegistration, name: str
 def encode_registration(registration: FolderRegistration) -> bytes:
     """Return the contents of `registration.json`."""
     content = {
-        "format": FORMAT,
+        "format": FORMAT_WITH_SHARDS if registration.has_shards else FORMAT,
         "batch": registration.batch.hex(),
         "parts": [part.hex() for part in registration.parts],
         "network_id": registration.network_id.hex(),
@@ -81,7 +84,7 @@ def parse_registration(text: str, name: str) -> FolderRegistration | None:
         return None
     try:
         content = json.loads(text)
-        if content["format"] != FORMAT:
+        if content["format"] not in {FORMAT, FORMAT_WITH_SHARDS}:
             raise FileRejected(f"{name} has the format {content['format']!s:.80}", advice="update facechain")
         first, *others = map(_read_id, content["parts"])
         return FolderRegistration(
@@ -93,6 +96,7 @@ def parse_registration(text: str, name: str) -> FolderRegistration | None:
             terms=str(content["terms"]) if content.get("terms") else None,
             writer=str(content["writer"]) if content.get("writer") else None,
             link=str(content["link"]) if content.get("link") else None,
+            has_shards=content["format"] == FORMAT_WITH_SHARDS,
         )
     except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise FileRejected(

@@ -53,6 +53,7 @@ step names the file itself.
 """
 
 _Listed: TypeAlias = FolderSource | ZipSource | TarSource
+OpenArchive: TypeAlias = Callable[[Path, AbstractContextManager[IO[bytes]]], ZipSource | TarSource]
 
 OPEN_ARCHIVES_MAX: Final = 32
 """The most zip files that a process keeps open, given the system's limit. Further ones are reopened for each read."""
@@ -124,6 +125,16 @@ def open_everything(
         yield opener.expand(root)
 
 
+@contextmanager
+def archive_opener(root: Path, *, error: type[FileRejected]) -> Iterator[OpenArchive]:
+    """Yield a function that opens a zip or tar archive below `root`, given its path and its file.
+
+    Hidden files are listed, and inner archives stay files. The archives are open until the context ends.
+    """
+    with ExitStack() as stack:
+        yield _ArchiveOpener(root=root, stack=stack, everything=True, error=error).open_alone
+
+
 def is_tar_file(path: Path) -> bool:
     """Return whether a file is a tar archive, which may be compressed with gzip."""
     with suppress(OSError):
@@ -131,11 +142,12 @@ def is_tar_file(path: Path) -> bool:
             with path.open("rb") as file:
                 is_image = format_of(file.read(BLOCK_BYTES)) is not None
                 file.seek(0)
-                return not is_image and _starts_as_tar(file)
+                return not is_image and starts_as_tar(file)
     return False
 
 
-def _starts_as_tar(file: IO[bytes]) -> bool:
+def starts_as_tar(file: IO[bytes]) -> bool:
+    """Return whether a tar archive, which may be compressed with gzip, begins at a file's position."""
     head = file.read(_PIECE_BYTES)
     if head.startswith(GZIP_START):
         with suppress(zlib.error):
@@ -203,6 +215,20 @@ class _ArchiveOpener:
             raise unreadable(str(self.root), cause, self.error) from cause
         except ArchiveUnreadable as cause:
             raise self._refusal(str(self.root), cause) from cause
+
+    def open_alone(self, what: Path, opening: AbstractContextManager[IO[bytes]]) -> ZipSource | TarSource:
+        """Open one archive. Unless `what` is a file on disk, it is first copied out of the archive that holds it."""
+        try:
+            if what.is_file():
+                file = self._keep_open(what, opening)
+            else:
+                with opening as packed:
+                    file = self._copy(what, packed, on_piece=self.budget.add_outer)
+            if is_archive_name(what.name):
+                return self._list_zip(what, file, open_zip(file, max_members=FILES_MAX))
+            return self._open_tar(what, file)
+        except ArchiveUnreadable as cause:
+            raise self._refusal(str(what), cause) from cause
 
     def expand(self, source: _Listed, depth: int = 0) -> StreamSource:
         """Return a view of the folder or archive `source` in which the zip files inside it appear as subfolders.
@@ -410,7 +436,7 @@ def _is_tar_member(source: StreamSource, name: str) -> bool:
     """Return whether a file is a tar archive. The suffix is not enough: PyTorch's checkpoints often end in `.tar`."""
     if name.lower().endswith(TAR_SUFFIXES):
         with suppress(FileRejected), source.open(name) as file:
-            return _starts_as_tar(file)
+            return starts_as_tar(file)
     return False
 
 

@@ -527,6 +527,7 @@ class AsyncNodeClient:
             publish_folder=publish_folder,
             attach=attach,
             register=register,
+            upload=upload,
         )
         folder = await in_thread(read, images, on_progress)
         options: DraftOptions = {"author": key.public, "network": self._trusted, "wait": wait}
@@ -567,6 +568,7 @@ class AsyncNodeClient:
             publish_folder=publish_folder,
             attach=attach,
             register=register,
+            upload=upload,
         )
         options: DraftOptions = {"author": author or b"", "network": self._trusted, "upload": upload}
         options |= {"private": private, "encrypt": encrypt, "unpublished": unpublished, "model": model}

@@ -113,7 +113,8 @@ class StoredList:
         return _cached(self.path, _ATTACHMENTS, self.path, lambda: self._index()[1])
 
     def files(self) -> Iterator[ListedFile]:
-        return (file for _, file in self._lines(b""))
+        """Yield the loose images and the attachments, which are the files that a node can have."""
+        return (file for _, file in self._lines(b"") if not (file.is_shard or file.is_packed))
 
     def attachments(self) -> Iterator[ListedFile]:
         if self.overview().summary.attachments:
@@ -180,8 +181,7 @@ def _cached(path: Path, cache: SizedCache[K, V | str], key: K, fill: Callable[[]
 
 def _split(line: bytes) -> ListedFile:
     """Read a line that was checked before."""
-    kind, digest, size, path = line[:-1].decode().split(" ", 3)
-    return ListedFile(path, bytes.fromhex(digest), int(size), kind == "image")
+    return ListedFile.of_line(*line[:-1].decode().split(" ", 3))
 
 
 def _survey(files: FileList) -> tuple[FolderOverview, PackedFiles]:
@@ -193,6 +193,9 @@ def _survey(files: FileList) -> tuple[FolderOverview, PackedFiles]:
     def noted() -> Iterator[ListedFile]:
         nonlocal extra_bytes, path_bytes
         for file in files:
+            if file.is_shard:  # a node takes none, because an erasure could not reach into it
+                yield file
+                continue
             path_bytes += len(file.path.encode())
             same_kind = images if file.is_image else attached
             if not same_kind.add(file.content):

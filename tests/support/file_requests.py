@@ -83,9 +83,9 @@ def on_disk(folder, picture):
     return any(folder.rglob(picture.file_hash.hex()))
 
 
-async def register(node, authors, key, pictures, *attachments, suffix="html", **header):
+async def register(node, authors, key, pictures, *attachments, suffix="html", file_list=None, **header):
     """Mine a batch with a list, offer that list, and return the batch."""
-    data = list_of(
+    data = file_list or list_of(
         {f"{at}.png": item.data for at, item in enumerate(pictures)},
         {f"file-{at}.{suffix}": item for at, item in enumerate(attachments)},
     )

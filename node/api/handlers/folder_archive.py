@@ -43,6 +43,10 @@ class FolderArchive:
             folder.stored_list.image_offsets(batch)
         except FileRejected as error:
             raise _bad_list(error.message) from error
+        if is_zip and folder.stored_list.overview().summary.shards:
+            raise _unavailable(
+                "this set is in shards, which nodes do not keep; get it where its author hosts it"
+            )
         if is_zip and not folder.stored_list.overview().fits_in_zip:
             text = "this folder has too many copies or long paths for a zip; use `facechain fetch`"
             raise ApiProblem(403, ZIP_TOO_LARGE, text)

@@ -1,6 +1,6 @@
 """Worker processes that decode and hash small images, for which threads would contend for the GIL.
 
-A request is a list of file paths, and the answer has each image's hashes. A worker reports no errors: the parent
+A request is a list of file paths or of files, and the answer has each image's hashes. A worker reports no errors: the parent
 examines an image again if the worker rejects it or dies.
 """
 
@@ -10,11 +10,12 @@ import os
 import struct
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.hashing import HASH_BYTES
-from facechain.media.files.file_sources import Source
+from facechain.media.files.file_sources import FolderSource, Source
 from facechain.media.workers.python_process import can_start as can_start  # noqa: PLC0414 - released under this path
 from facechain.media.workers.python_process import worker_program
 from facechain.media.workers.worker_calls import SINGLE_THREADED
@@ -33,6 +34,12 @@ The fields are the pixel hash, the file hash, the perceptual hash, the width, th
 bytes and the media type. A width of 0 tells the parent process to examine the image itself.
 """
 REFUSED: Final = bytes(FACTS.size)
+
+_WITH_FILES: Final = b"\0"
+"""Begins a request that has the files themselves, each after its size. No path begins with this byte."""
+_SIZE: Final = struct.Struct(">I")
+_SENT_BYTES_MAX: Final = 2**17
+"""A larger file is not sent to a worker, which keeps a request small."""
 
 
 class HashingWorker:
@@ -55,7 +62,7 @@ class HashingWorker:
         if not names:
             return []
         try:
-            answer = self._pool.answer(b"\0".join(os.fsencode(source.describe(name)) for name in names))
+            answer = self._pool.answer(_request(source, names))
         except (OSError, WorkerDiedError, WorkerStartError):
             self._is_alive = False
             return examine_names(source, names)
@@ -101,9 +108,33 @@ def _unpacked(name: str, values: tuple[bytes, bytes, bytes, int, int, int, bytes
     )
 
 
+def _request(source: Source, names: Sequence[str]) -> bytes:
+    """Return the paths of files, separated by NUL bytes, or the files themselves if the source is no plain folder."""
+    if isinstance(source, FolderSource):
+        return b"\0".join(os.fsencode(source.describe(name)) for name in names)
+    pieces = [_WITH_FILES]
+    for name in names:
+        data = b""  # the worker refuses this, and the parent then examines the file
+        with suppress(BatchRejected):
+            data = source.read(name, max_bytes=_SENT_BYTES_MAX)
+        pieces += (_SIZE.pack(len(data)), data)
+    return b"".join(pieces)
+
+
+def _requested(request: bytes) -> list[Path | bytes]:
+    if not request.startswith(_WITH_FILES):
+        return [Path(os.fsdecode(path)) for path in request.split(b"\0")]
+    files, end = list[Path | bytes](), len(_WITH_FILES)
+    while end < len(request):
+        start = end + _SIZE.size
+        end = start + _SIZE.unpack_from(request, end)[0]
+        files.append(request[start:end])
+    return files
+
+
 def _answer(request: bytes) -> bytes:
-    """Examine the files whose paths are in `request`, separated by NUL bytes, and return their packed facts."""
-    source = ListedImages([Path(os.fsdecode(path)) for path in request.split(b"\0")])
+    """Examine the files of a request, and return their packed facts."""
+    source = ListedImages(_requested(request))
     return b"".join(map(_packed, examine_names(source, source.names)))
 
 

@@ -25,6 +25,7 @@ from facechain.media.system.resources import usable_cores
 from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts, examine_names
 from .hashing_worker_process import HashingWorker, can_start, has_metadata_facts
+from .sharded_folder import ShardedFolder
 
 MANIFEST_FORMAT: Final = "facechain-manifest-1"
 IMAGES_MAX: Final = 2**20
@@ -146,7 +147,8 @@ class _SmallImages:
         """Use worker processes from now on, if the number of `images` still to be hashed makes that worthwhile."""
         # Workers open files by path, so they would follow a symbolic link that the source refuses.
         is_plain = isinstance(self._source, FolderSource) and not self._source.refused
-        is_worth_it = images >= PROCESSES_FROM and PROCESSES > 0 and is_plain and can_start()
+        is_usable = is_plain or isinstance(self._source, ShardedFolder)
+        is_worth_it = images >= PROCESSES_FROM and PROCESSES > 0 and is_usable and can_start()
         if self._workers or not is_worth_it:
             return
         self._workers = HashingWorker()

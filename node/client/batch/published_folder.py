@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 from facechain.media.dataset.attachment_contents import why_not_attached
 from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX, RecordedFile, pieces_of
-from facechain.media.dataset.file_list import LIST_BYTES_MAX, ListedFile, encode_list
+from facechain.media.dataset.file_list import FILES_MAX, LIST_BYTES_MAX, ListedFile, encode_list
 from facechain.media.dataset.layout import find_batches
+from facechain.media.dataset.shards import ShardForm
 from facechain.media.errors import FileRejected, MissingPackageError
 from facechain.media.files.file_names import is_system_file
 from facechain.media.files.file_sources import FolderSource, Source, ZipSource, check_size, unreadable
@@ -30,6 +31,7 @@ from facechain.media.pixels.png_batch_decoder import has_only_pixels
 
 from .batch_reader import BatchFolder, read_plain_images
 from .batch_rejection import BatchFolderSource, BatchRejected, open_archive
+from .sharded_folder import ShardedFolder, find_shards, open_shards
 
 
 @contextmanager
@@ -51,47 +53,115 @@ def read_published_folder(
     *,
     skip_damaged: bool,
     register: Sequence[str] = (),
+    upload: bool = True,
 ) -> BatchFolder:
     """Read and check a folder, and return its batch with the file list.
 
     Images that match `attach` are attachments. If there are patterns to `register`, so are those that match none.
+    Without `upload`, the folder may have shards, and the images inside them are registered like its other images.
 
     Raises:
         BatchRejected: the batch is invalid, or a path or an attachment must not be published.
     """
-    with open_tree(path) as source:
-        _check_not_produced(path, source)
-        own = tuple(filter(is_own_name, source.names))
-        names = sorted(name for name in source.names if not is_own_name(name))
+    with open_tree(path) as tree, ExitStack() as stack:
+        _check_not_produced(path, tree)
+        own = tuple(filter(is_own_name, tree.names))
+        names = sorted(name for name in tree.names if not is_own_name(name))
         _check_paths(path, names)
-        chosen = attached_names(path, source, names, attach=attach, register=register)
-        others = [name for name in names if name in chosen or not is_image(source, name)]
-        digests = _hash_attachments(source, others, partial(on_progress, "attach"))
-        beside = frozenset((*own, *others))
-        batch = read_plain_images(
-            path, source, partial(on_progress, "read"), skip_damaged=skip_damaged, beside=beside
-        )
-        if batch.damaged and not skip_damaged:  # other batches leave out such a GIF by themselves
-            raise BatchRejected(
-                join_names([item.message for item in batch.damaged]),
-                advice="publish such a file with --attach, or leave it out with --skip-damaged",
-            )
+        plain = [name for name in names if not is_image(tree, name)]
+        found = {} if upload else find_shards(tree, plain)
+        sharded = stack.enter_context(open_shards(path, tree, found, partial(on_progress, "list shards")))
+        _check_shards(path, sharded)
+        source, packed = sharded if sharded.shards else tree, sharded.packed
+        chosen = attached_names(path, source, [*names, *packed], attach=attach, register=register)
+        attached = sorted(chosen.union(plain).difference(packed, sharded.shards))
+        with _advising_on_shards(tree, plain if upload else ()):
+            digests = _hash_attachments(tree, attached, partial(on_progress, "attach"))
+        digests |= _hash_shards(tree, sharded.shards, partial(on_progress, "hash shards"))
+        beside = frozenset((*own, *plain, *chosen, *sharded.own_files))
+        batch = _read_images(path, source, beside, partial(on_progress, "read"), skip_damaged=skip_damaged)
         digests.update(zip(batch.names, batch.records.file_hashes(), strict=True))
         names = [name for name in names if name in digests]
-        listed = encode_list(
-            ListedFile(name, digests.pop(name), _size_of(source, name), name not in beside) for name in names
-        )
+        listed = encode_list(_listed_files(tree, sharded, digests, beside))
         check_size(len(listed), LIST_BYTES_MAX, f"the file list of {path}", BatchRejected)
         return replace(
             batch,
             file_list=listed,
             left_out=(*batch.left_out, *own),
-            disclosures=(*batch.disclosures, *_disclosures(source, sorted(chosen))),
-            warnings=(*batch.warnings, *_warnings(path, names)),
+            disclosures=(*batch.disclosures, *_disclosures(tree, sorted(chosen.intersection(attached)))),
+            warnings=(*batch.warnings, *_warnings(path, names), *_shard_warnings(sharded)),
         )
 
 
-def _check_not_produced(path: Path, source: FolderSource | ZipSource) -> None:
+def _read_images(
+    path: Path,
+    source: Source,
+    beside: frozenset[str],
+    on_progress: Callable[[int, int], None],
+    *,
+    skip_damaged: bool,
+) -> BatchFolder:
+    batch = read_plain_images(path, source, on_progress, skip_damaged=skip_damaged, beside=beside)
+    if batch.damaged and not skip_damaged:  # other batches leave out such a GIF by themselves
+        raise BatchRejected(
+            join_names([item.message for item in batch.damaged]),
+            advice="publish such a file with --attach, or leave it out with --skip-damaged",
+        )
+    return batch
+
+
+def _listed_files(
+    tree: FolderSource | ZipSource, sharded: ShardedFolder, digests: dict[str, bytes], beside: frozenset[str]
+) -> Iterator[ListedFile]:
+    """Yield the lines of the list in order. This empties `digests`, to save memory."""
+    for name in sorted(digests):
+        is_packed = name in sharded.packed
+        size_bytes = sharded.packed[name] if is_packed else _size_of(tree, name)
+        yield ListedFile(
+            name, digests.pop(name), size_bytes, name not in beside, name in sharded.shards, is_packed
+        )
+
+
+def _check_shards(path: Path, sharded: ShardedFolder) -> None:
+    for name, archive in sharded.archives.items():
+        _check_not_produced(path / name, archive)
+    _check_paths(path, list(sharded.packed))
+    if len(sharded.names) > FILES_MAX:
+        raise BatchRejected(f"{path} has more than {FILES_MAX:,} files and images", advice="split it")
+
+
+@contextmanager
+def _advising_on_shards(tree: FolderSource | ZipSource, names: Sequence[str]) -> Iterator[None]:
+    """Add to a refusal of attachments how shards are published, if any of these files seems to be one."""
+    try:
+        yield
+    except BatchRejected as error:
+        if find_shards(tree, names):
+            advice = "nodes keep no shards: if you host the set elsewhere, add --no-objects to publish them as they are"
+            error.advice = "; ".join(filter(None, (error.advice, advice)))
+        raise
+
+
+def _hash_shards(
+    tree: FolderSource | ZipSource, names: Collection[str], on_progress: Callable[[int, int], None]
+) -> dict[str, bytes]:
+    digests = {}
+    for done, name in enumerate(names, 1):
+        with tree.open(name) as file:
+            digests[name] = RecordedFile.of_pieces(pieces_of(file)).digest
+        on_progress(done, len(names))
+    return digests
+
+
+def _shard_warnings(sharded: ShardedFolder) -> Iterator[str]:
+    if opaque := [name for name, form in sharded.shards.items() if form is ShardForm.OPAQUE]:
+        yield (
+            "these RecordIO or LMDB files are signed by hash and not looked into, so no image in them is "
+            f"registered: {join_names(opaque)}"
+        )
+
+
+def _check_not_produced(path: Path, source: Source) -> None:
     if any(batch.is_produced and batch.is_certain for batch in find_batches(source)):
         raise BatchRejected(
             f"{path} has a batch from `facechain produce`, whose own files may hold private labels and seeds",

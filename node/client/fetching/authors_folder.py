@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.media.dataset.attachments import RecordedFile, recorded_list
 from facechain.media.dataset.fetched_texts import listed_registration
-from facechain.media.dataset.file_list import LIST_BYTES_MAX, FileList, ListedFile
+from facechain.media.dataset.file_list import LIST_BYTES_MAX, FileList, ListedFile, shard_holding
 from facechain.media.dataset.layout import IMAGES, REGISTRATION_FILE
 from facechain.media.dataset.registration_file import read_registration, write_registration
 from facechain.media.errors import FileRejected
@@ -54,6 +54,9 @@ if TYPE_CHECKING:
     from .results import FetchedBatch
     from .written_files import WrittenFiles
 
+_OTHER_SHARD: Final = (
+    "this shard differs from the listed one; get it again from where the author hosts the set"
+)
 _NUMBERED: Final = f"so the images are numbered in {IMAGES}/, without the author's paths and attachments"
 
 
@@ -151,6 +154,8 @@ class AuthorsFolder:
         self._chosen: set[str] | None = None
         """The paths that are wanted, unless all are."""
         self._not_requested = 0
+        self._shards = dict.fromkeys((file.path for file in self._files.shards()), False)
+        """Whether each shard is in the folder, with its listed bytes. No node has one to send."""
 
     def choose(self, patterns: Sequence[str]) -> None:
         """Take only the files that these patterns name. Raise UsageError if one names none."""
@@ -166,7 +171,7 @@ class AuthorsFolder:
 
     def is_chosen(self, path: str) -> bool:
         """Return whether the caller has asked for a file."""
-        return self._chosen is None or path in self._chosen
+        return self._chosen is None or (shard_holding(path, self._shards) or path) in self._chosen
 
     def _wanted_attachments(self) -> Iterator[ListedFile]:
         """Yield the chosen attachments, and those of earlier runs, so that they are checked and counted."""
@@ -179,6 +184,7 @@ class AuthorsFolder:
     def claim(self, link: str | None, on_progress: Progress) -> None:
         """Prepare a new or empty folder, that of an earlier run, or one that matches the list. Refuse any other."""
         folder, registration = self._folder, listed_registration(self._batch, link)
+        registration = replace(registration, has_shards=bool(self._shards))
         create_folder(folder, registration, OWN_REGISTRATION)
         if not (holds_tree(folder, self._batch) or _is_empty(folder)):
             self._check_adoption(on_progress)
@@ -224,7 +230,8 @@ class AuthorsFolder:
     ) -> ListedImageFiles:
         """Look which of the batch's `images` are there. `on_count` is called with the number of finished ones."""
         paths = {image.stem: path for image, path in zip(images, self._paths, strict=True)}
-        return ListedImageFiles(self._folder, on_count, self._tree, paths)
+        self._shards = {file.path: self._tree.has(file.path, file.digest) for file in self._files.shards()}
+        return ListedImageFiles(self._folder, on_count, self._tree, paths, self._shards)
 
     async def finish(
         self,
@@ -266,7 +273,7 @@ class AuthorsFolder:
         return attachments
 
     def _attachments_left_out(self) -> list[str]:
-        others = (file.path for file in self._files.attachments() if not self.is_chosen(file.path))
+        others = (file.path for file in self._files if not (file.is_image or self.is_chosen(file.path)))
         return [path for path in others if not self._tree.exists(path)]
 
     def _attachment_bytes(self) -> int:
@@ -288,6 +295,13 @@ class AuthorsFolder:
         """Return the result for the images, with that for the other files."""
         failed = {**found.failed, **attachments.failed}
         unsupported = self._tree.unsupported(path for path, reason in failed.items() if reason == IN_THE_WAY)
+        lacking = [path for path, is_here in self._shards.items() if not is_here and self.is_chosen(path)]
+        failed |= {path: _OTHER_SHARD for path in lacking if self._tree.exists(path)}
+        if absent := [path for path in lacking if path not in failed]:
+            self._warnings.append(
+                "nodes keep no shards, so get these from where the author hosts the set, put them into "
+                f"{self._folder}, and run `facechain verify` on it: {join_names(absent)}"
+            )
         return replace(
             found,
             attachments=attachments.present,

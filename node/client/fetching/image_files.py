@@ -96,6 +96,10 @@ class ImageFiles:
         """Return what a result calls an image."""
         return stem
 
+    def obtainable(self, images: Sequence[BatchMember]) -> Sequence[BatchMember]:
+        """Return those of the images that can be downloaded or generated into this folder."""
+        return images
+
     def lacking(self, images: Sequence[BatchMember]) -> list[BatchMember]:
         """Return those of the images that are still to be fetched."""
         return [image for image in images if image.stem not in self.saved and image.stem not in self.failed]

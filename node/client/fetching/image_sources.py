@@ -52,6 +52,7 @@ async def gather_images(
     """
     earlier = [image for image in images if image.stem in files.earlier]
     await _in_parallel(lambda step: in_thread(files.keep, step), _steps(earlier), STEPS_AT_ONCE)
+    images = files.obtainable(images)
     if nodes is None:
         return await _gather_from(None, images, files)
     obstacles: list[str] = []

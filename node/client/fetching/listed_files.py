@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import PIECE_BYTES, RecordedFile, in_requests
+from facechain.media.dataset.file_list import shard_holding
 from facechain.media.files.synced import sync_tree
 from facechain.media.formats.identification import MAX_FILE_BYTES
 from facechain.node.client.base.asyncio_bridge import in_thread
@@ -31,23 +32,41 @@ class ListedImageFiles(ImageFiles):
     """The images of a batch under their author's paths. Only the registered bytes count, and not the same pixels."""
 
     def __init__(
-        self, folder: Path, on_count: Callable[[int], object], tree: TreeWriter, paths: Mapping[str, str]
+        self,
+        folder: Path,
+        on_count: Callable[[int], object],
+        tree: TreeWriter,
+        paths: Mapping[str, str],
+        shards: Mapping[str, bool],
     ) -> None:
-        """`paths` has each image's path, by its name without suffix."""
+        """`paths` has each image's path, by its name without suffix. `shards` says of each whether it is here, intact."""
         self._tree, self._paths = tree, paths
+        held_by = ((stem, shard_holding(path, shards)) for stem, path in paths.items() if shards)
+        self._packed = {stem: shards[shard] for stem, shard in held_by if shard is not None}
+        """For each image that is in a shard, whether that shard is here."""
         self.not_written: list[str] = []
         """The files in the places of withdrawn or erased images that are the user's."""
         super().__init__(folder, on_count)
 
     def _find_earlier(self) -> dict[str, list[str]]:
-        return {stem: [path] for stem, path in self._paths.items() if self._tree.exists(path)}
+        return {
+            stem: [path]
+            for stem, path in self._paths.items()
+            if self._packed.get(stem) or self._tree.exists(path)
+        }
+
+    def obtainable(self, images: Sequence[BatchMember]) -> Sequence[BatchMember]:
+        return [image for image in images if image.stem not in self._packed]
 
     def name_of(self, stem: str) -> str:
         return self._paths[stem]
 
     def keep(self, images: Sequence[BatchMember]) -> None:
         """Accept the files that are there already, and note those that differ and are the user's."""
-        for group in in_groups(self._read_intact(images)):
+        for image in images:
+            if self._packed.get(image.stem):  # `verify` looks inside the shard
+                self._count(image, self._paths[image.stem], Origin.KEPT, Match.BOTH)
+        for group in in_groups(self._read_intact(self.obtainable(images))):
             self._add_genuine(group, Origin.KEPT)
 
     def _read_intact(self, images: Sequence[BatchMember]) -> Iterator[tuple[BatchMember, bytes]]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import io
 from collections.abc import Sequence
-from contextlib import AbstractContextManager, ExitStack
+from contextlib import AbstractContextManager, ExitStack, suppress
 from dataclasses import asdict, dataclass
 from functools import partial
 from pathlib import Path
@@ -19,6 +19,7 @@ from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.attachments import in_requests
 from facechain.media.dataset.file_list import FileList
 from facechain.media.dataset.title import safe_title, title_in
+from facechain.media.errors import FileRejected
 from facechain.media.files.image_finder import join_names
 from facechain.media.files.listed_paths import OWN_LIST
 from facechain.node.client.base.asyncio_bridge import in_thread
@@ -132,6 +133,10 @@ async def upload_copy(
         # 3. Choose.
         own = _covering(allowed, copy)
         others = [batch for batch in allowed if batch not in own and copy.images.issuperset(batch.images)]
+        if await in_thread(any, map(_packed_images, own)):
+            warnings.append(
+                "the shards and the images in them are not uploaded, because nodes keep no shards"
+            )
         # 4. Upload.
         results = [
             await _BatchRepair(client, copy, batch, dry_run=dry_run, on_progress=on_progress).run()
@@ -211,6 +216,20 @@ def _covering(batches: Sequence[CopiedBatch], copy: HashedCopy) -> list[CopiedBa
     return chosen
 
 
+def _lists_of(batch: CopiedBatch) -> list[FileList]:
+    """Return a batch's file list, if it has one and that was found."""
+    found = (file for file in batch.recorded if file.path == OWN_LIST and file.digest in batch.texts)
+    return [FileList.of(batch.texts[file.digest]) for file in found]
+
+
+def _packed_images(batch: CopiedBatch) -> set[bytes]:
+    """Return the hashes of a batch's images that are in shards."""
+    with suppress(FileRejected):
+        sharded = (files for files in _lists_of(batch) if any(files.shards()))
+        return {file.digest for files in sharded for file in files.lines() if file.is_packed}
+    return set()
+
+
 class _BatchRepair:
     """Uploads the files that a node lacks of one batch, as far as the copy has them, and counts them."""
 
@@ -258,6 +277,8 @@ class _BatchRepair:
 
     async def _send_images(self) -> None:
         client, copy, hashes = self._client, self._copy, list(dict.fromkeys(self._batch.images))
+        if packed := await in_thread(_packed_images, self._batch):
+            hashes = [digest for digest in hashes if digest not in packed]
         missing = await client.missing_objects(hashes)
         lost = [digest for digest in hashes if missing is None or digest in missing]
         removed = await removed_files(client, lost, self._on_progress)
@@ -282,13 +303,7 @@ class _BatchRepair:
         self._refused = result.skipped
 
     def _image_paths(self) -> dict[bytes, str]:
-        texts = self._batch.texts
-        lists = (
-            texts[file.digest]
-            for file in self._batch.recorded
-            if file.path == OWN_LIST and file.digest in texts
-        )
-        return {file.digest: file.path for data in lists for file in FileList.of(data) if file.is_image}
+        return {file.digest: file.path for files in _lists_of(self._batch) for file in files if file.is_image}
 
     async def _send_attachments(self, files: Sequence[ListedFile], *, can_ask: bool = True) -> int:
         """Upload those of `files` that the node lacks, and return how many they are.

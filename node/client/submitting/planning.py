@@ -102,6 +102,7 @@ def load_batch(
     publish_folder: bool = False,
     attach: Sequence[str] = (),
     register: Sequence[str] = (),
+    upload: bool = True,
 ) -> BatchFolder:
     """Read a folder, a zip archive or a list of images as one batch, and report the progress as the step "read"."""
     from facechain.node.client.batch.batch_reader import read_batch, read_images
@@ -120,7 +121,7 @@ def load_batch(
             raise UsageError("only the `Path` of a folder or a zip archive can be published as a folder")
         attach, register = ([given] if isinstance(given, str) else given for given in (attach, register))
         return read_published_folder(
-            images, attach, on_progress, skip_damaged=skip_damaged, register=register
+            images, attach, on_progress, skip_damaged=skip_damaged, register=register, upload=upload
         )
     if isinstance(images, Path):
         return read_batch(images, on_progress=report_progress, skip_damaged=skip_damaged)

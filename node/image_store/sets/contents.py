@@ -149,6 +149,13 @@ class SetContents:
             return None
         return listed
 
+    def has_shards(self, batch: AttachingBatch) -> bool:
+        """Return whether a set's file list shows that its author hosts it elsewhere, in shards."""
+        with suppress(FileRejected, OSError):
+            listed = self.file_list(batch)
+            return listed is not None and listed.overview().summary.shards > 0
+        return False
+
     def _recorded(self, batch: AttachingBatch) -> FileGroup:
         self.file_list(batch)
         absent = {kind: file for kind, file in batch.recorded.items() if not self._has(batch, file)}

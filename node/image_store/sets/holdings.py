@@ -32,7 +32,7 @@ class SetState(StrEnum):
     WAITING = "waiting"
     PRUNED = "pruned"
     NOT_UPLOADED = "not-uploaded"
-    """No peer has any image or attachment of the set, and this node never had one."""
+    """No peer has any image or attachment of the set, and this node never had one. Or the set is in shards."""
     DISPUTED = "disputed"
     NOT_MIRRORED = "not-mirrored"
     WHOLE = "whole"
@@ -93,6 +93,7 @@ class FileCounts:
     cached: int = 0
     """How many of the images that are here are only in the cache."""
     is_given_up: bool = False
+    has_shards: bool = False
 
     @property
     def needs_attempt(self) -> bool:
@@ -119,6 +120,8 @@ class FileCounts:
             return SetState.DISPUTED if facts.is_mirrored else SetState.NOT_MIRRORED
         if facts.is_pruned:
             return SetState.PRUNED
+        if self.has_shards:
+            return SetState.NOT_UPLOADED
         if obstacle is Obstacle.UNAVAILABLE and not self.present and not facts.has_portraits:
             return SetState.NOT_UPLOADED
         return SetState(obstacle)
@@ -160,4 +163,5 @@ def count_files(contents: SetContents, set_id: bytes) -> Iterator[FileCounts | N
         if is_decided and not facts.is_kept and not has_losses:
             break
         yield None
+    counts.has_shards = facts.is_kept and contents.has_shards(facts.batch)
     yield counts

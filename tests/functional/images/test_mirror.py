@@ -14,6 +14,7 @@ from facechain.consensus.base.hashing import sha256
 from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.payloads import Retract
 from facechain.media.dataset.attachments import ATTACHMENTS_RECORD
+from facechain.media.dataset.file_list import ListedFile, encode_list
 from facechain.node.image_store import upkeep
 from facechain.node.image_store.operator_hidden import hide, hide_statement
 from facechain.node.image_store.sets import keeping, mirror, serving
@@ -304,6 +305,24 @@ async def test_missing_attachment_is_named_and_a_set_without_uploads_is_not_lost
         )
         assert await put(lab, lesser, TABLE) == 200
         await counted(library, 1, (elsewhere, "not-uploaded"))
+
+
+async def test_shards_are_refused_and_not_missed(lab, authors, start):
+    shard, picture = b"packed images", PICTURES[0]
+    listed = encode_list(
+        [
+            ListedFile("a.tar", sha256(shard), len(shard), is_image=False, is_shard=True),
+            ListedFile("a.tar/1.png", picture.file_hash, len(picture.data), is_image=True, is_packed=True),
+            ListedFile("b.csv", sha256(TABLE), len(TABLE), is_image=False),
+            ListedFile("c.rec", bytes(32), 2**45, is_image=False, is_shard=True),
+        ]
+    )
+    batch = await register(lab, authors, SUBMITTER, [picture], file_list=listed)
+    assert (await put(lab, batch, shard), await put(lab, batch, TABLE)) == (422, 200)
+    async with start(lab) as library:
+        await library.until(lambda: set(kept(library).values()) == {listed, TABLE})
+        await counted(library, 0, (batch, "not-uploaded"))
+        assert [item for item in await findings(library) if item.cure] == []
 
 
 async def test_ordinary_node_finds_flipped_bits_at_its_start_and_repairs_only_its_own_files(

@@ -6,7 +6,7 @@ It works through a node, or offline from the proof files of batches. `Auditor.au
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import ExitStack, asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager, nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, TypeAlias
 from facechain.media.dataset.card_check import Listing
 from facechain.media.dataset.layout import IMAGES
 from facechain.media.dataset.link import BatchLink
-from facechain.media.dataset.reader import Contents, DataSet, open_data_set, stem_of
+from facechain.media.dataset.reader import Contents, DataSet, open_data_set, open_one_shard, stem_of
 from facechain.media.errors import MissingPackageError
 from facechain.media.files.image_finder import join_names
 from facechain.media.files.listed_paths import OWN_LIST
@@ -295,7 +295,9 @@ async def _read_folders_batch(folder: Contents, there: NodeAndNetwork) -> Regist
 async def _opened(path: Path) -> AsyncIterator[DataSet]:
     with ExitStack() as stack:
         try:
-            yield await in_thread(stack.enter_context, open_data_set(path, error=BatchRejected))
+            shard = await in_thread(partial(open_one_shard, path, error=BatchRejected))
+            opening = open_data_set(path, error=BatchRejected) if shard is None else nullcontext(shard)
+            yield await in_thread(stack.enter_context, opening)
         except MissingPackageError as error:
             raise RefusedError(error.message, advice=error.hint) from error
 

@@ -62,6 +62,7 @@ async def check_batch(options: AuditOptions, batch: RegisteredBatch, folder: Con
     """Check a folder against a verified batch or, without a folder, the batch's pixel hashes."""
     files: BatchMatcher | ListMatcher | None = None
     if folder is not None and folder.is_listed:
+        options = replace(options, subset=options.subset or folder.is_one_shard)
         files = await open_list_matcher(folder, batch, options.trust.client, subset=options.subset)
     elif folder is not None:
         files = await in_thread(partial(BatchMatcher, folder, batch, subset=options.subset))

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, TypeVar
 from facechain.consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES, BatchEvidence, verify_batch
 from facechain.consensus.audit.judgement import TrustAnchors
 from facechain.consensus.base.errors import ConsensusError, DecodeError
+from facechain.media.dataset.forms import folder_of_shard
 from facechain.media.dataset.layout import PROOF_FILE
 from facechain.media.dataset.reader import open_data_set
 from facechain.media.errors import ExplainedError
@@ -63,6 +64,8 @@ def proofs_for(path: Path, fetched: FetchedBatches, *, but_network: bytes | None
     are from, except for batches on the network `but_network`.
     """
     candidates = dict(_fetched_proofs(fetched, path, but_network))
+    if folder_of_shard(path) is not None:
+        return []
     with suppress(ExplainedError), open_data_set(path) as data_set:
         contents = data_set.divide(())[1]
         if proofs_inside(contents):

@@ -1,23 +1,27 @@
 """Matches the files of a folder with the file list that its author signed.
 
 Every file must have its listed path and bytes. An image must also have its registered pixels. An attachment is only
-hashed: whatever its name, it is never read as a card, a table, an archive or an image.
+hashed: whatever its name, it is never read as a card, a table, an archive or an image. A shard is hashed, and the
+listed images in it are checked like loose ones.
 """
 
 from __future__ import annotations
 
 import re
 import unicodedata
+from collections import deque
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import RecordedFile, pieces_of, recorded_list
 from facechain.media.dataset.file_kinds import FileKind, kind_of
-from facechain.media.dataset.file_list import LIST_BYTES_MAX, FileList
+from facechain.media.dataset.file_list import LIST_BYTES_MAX, FileList, shard_holding
 from facechain.media.dataset.reader import Entry
+from facechain.media.dataset.shards import ShardForm, images_in_shard, shard_form
 from facechain.media.errors import FileRejected
 from facechain.media.files.file_names import is_litter, is_system_file
 from facechain.media.files.file_sources import HEAD_BYTES
@@ -36,6 +40,7 @@ from .image_stream import hash_entries
 
 if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+    from facechain.media.dataset.file_list import ListedFile
     from facechain.media.dataset.reader import Contents
     from facechain.node.client.base.low_level_client import NodeApi
 
@@ -46,6 +51,8 @@ NOT_EXACT: Final = "it has its author's own paths and files"
 _CHANGED: Final = "this file is not the one that the author listed"
 _ADDED: Final = "this file is not on the author's list"
 _MISSING: Final = "this attachment is missing from the folder"
+_MISSING_SHARD: Final = "this shard is missing from the folder"
+_LACKS_IMAGES: Final = "this is the listed shard, but it lacks images that the list has in it"
 _OTHER_PIXELS: Final = "this is the listed file, but it does not have the registered pixels"
 _HIDDEN_IMAGE: Final = "it is a hidden copy of a listed image, and some loaders read it"
 _BOOKKEEPING: Final = re.compile(
@@ -93,8 +100,22 @@ class ListMatcher:
         self.members = {member.stem: member for member in batch.images()}
         self._paths = dict(zip(self.members, paths, strict=True))
         self._spellings = _other_spellings(files, contents.names)
-        spelled = ((stem, self._name_of(path)) for stem, path in self._paths.items())
-        self.places = {stem: name for stem, name in spelled if name in contents.names}
+        self._shards = {file.path: file for file in files.shards()}
+        self._packed: dict[str, dict[str, str]] = {path: {} for path in self._shards}
+        """For each shard, the stems of its images by their names inside it."""
+        self._loose: dict[str, str] = {}
+        for stem, path in self._paths.items():
+            if self._shards and (shard := shard_holding(path, self._shards)) is not None:
+                self._packed[shard][path[len(shard) + 1 :]] = stem
+            elif (name := self._name_of(path)) in contents.names:
+                self._loose[stem] = name
+        here = (stems for shard, stems in self._packed.items() if self._name_of(shard) in contents.names)
+        packed = {stem: self._paths[stem] for stems in here for stem in stems.values()}
+        self.places = self._loose | packed if packed else self._loose
+        self._intact_shards = self._unregistered = 0
+        self._not_looked_into: list[str] = []
+        self._strangers: dict[bytes, str] | None = None
+        """The files that are not on the list, by their hashes. They are looked up only if a shard is absent."""
         self.found: set[str] = set()
         """The images that need not be reported as missing."""
         self.strays: list[Stray] = []
@@ -111,10 +132,11 @@ class ListMatcher:
 
     def matches(self) -> Iterator[Match]:
         """Yield a match for each image that is anywhere in the folder, and compare all other files. Each step blocks."""
-        yield from self._match_images(self.places)
-        unlisted = set(self.contents.names).difference(OWN_FILES, self.places.values())
+        yield from self._match_images(self._entries(self._loose))
+        unlisted = set(self.contents.names).difference(OWN_FILES, self._loose.values())
+        yield from self._match_images(self._entries_in_shards(unlisted))
         absent = self._match_attachments(unlisted)
-        yield from self._match_images(self._match_unlisted(unlisted, absent))
+        yield from self._match_images(self._entries(self._match_unlisted(unlisted, absent)))
         if absent and not self._subset:
             gone = {
                 item.record.file_hash for item in self.members.values() if item.is_withdrawn or item.is_erased
@@ -126,12 +148,77 @@ class ListMatcher:
                 OWN_CHECKSUMS, ImageProblem.CHANGED, "its lines are not those of the file list; fetch again"
             )
 
-    def _match_images(self, names: dict[str, str]) -> Iterator[Match]:
-        entries = (Entry(name=name, read=partial(self.contents.read, name)) for name in names.values())
-        for stem, item in zip(names, hash_entries(entries, self.contents.subject_prefix), strict=True):
+    def _entries(self, names: dict[str, str]) -> Iterator[tuple[str, Entry]]:
+        return (
+            (stem, Entry(name=name, read=partial(self.contents.read, name))) for stem, name in names.items()
+        )
+
+    def _entries_in_shards(self, unlisted: set[str]) -> Iterator[tuple[str, Entry]]:
+        """Compare each shard, take it off `unlisted`, and yield its listed images with their stems."""
+        for path, shard in self._shards.items():
+            name: str | None = self._name_of(path)
+            if name not in unlisted:
+                name = self._moved_shard(shard, unlisted)
+            if name is None:
+                if not self._subset:
+                    self._note(path, ImageProblem.MISSING, _MISSING_SHARD)
+                continue
+            unlisted.remove(name)
+            if is_intact := self._hash(name) == shard.digest:
+                self._intact_shards += 1
+            else:
+                self._note(name, ImageProblem.CHANGED, _CHANGED)
+            try:
+                yield from self._entries_in(name, path, is_intact=is_intact)
+            except FileRejected as error:
+                self._causes.setdefault(name, self.contents.cause_of(name, error))
+                if is_intact:
+                    self._note(name, ImageProblem.UNREADABLE, error.message)
+
+    def _moved_shard(self, shard: ListedFile, names: set[str]) -> str | None:
+        """Return the name of a shard that has left its place, and report the move."""
+        if self._strangers is None:
+            listed = {self._name_of(file.path) for file in self._files}
+            others = sorted(name for name in names - listed if not is_system_file(name))
+            self._strangers = {self._hash(name): name for name in others}
+        if (name := self._strangers.pop(shard.digest, None)) is not None:
+            self._note_moved(name, shard.path, is_image=False)
+        return name
+
+    def _entries_in(self, name: str, path: str, *, is_intact: bool) -> Iterator[tuple[str, Entry]]:
+        """Yield the listed images of the shard that has this `name` in the folder, and this `path` in the list."""
+        with self.contents.open(name) as file:
+            form = shard_form(name, file)
+        if form is None or form is ShardForm.OPAQUE:
+            if is_intact:
+                self._not_looked_into.append(name)
+        else:
+            what, open_file = self.contents.subject_prefix + name, partial(self.contents.open, name)
+            for inside, data in images_in_shard(what, form, open_file):
+                if (stem := self._packed[path].pop(inside, None)) is not None:
+                    yield stem, Entry(name=f"{path}/{inside}", read=partial(bytes, data))
+                else:
+                    self._unregistered += 1
+        if is_intact and self._packed[path]:
+            self._note(name, ImageProblem.FOREIGN, _LACKS_IMAGES)
+            self._causes[name] = _LACKS_IMAGES
+
+    def _match_images(self, entries: Iterator[tuple[str, Entry]]) -> Iterator[Match]:
+        stems: deque[str] = deque()
+
+        def noted() -> Iterator[Entry]:
+            for stem, entry in entries:
+                stems.append(stem)
+                yield entry
+
+        for item in hash_entries(noted(), self.contents.subject_prefix):
+            stem = stems.popleft()
             member, name, image = self.members[stem], item.entry.name, item.image
             self.found.add(stem)
-            digest = self._hash(name) if image is None else image.file_hash
+            if image is not None:
+                digest = image.file_hash
+            else:
+                digest = self._hash(name) if name in self.contents.names else sha256(item.entry.read())
             if digest != member.record.file_hash:
                 self._note(name, ImageProblem.CHANGED, _CHANGED)
             elif image is None:
@@ -176,10 +263,12 @@ class ListMatcher:
         self.contents.not_checked |= {name: "" for name in others if not is_litter(name.rpartition("/")[2])}
         if not digests:
             return {}
-        listed = set(digests.values()).intersection(file.digest for file in self._files)
+        listed = set(digests.values()).intersection(file.digest for file in self._files.lines())
         images, moved = dict[bytes, list[str]](), dict[str, str]()
         for stem, member in self.members.items():
-            if stem not in self.places and member.record.file_hash in listed:
+            if self._shards and shard_holding(self._paths[stem], self._shards) and not self._subset:
+                continue  # a loose copy does not make up for a shard
+            if stem not in self.places and stem not in self.found and member.record.file_hash in listed:
                 images.setdefault(member.record.file_hash, []).append(stem)
         for name, digest in digests.items():
             if is_system_file(name) and digest in listed:
@@ -246,6 +335,9 @@ class ListMatcher:
             found,
             folder=self.contents.path,
             attachments=self._attachments,
+            shards=self._intact_shards,
+            unregistered_in_shards=self._unregistered,
+            not_looked_into=tuple(self._not_looked_into),
             hidden=self.contents.hidden,
             not_checked=self.contents.unchecked_files(closed := self.contents.closed_folders()),
             has_unknown_files=not all(map(_BOOKKEEPING.fullmatch, (*self.contents.not_checked, *closed))),

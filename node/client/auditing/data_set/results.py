@@ -117,6 +117,12 @@ class BatchAudit:
     """Why files are foreign, unreadable or not checked, with the next step, by their paths."""
     attachments: int | None = None
     """In a folder with a file list, how many attachments have their listed hashes. Nothing else is known of them."""
+    shards: int = 0
+    """In such a folder, how many shards have their listed hashes."""
+    unregistered_in_shards: int = 0
+    """How many images in its shards are not on the list."""
+    not_looked_into: tuple[str, ...] = ()
+    """Its shards that were only hashed, such as RecordIO and LMDB files."""
     newer_version: NewerVersion | None = None
     """The batch that replaces this one, on the node's word. It does not affect the result."""
     why_not_exact: str | None = "no files were compared"
@@ -179,6 +185,7 @@ class BatchAudit:
         if (
             faults
             or self.further_data
+            or self.shards
             or self.attachments  # they may be images too
             or self._is_described_falsely
             or self.batch.result is not Result.VERIFIED

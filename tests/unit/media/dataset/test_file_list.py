@@ -58,6 +58,37 @@ def test_unsafe_paths_are_refused(paths):
         FileList.of(encode_list(ListedFile(path, bytes(32), 1, is_image=False) for path in paths)).summary()
 
 
+def with_lines(version, *lines):
+    fields = (line.split() for line in lines)
+    text = "".join(f"{kind} {'0' * 64} {size} {path}\n" for kind, size, path in fields)
+    return f"facechain-file-list-{version}\n{text}".encode()
+
+
+def test_format_with_shards_is_fixed():
+    data = with_lines(2, f"shard {2**40} a.tar", "attachment 1 a.tar.json", "image-in-shard 1 a.tar/1.png")
+    files = FileList.of(data)
+    assert encode_list(files.lines()) == data
+    assert [file.path for file in files.attachments()] == ["a.tar.json"]
+    assert (files.image_paths([bytes(32)]), files.summary().shard_bytes) == (["a.tar/1.png"], 2**40)
+
+
+@pytest.mark.parametrize(
+    "version, lines",
+    [
+        (1, ["shard 1 a"]),
+        (2, [f"attachment {2**31 + 1} a"]),
+        (2, ["image-in-shard 1 a/1"]),
+        (2, ["attachment 1 a", "image-in-shard 1 a/1"]),
+        (2, ["shard 1 a", "image 1 a/1"]),
+        (2, ["shard 1 a", "shard 1 a/b"]),
+        (2, ["shard 1 a", "image-in-shard 1 a/1", "image-in-shard 1 a/1/2"]),
+    ],
+)
+def test_only_a_shard_holds_images_or_may_be_large(version, lines):
+    with pytest.raises(FileRejected):
+        FileList.of(with_lines(version, *lines)).summary()
+
+
 def test_each_record_has_exactly_one_path():
     files = FileList.of(list_of({"a": b"1", "b": b"2", "c": b"1", "d": b"1"}, {"a.txt": b"3"}))
     one, two, three = map(sha256, (b"1", b"2", b"3"))

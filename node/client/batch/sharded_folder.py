@@ -1,0 +1,190 @@
+"""Presents the shards of a folder as subfolders, so that their images are read and registered like loose files."""
+
+from __future__ import annotations
+
+import io
+import posixpath
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager, suppress
+from functools import partial
+from pathlib import Path
+from tempfile import SpooledTemporaryFile
+from typing import IO, Final
+
+from facechain.media.anonymization.anonymization_json import RECORD_FILE
+from facechain.media.dataset.attachment_contents import why_not_attached
+from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX
+from facechain.media.dataset.shards import OpenFile, ShardForm, files_in_table, shard_form
+from facechain.media.errors import FileRejected, MissingPackageError
+from facechain.media.files.file_names import NUMBERING_FILE, is_system_file
+from facechain.media.files.file_sources import HEAD_BYTES, FolderSource, Source, ZipSource, check_size
+from facechain.media.files.image_finder import is_image
+from facechain.media.files.nested_archives import OpenArchive, archive_opener
+from facechain.media.files.tar_archive import TarSource
+from facechain.media.formats.identification import MAX_FILE_BYTES
+from facechain.media.system.resources import usable_cores
+
+from .batch_rejection import BatchRejected
+
+_OWN_NAMES: Final = frozenset({NUMBERING_FILE, RECORD_FILE})
+"""The files in which facechain describes the images beside them. They count inside an archive too."""
+_COPIES_MAX: Final = min(8, usable_cores() + 1) + 1
+"""One for each thread that decodes images, and one to spare."""
+_COPY_MEMORY_BYTES: Final = 2**20
+
+
+def find_shards(tree: FolderSource | ZipSource, names: Sequence[str]) -> dict[str, ShardForm]:
+    """Return those of these files that have the form of a shard, and could not be attachments.
+
+    If there are any, all RecordIO and LMDB files are among them.
+    """
+    found, opaque = dict[str, ShardForm](), dict[str, ShardForm]()
+    for name in names:
+        with suppress(FileRejected, MissingPackageError), tree.open(name) as file:  # reported for attachments
+            if (form := shard_form(name, file)) is ShardForm.OPAQUE:
+                opaque[name] = form
+            if form is not None and not _can_be_attached(name, file):
+                found[name] = form
+    return dict(sorted((found | opaque).items())) if found else {}
+
+
+def _can_be_attached(name: str, file: IO[bytes]) -> bool:
+    if file.seek(0, io.SEEK_END) > ATTACHMENT_BYTES_MAX:
+        return False
+    file.seek(0)
+    return why_not_attached(name, file) is None
+
+
+@contextmanager
+def open_shards(
+    path: Path,
+    tree: FolderSource | ZipSource,
+    shards: dict[str, ShardForm],
+    on_progress: Callable[[int, int], None],
+) -> Iterator[ShardedFolder]:
+    """List the images in the shards of the folder `path`. Raise BatchRejected if one must not be published."""
+    with ExitStack() as stack:
+        open_archive = stack.enter_context(archive_opener(path, error=BatchRejected))
+        folder = stack.enter_context(closing(ShardedFolder(tree)))
+        for done, (name, form) in enumerate(shards.items(), 1):
+            try:
+                folder.add(name, form, open_archive)
+            except BatchRejected:
+                raise
+            except (FileRejected, MissingPackageError) as error:
+                raise BatchRejected(error.message, advice=error.hint or None) from error
+            on_progress(done, len(shards))
+        folder.names = tuple(sorted((*tree.names, *folder.packed, *folder.own_files)))
+        yield folder
+
+
+class ShardedFolder:
+    """A `Source` with the files of a folder, and the images in its shards. Threads may share it."""
+
+    def __init__(self, tree: FolderSource | ZipSource) -> None:
+        self._tree = tree
+        self.names, self.litter = tree.names, tree.litter
+        self.shards: dict[str, ShardForm] = {}
+        self.archives: dict[str, ZipSource | TarSource] = {}
+        self.packed: dict[str, int] = {}
+        """The size of each image that is in a shard."""
+        self.own_files: list[str] = []
+        self._copies: dict[str, _TableCopy] = {}
+        """The tables that were read last, the oldest first."""
+        self._lock = threading.Lock()
+
+    def add(self, shard: str, form: ShardForm, open_archive: OpenArchive) -> None:
+        """List the images in a file. An archive or a table without any does not become a shard."""
+        before = len(self.packed)
+        if form is ShardForm.ARCHIVE:
+            self._add_archive(shard, open_archive(Path(self.describe(shard)), self._tree.open(shard)))
+        elif form is ShardForm.COLUMNAR:
+            for name, data in files_in_table(self.describe(shard), partial(self._tree.open, shard)):
+                if posixpath.splitext(name)[1]:
+                    self.packed[f"{shard}/{name}"] = len(data)
+                else:
+                    self._check_other(f"{shard}/{name}", io.BytesIO(data))
+        if form is ShardForm.OPAQUE or len(self.packed) > before:
+            self.shards[shard] = form
+
+    def _add_archive(self, shard: str, archive: ZipSource | TarSource) -> None:
+        self.archives[shard] = archive
+        for name in archive.names:
+            if not is_system_file(name) and is_image(archive, name):
+                self.packed[f"{shard}/{name}"] = archive.size_of(name)
+                continue
+            with archive.open(name) as file:
+                self._check_other(f"{shard}/{name}", file)
+            if posixpath.basename(name) in _OWN_NAMES:
+                self.own_files.append(f"{shard}/{name}")
+
+    def _check_other(self, name: str, file: IO[bytes]) -> None:
+        """Hold a shard's file that is no image to the rules for attachments."""
+        if (reason := why_not_attached(name, file)) is not None:
+            raise BatchRejected(
+                f"nothing is published, because of {self.describe(name)} ({reason})",
+                advice="then pack that shard again",
+            )
+
+    def _locate(self, name: str) -> tuple[str, str]:
+        """Return a file's shard and its name inside. The shard is "" for a file of the folder itself."""
+        end = name.find("/")
+        while end >= 0 and name[:end] not in self.shards and name[:end] not in self.archives:
+            end = name.find("/", end + 1)
+        return ("", name) if end < 0 else (name[:end], name[end + 1 :])
+
+    def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
+        shard, inside = self._locate(name)
+        source: Source | None = self.archives.get(shard) if shard else self._tree
+        if source is not None:
+            return source.read(inside, max_bytes=max_bytes)
+        check_size(self.packed[name], max_bytes, self.describe(name), BatchRejected)
+        with self._lock:
+            try:
+                return self._copy_of(shard).read(inside)
+            except (FileRejected, KeyError) as error:
+                raise BatchRejected(
+                    f"{self.describe(shard)} cannot be read a second time: {error}", advice="submit it again"
+                ) from error
+
+    def _copy_of(self, shard: str) -> _TableCopy:
+        """Each thread reads one table at a time and in order, so a few copies are enough."""
+        copy = self._copies.pop(shard, None)
+        self._copies[shard] = copy or _TableCopy(self.describe(shard), partial(self._tree.open, shard))
+        if len(self._copies) > _COPIES_MAX:
+            self._copies.pop(next(iter(self._copies))).close()
+        return self._copies[shard]
+
+    def head(self, name: str) -> bytes:
+        shard, inside = self._locate(name)
+        source: Source | None = self.archives.get(shard) if shard else self._tree
+        return self.read(name)[:HEAD_BYTES] if source is None else source.head(inside)
+
+    def describe(self, name: str) -> str:
+        shard, inside = self._locate(name)
+        return f"{self._tree.describe(shard)}/{inside}" if shard else self._tree.describe(name)
+
+    def close(self) -> None:
+        while self._copies:
+            self._copies.popitem()[1].close()
+
+
+class _TableCopy:
+    """The binary values of a table in a temporary file, because a table can only be read from its start."""
+
+    def __init__(self, what: str, open_file: OpenFile) -> None:
+        self._spans: dict[str, tuple[int, int]] = {}
+        with ExitStack() as stack:
+            self._file = stack.enter_context(SpooledTemporaryFile(_COPY_MEMORY_BYTES))
+            for name, data in files_in_table(what, open_file):
+                self._spans[name] = self._file.tell(), self._file.write(data)
+            stack.pop_all()
+
+    def read(self, name: str) -> bytes:
+        start, size = self._spans[name]
+        self._file.seek(start)
+        return self._file.read(size)
+
+    def close(self) -> None:
+        self._file.close()
