@@ -39,6 +39,9 @@ class CommandEntry:
 _SECTIONS: Final = {
     "Get started": {
         "cli.demo.commands:demo": "Run a network, register synthetic faces and audit them, in one go.",
+        "cli.operate.node:node": "Start, inspect and stop a node.",
+        "cli.registry.submit:submit": "Register a batch of images on the chain.",
+        "cli.registry.audit:audit": "Find out who registered an image, when, and from which model.",
         "cli.testnet.commands:testnet": "Run a test network of several nodes on this machine.",
         "cli.completion:completion": "Print a shell completion script.",
     },
@@ -47,13 +50,11 @@ _SECTIONS: Final = {
         "cli.production.generate:generate": "Generate synthetic faces as PNG files.",
         "cli.production.cluster_faces:cluster": "Sort faces into clusters by mini-batch k-means.",
     },
-    "Check and register images": {
+    "Check and manage registered images": {
         "cli.registry.detect:detect": "Check whether an image is marked or registered as AI-generated.",
-        "cli.registry.audit:audit": "Find out who registered an image, when, and from which model.",
         "cli.registry.verify:verify": "Check a proof file or a signed result offline.",
         "cli.registry.list_data_sets:list_command": "List a node's published data sets, newest first.",
         "cli.registry.fetch:fetch": "Download a published batch as a data set, with its labels and card.",
-        "cli.registry.submit:submit": "Register a batch of images on the chain.",
         "cli.registry.retract:retract": "Withdraw the registration of an image, a batch or a stage.",
         "cli.registry.erase:erase": "Delete the files of registered images from all nodes.",
         "cli.registry.outbox:outbox": "List and drop the batches that you submitted.",
@@ -70,7 +71,6 @@ _SECTIONS: Final = {
         "cli.anonymize.anonymize:anonymize": "Replace the faces in photographs with synthetic ones.",
     },
     "Run a network": {
-        "cli.operate.node:node": "Start, inspect and stop a node.",
         "cli.operate.peers:peers": "List, add, remove and ban the peers of a running node.",
         "cli.operate.genesis_commands:network": "Create a network, or upgrade its protocol.",
         "cli.operate.db:db": "Check, repair, back up and prune a node's store.",

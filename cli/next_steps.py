@@ -19,16 +19,18 @@ import click
 
 from facechain.consensus.base.exit_codes import ReportedError
 from facechain.media.dataset.link import is_web_address
-from facechain.media.system.trial_hint import QUICK_WAY
-from facechain.node.client.base.errors import ClientError
+from facechain.media.system.trial_hint import OWN_SERVER, QUICK_WAY
+from facechain.node.client.base.default_node import default_address
+from facechain.node.client.base.errors import ClientError, UnreachableError
 from facechain.node.client.base.links import is_local_link, read_link
 from facechain.node.client.base.node_requests import START_THE_NODE, TOKEN_CODE, NodeRefused
-from facechain.node.client.base.node_url import API_VARIABLE, DEFAULT_API, base_url, without_credentials
+from facechain.node.client.base.node_url import DEFAULT_API, base_url, without_credentials
 from facechain.node.client.submitting.delivery import KEPT_NOTE, RESUME_ADVICE
 from facechain.node.client.submitting.key_rotation_lookup import NO_ROLE
 from facechain.node.keys.keystore import KeyNotFound, Keystore
 from facechain.node.settings.data_dir import DataDir, default_data_dir
 from facechain.node.settings.genesis_file import MISSING_GENESIS_ADVICE
+from facechain.node.settings.last_start import configured_api, has_node
 from facechain.node.settings.shipped_units import SERVICE_DATA_DIR, SERVICE_UNIT
 
 from .common.key_files_and_passphrases import NO_KEY, usual_key
@@ -37,6 +39,7 @@ from .testnet.commands import FOLDER, join_command
 from .testnet.state_file import NetworkRecord
 
 _WRITERS: Final = ("produce", "submit")
+_DEFAULT_PEERS: Final = ("localhost", "127.0.0.1", "localhost:7440", "127.0.0.1:7440")
 
 
 def fitted_step(error: BaseException, arguments: Sequence[str]) -> str | None:
@@ -59,8 +62,14 @@ class _Situation:
             return self._get_node()
         if advice == MISSING_GENESIS_ADVICE:
             return self._get_network()
+        if isinstance(error, UnreachableError) and self._lacks_first_node():
+            return f"{OWN_SERVER}; once it runs, repeat your command in another terminal"
         if isinstance(error, click.MissingParameter) and self._command in {"retract", "erase"}:
             return self._add_usual_key() if error.param and error.param.name == "key" else None
+        return self._get_access(error)
+
+    def _get_access(self, error: BaseException) -> str | None:
+        """Return the step after an error that is about a key, a role or a token."""
         if isinstance(error, KeyNotFound) and self._command in _WRITERS:
             return self._get_key()
         if isinstance(error, NodeRefused) and error.code == NO_ROLE and self._command in _WRITERS:
@@ -103,7 +112,7 @@ class _Situation:
 
     @property
     def _api(self) -> str:
-        return base_url(self._typed("--api") or os.environ.get(API_VARIABLE) or DEFAULT_API)
+        return base_url(self._typed("--api") or default_address(self._data_dir))
 
     @property
     def _data_dir(self) -> DataDir:
@@ -120,11 +129,24 @@ class _Situation:
                 return NetworkRecord.load(root.absolute())
         return None
 
+    def _lacks_first_node(self) -> bool:
+        """Return whether the user wants to join a node at this machine's default port, but has never made a network."""
+        if self._command != "node" or self._typed("--peers") not in _DEFAULT_PEERS:
+            return False
+        return not DataDir(root=default_data_dir()).genesis_file.exists()
+
+    def _run_own_server(self) -> str:
+        """Return the first two commands of a single server. They use the data directory that the user typed."""
+        return re.sub(r"(`facechain [^`]*)`", lambda found: f"{found[1]}{self._same_data_dir()}`", OWN_SERVER)
+
     def _use_test_network(self) -> str:
         """Return the step that is still missing before commands reach a test network."""
         record = self._test_network()
         if record is None:
-            return QUICK_WAY
+            if self._api != DEFAULT_API:  # a new server would not answer at this address
+                return QUICK_WAY
+            steps = (self._run_own_server(), QUICK_WAY)
+            return "; or, ".join(steps if self._command == "submit" else reversed(steps))
         first = next(iter(record.nodes.values()))
         if first.process is None or not first.process.is_running():
             restart = ["facechain", "testnet", "restart", first.name, "--dir", str(record.root)]
@@ -151,10 +173,12 @@ class _Situation:
         if record is not None or self._command in {*_WRITERS, "list"}:
             return self._use_test_network()
         # A new test network would know none of the images.
-        return "name a node of the network with --api URL"
+        step = "name a node of the network with --api URL"
+        return f"{step}; or, {OWN_SERVER}" if self._api == DEFAULT_API else step
 
     def _start_own_node(self) -> str | None:
-        if self._api != DEFAULT_API:
+        configured = configured_api(self._data_dir) if has_node(self._data_dir) else DEFAULT_API
+        if self._api != configured:  # a start without options would not answer at this address
             return None
         if self._data_dir.root.resolve() == SERVICE_DATA_DIR.resolve() and SERVICE_UNIT.exists():
             return "start your node with `systemctl start facechain`"
@@ -167,7 +191,8 @@ class _Situation:
             return "give --genesis the file from `facechain network init`, or leave it out and name a node with --peers"
         record = self._test_network()
         if record is None or (peer := next(iter(record.nodes.values())).peer) is None:
-            return "for a trial, run `facechain testnet up --mine --keep`, which prints how to add a node"
+            trial = "for a trial, run `facechain testnet up --mine --keep`, which prints how to add a node"
+            return f"to join a network, add --peers HOST; or, {self._run_own_server()}; or, {trial}"
         return f"to join your test network, run `{' '.join(join_command(record, peer))}`"
 
     def _get_key(self) -> str | None:

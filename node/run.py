@@ -28,6 +28,7 @@ from .node_logs import reopen_log_files
 from .open_file_limit import raise_limit
 from .service import ListenAddresses, Node, NodeKeys
 from .settings.config import NodeConfig
+from .settings.last_start import note_start
 
 RUN_FILE = "node.json"
 
@@ -81,6 +82,10 @@ def _announce_start(path: Path, node: Node, started: asyncio.Future[ListenAddres
             "network_id": node.chain.network_id.hex(),
         }
     )
+    try:
+        note_start(node.config.layout, str(addresses.api))
+    except OSError as error:
+        _log.warning("cannot write to %s: %s", node.config.layout.last_start_file, error.strerror)
     try:
         write_file(path, f"{text}\n".encode(), durability=Durability.NONE)
     except OSError as error:

@@ -19,6 +19,7 @@ from facechain.node.settings.data_dir import DataDir, default_data_dir
 
 DEFAULT_WAIT_SECONDS: Final = 300.0
 _WRITTEN_PATHS: Final = ("--out", "--data-dir", "--dir")
+_OWN_API: Final = "facechain.own_api"
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 
@@ -83,6 +84,13 @@ def is_typed(parameter: str) -> bool:
     context = click.get_current_context(silent=True)
     source = None if context is None else context.get_parameter_source(parameter)
     return source is click.core.ParameterSource.COMMANDLINE
+
+
+def is_default(parameter: str) -> bool:
+    """Return whether a parameter of the running command is neither from the command line nor from a variable."""
+    context = click.get_current_context(silent=True)
+    source = None if context is None else context.get_parameter_source(parameter)
+    return source is click.core.ParameterSource.DEFAULT
 
 
 def bundle_options(
@@ -208,15 +216,39 @@ def key_option(command: Command) -> Command:
 
 
 def api_option(command: Command) -> Command:
-    """Add `--api`, the node's URL, passed to the command as `api: str`."""
+    """Add `--api`, the node's URL, passed to the command as `api: str`.
+
+    If neither the option nor its variable is given, the command gets the URL of its data directory's node, if any.
+    """
+
+    @wraps(command)
+    def run(*arguments: object, **given: object) -> object:
+        from facechain.node.settings.last_start import own_api
+
+        context = click.get_current_context(silent=True)
+        data_dir = None if context is None else context.params.get("data_dir")
+        if context is not None and isinstance(data_dir, DataDir) and not is_typed("api"):
+            context.meta[_OWN_API] = own_api(data_dir)
+            if is_default("api"):
+                given["api"] = unnamed_api()
+        return command(*arguments, **given)
+
     return click.option(
         "--api",
         default=DEFAULT_API,
         metavar="URL",
         envvar="FACECHAIN_API",
         show_envvar=True,
+        show_default="your own node",
         help="URL of the node to ask.",
-    )(command)
+    )(cast("Command", run))
+
+
+def unnamed_api() -> str:
+    """Return the URL that the running command asks if neither `--api` nor a variable names one."""
+    context = click.get_current_context(silent=True)
+    own: str | None = None if context is None else context.meta.get(_OWN_API)
+    return own or DEFAULT_API
 
 
 def wait_options(command: Command) -> Command:

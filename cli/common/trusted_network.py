@@ -10,9 +10,9 @@ from facechain.cli.errors import UsageError
 from facechain.media.dataset.link import is_web_address
 from facechain.node.client.auditing.trust import trust_store
 from facechain.node.client.base.hash_parsing import hash_unless_file
-from facechain.node.client.base.node_url import API_VARIABLE, DEFAULT_API
+from facechain.node.client.base.node_url import API_VARIABLE
 
-from .options import is_typed
+from .options import is_typed, unnamed_api
 
 if TYPE_CHECKING:
     from facechain.node.client.synchronous import NodeClient
@@ -44,7 +44,7 @@ def named_network(text: str | None, data_dir: DataDir) -> str | None:
 
 def is_api_named(api: str) -> bool:
     """Return whether the user named this node for the running command. Only then does it go before a link."""
-    return is_typed("api") or api != (os.environ.get(API_VARIABLE) or DEFAULT_API)
+    return is_typed("api") or api != (os.environ.get(API_VARIABLE) or unnamed_api())
 
 
 def node_client(api: str, data_dir: DataDir, trust_network: str | None = None) -> NodeClient:

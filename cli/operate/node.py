@@ -109,7 +109,7 @@ def start(*, config: Path | None, passphrase_file: Path | None, print_config: bo
     """Start a node, and run it until Ctrl-C or SIGTERM.
 
     To join a network, name one of its nodes with --peers. The first start gets the network's genesis from there,
-    and asks you whether that is the right network, unless you give --network-id. If the peer is on this machine and
+    and asks you whether that is the right network, unless you give --network-id. If the peer is on localhost and
     has the default ports, the node chooses others.
 
     After `facechain network init --single-server`, no option is needed. To try things out, `facechain testnet up`
@@ -178,16 +178,20 @@ def _approves(genesis: Genesis) -> bool:
 
 def _on_free_ports(config: NodeConfig, named: Container[str]) -> NodeConfig:
     """Move a second node on this machine off the default ports, and say where it is."""
+    from facechain.media.system.command_lines import join_words
     from facechain.node.settings.free_ports import avoid_taken_ports
 
     chosen = avoid_taken_ports(config, named)
     for what, before, after in (("peers", config.listen, chosen.listen), ("its API", config.api, chosen.api)):
         if after != before:
             say(
-                f"port {before.port} is taken, so this node uses {after} for {what}; {config.layout.ports_file} keeps that"
+                f"port {before.port} is taken, so this node uses {after} for {what}; "
+                f"later starts use it too (saved in {config.layout.ports_file})"
             )
     if chosen.api != config.api:
-        say_command(f"to send a command to this node, add: --api http://{chosen.api}")
+        say_command(
+            f"to send a command to this node, add: {join_words(['--data-dir', str(config.data_dir)])}"
+        )
     return chosen
 
 

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from facechain.cli.common.options import api_option, data_dir_option, examples, json_option
+from facechain.cli.common.options import api_option, data_dir_option, examples, is_default, json_option
 from facechain.cli.common.output import columns, emit, facts, say
 from facechain.cli.errors import CheckFailedError, ExitCode, NotFoundError
 
@@ -36,6 +37,8 @@ def status(*, api: str, data_dir: DataDir, as_json: bool, verbose: bool = False)
     from facechain.node.client.base.newest_blocks import newest_blocks
     from facechain.node.maintenance.doctor_status_checks import examine_status
 
+    if is_default("api"):
+        _check_running(data_dir)
     content = dict(ask_node(api, data_dir, lambda client: client.status()).content)
     if verbose:
         content["newest_blocks"] = ask_node(
@@ -51,6 +54,18 @@ def status(*, api: str, data_dir: DataDir, as_json: bool, verbose: bool = False)
     ]
     emit({**content, "problems": problems_json}, as_json=as_json, lines=lines)
     return ExitCode.FAILED if problems else ExitCode.OK
+
+
+def _check_running(data_dir: DataDir) -> None:
+    """Raise UnreachableError if the directory's node is stopped, because another node may have its address by now."""
+    from facechain.node.client.base.connection_errors import START_THE_NODE
+    from facechain.node.client.base.errors import UnreachableError
+    from facechain.node.maintenance.find_and_stop_node import process_using_store
+    from facechain.node.settings.last_start import has_node
+
+    with suppress(PermissionError):  # it is another user's node, which can still be asked
+        if has_node(data_dir) and process_using_store(data_dir.store) is None:
+            raise UnreachableError(f"the node of {data_dir.root} is not running", advice=START_THE_NODE)
 
 
 def status_problems(content: dict[str, Any]) -> list[tuple[str, str]]:

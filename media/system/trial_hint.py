@@ -1,10 +1,14 @@
-"""What errors and commands know about the test network, for a newcomer who has no genesis file, key or node yet."""
+"""What errors and commands know about the test network and the single server, for a newcomer who has no genesis file, key or node yet."""
 
 from typing import Final
 
 TRIAL_NETWORK: Final = "testnet"
 TRIAL_KEY: Final = "producer"
 """The key that signs batches on a test network, unless the user names another."""
+OWN_SERVER: Final = (
+    'to run your own server, use `facechain network init --name "Our lab" --single-server` '
+    "and then `facechain node start`"
+)
 QUICK_WAY: Final = (
     "for a trial, run `facechain testnet up --mine --keep` and the `export` line that it prints"
 )

@@ -7,7 +7,6 @@ Its methods are whole tasks, such as auditing an image or submitting a batch, an
 from __future__ import annotations
 
 import asyncio
-import os
 from collections.abc import AsyncGenerator, Callable, Iterable
 from contextlib import AsyncExitStack
 from dataclasses import replace
@@ -27,11 +26,11 @@ from .auditing.image.regenerator import RegenerationPolicy, regenerate_each, reg
 from .auditing.trust.trust_store import TrustStore, read_network
 from .base.api_tokens import api_token
 from .base.asyncio_bridge import in_thread
+from .base.default_node import address_and_data_dir
 from .base.errors import CheckFailedError
 from .base.events import follow
 from .base.hash_parsing import read_digest
 from .base.low_level_client import NodeApi
-from .base.node_url import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
 from .compliance import SAMPLE_IMAGES
 from .detecting import Detected, MarkDetector
 from .submitting.daily_quota import dry_run_warnings
@@ -101,22 +100,21 @@ class AsyncNodeClient:
         """Configure the client. Omitted arguments default to the environment variables that the commands read.
 
         Args:
-            address: the URL of the node's HTTP API. Default: FACECHAIN_API, else port 7441 of this machine.
+            address: the URL of the node's HTTP API. Default: FACECHAIN_API, else the data directory's node, else
+                port 7441 of this machine.
             token: the node's API token, needed for writes. Default: FACECHAIN_API_TOKEN, else the data
                 directory's.
             network: the network that audits trust, as its genesis file or its id in hex. Default: the data
                 directory's.
             data_dir: where unconfirmed batches are stored, so that `facechain submit --resume --key NAME` can
-                continue after a crash. Default: FACECHAIN_DATA_DIR, else a temporary folder that is deleted
-                when the client closes.
+                continue after a crash. Default: FACECHAIN_DATA_DIR, else the platform's data directory if the
+                node runs in it, else a temporary folder that is deleted when the client closes.
             patience_seconds: how long to retry while the node is busy, or to wait for a node that went away.
         """
-        folder = data_dir or os.environ.get(DATA_DIR_VARIABLE)
-        self.address = address or os.environ.get(API_VARIABLE) or DEFAULT_API
+        self.address, self._data_dir = address_and_data_dir(address, data_dir)
         self._is_address_named = bool(address)
         self._token = token
         self._network = network
-        self._data_dir = DataDir(root=Path(folder).expanduser()) if folder else None
         self._patience_seconds = patience_seconds
         self._exit_stack = AsyncExitStack()
         self._api: NodeApi | None = None

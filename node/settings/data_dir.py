@@ -118,6 +118,16 @@ class DataDir:
         return self.root / "node.json"
 
     @property
+    def last_start_file(self) -> Path:
+        """The file with the address that the node's API had at its last start."""
+        return self.root / "last-start.json"
+
+    @property
+    def tls_certificate(self) -> Path:
+        """The file with the node's TLS certificate for its peers, which its first start creates."""
+        return self.root / "p2p-tls.pem"
+
+    @property
     def api_token_file(self) -> Path:
         """The default path of the file with the secret token that clients send to use the HTTP API."""
         return self.root / "api-token"

@@ -15,9 +15,9 @@ from ipaddress import ip_address
 from typing import Final
 
 from facechain.media.files.atomic_write import write_file
-from facechain.node.wire.tls import CERTIFICATE_FILE
 
 from .config import NodeConfig, render_config
+from .last_start import has_opened_ports, note_start
 from .value_types import Endpoint
 
 PORTS: Final = range(17_440, 32_768)
@@ -30,10 +30,12 @@ def avoid_taken_ports(config: NodeConfig, named: Container[str]) -> NodeConfig:
     """Return the settings with a free port in place of each default port that is taken, and keep the new ports.
 
     `named` has the names of the settings that the user gave, which never change. Nothing changes either if the
-    node has run before, or if it has no peer on this machine, because then the port is probably taken by mistake.
+    node has run before, or if it has no peer on a loopback address, because then the port is probably taken
+    by mistake.
     """
-    if (config.data_dir / CERTIFICATE_FILE).exists() or config.layout.ports_file.exists():
+    if has_opened_ports(config.layout) or config.layout.ports_file.exists():
         return config
+    note_start(config.layout, None)  # if this start fails, the next one is still the first
     if not any(_is_loopback(peer.host) for peer in config.peers):
         return config
     chosen = config

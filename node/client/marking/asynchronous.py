@@ -28,6 +28,7 @@ from facechain.node.client.auditing.trust.trust_store import read_network
 from facechain.node.client.base.api_tokens import api_token
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.checkpoint_status import MARGIN_BLOCKS
+from facechain.node.client.base.default_node import default_address
 from facechain.node.client.base.errors import (
     CheckFailedError,
     ClientError,
@@ -39,7 +40,7 @@ from facechain.node.client.base.errors import (
 )
 from facechain.node.client.base.hash_parsing import read_digest
 from facechain.node.client.base.low_level_client import POLL_SECONDS, NodeApi
-from facechain.node.client.base.node_url import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
+from facechain.node.client.base.node_url import DATA_DIR_VARIABLE
 from facechain.node.client.submitting.key_rotation_lookup import successors
 from facechain.node.client.submitting.statement_signing import Author, status_if_held
 from facechain.node.settings.data_dir import DataDir
@@ -112,7 +113,8 @@ class AsyncMarkingClient:
         """Configure the client. Nothing is opened until it is entered.
 
         Args:
-            address: the URL of the node's HTTP API. Default: FACECHAIN_API, else port 7441 of this machine.
+            address: the URL of the node's HTTP API. Default: FACECHAIN_API, else the data directory's node, else
+                port 7441 of this machine.
             key: the key from `read_key` that registers the images. It needs the role submitter or producer.
             certificate: a PEM file with the certificate chain that signs the C2PA manifests, the signer's
                 first.
@@ -140,7 +142,7 @@ class AsyncMarkingClient:
             raise UsageError("Pass either certificate_key or sign_command")
         if min(backlog_max, backlog_bytes_max, confirmations) < 1:
             raise UsageError("backlog_max, backlog_bytes_max and confirmations must be at least 1")
-        self.address = address or os.environ.get(API_VARIABLE) or DEFAULT_API
+        self.address = address or default_address(self._data_dir)
         self._key = key
         self._certificate, self._certificate_key = certificate, certificate_key
         self._sign_command, self._time_stamp_url = sign_command, time_stamp_url

@@ -107,6 +107,7 @@ OF_THE_VOLUME: Final = frozenset(
 _NOT_LISTED: Final = OF_THE_VOLUME | {
     "store",
     "genesis.json",
+    "last-start.json",
     "links",
     "node.json",
     "ports.toml",

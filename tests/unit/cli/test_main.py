@@ -95,3 +95,9 @@ def test_a_shell_completes_commands(
         monkeypatch.setenv("COMP_CWORD", "doc")
     assert run([]) == 0
     assert "doctor" in capsys.readouterr().out
+
+
+def test_the_full_help_begins_with_the_commands_of_a_first_server(capsys: pytest.CaptureFixture[str]) -> None:
+    assert run(["--help"]) == 0
+    first_screen = capsys.readouterr().out.splitlines()[:24]
+    assert {"node", "submit", "audit"} <= {line.split()[0] for line in first_screen if line}

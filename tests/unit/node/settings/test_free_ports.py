@@ -7,6 +7,7 @@ import pytest
 
 from facechain.node.settings.config import NodeConfig, given_settings, load_config
 from facechain.node.settings.free_ports import PORTS, avoid_taken_ports
+from facechain.node.settings.last_start import note_start
 from facechain.node.settings.value_types import Endpoint
 from facechain.node.wire.tls import open_identity
 
@@ -54,6 +55,18 @@ def test_ports_stay_without_a_peer_on_this_machine(config, peers):
 
 def test_ports_stay_after_the_first_start(config):
     open_identity(config.data_dir)
+    assert avoid_taken_ports(config, ()) == config
+
+
+def test_a_first_start_that_failed_does_not_count(config):
+    avoid_taken_ports(replace(config, peers=()), ())
+    open_identity(config.data_dir)
+    assert avoid_taken_ports(config, ()).api != config.api
+
+
+def test_ports_stay_after_a_start_that_opened_them(config):
+    avoid_taken_ports(replace(config, peers=()), ())
+    note_start(config.layout, str(config.api))
     assert avoid_taken_ports(config, ()) == config
 
 

@@ -1,0 +1,33 @@
+"""Chooses the node and the data directory of a client whose caller has left them out, as the commands do."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from facechain.node.settings.data_dir import DataDir, default_data_dir
+from facechain.node.settings.last_start import own_api, running_api
+
+from .node_url import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
+
+
+def default_address(data_dir: DataDir) -> str:
+    """Return the URL in FACECHAIN_API, else that of the data directory's node, else the default one."""
+    return os.environ.get(API_VARIABLE) or own_api(data_dir) or DEFAULT_API
+
+
+def address_and_data_dir(address: str | None, data_dir: Path | None) -> tuple[str, DataDir | None]:
+    """Return the URL that a client asks, and the data directory that it uses, if any.
+
+    The platform's data directory is used unasked only for the node that runs in it, so that its token goes to no other.
+    """
+    if folder := data_dir or os.environ.get(DATA_DIR_VARIABLE):
+        named = DataDir(root=Path(folder).expanduser())
+        return address or default_address(named), named
+    usual = DataDir(root=default_data_dir())
+    running = running_api(usual)
+    address = address or os.environ.get(API_VARIABLE) or running or DEFAULT_API
+    if running is None:
+        return address, None
+    spelled = (address if "://" in address else f"http://{address}").rstrip("/")
+    return address, usual if spelled.replace("//localhost:", "//127.0.0.1:") == running else None

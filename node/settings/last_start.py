@@ -1,0 +1,92 @@
+"""Tells where the node of a data directory answers, so that commands ask that node and no other on the machine.
+
+A running node names its addresses in `node.json`, and removes that file when it stops. `last-start.json` keeps the
+address of its API beyond that. Releases up to 0.9.0 wrote no such file, so the settings stand in for it there.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import socket
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from facechain.consensus.base.exit_codes import ReportedError
+
+if TYPE_CHECKING:
+    from .data_dir import DataDir
+
+VERSION: Final = 1
+
+
+def note_start(layout: DataDir, api: str | None) -> None:
+    """Save the HOST:PORT of the API that the node has opened. None says that its first start has opened no port yet."""
+    from facechain.media.files.atomic_write import write_file  # noqa: PLC0415 - most commands only read
+
+    write_file(layout.last_start_file, f"{json.dumps({'version': VERSION, 'api': api})}\n".encode())
+
+
+def has_node(layout: DataDir) -> bool:
+    """Return whether a node was ever started in this data directory, even without success."""
+    return any(map(os.path.exists, (layout.last_start_file, layout.run_file, layout.tls_certificate)))
+
+
+def has_opened_ports(layout: DataDir) -> bool:
+    """Return whether a node has ever opened its ports in this data directory."""
+    last = _read(layout.last_start_file)
+    if last.get("version") == VERSION and last.get("api") is None:
+        return False
+    return has_node(layout)
+
+
+def own_api(layout: DataDir) -> str | None:
+    """Return the URL at which the directory's node answers, or answered last.
+
+    Returns None if the directory never had a node, or if that address is not one of this machine.
+    """
+    if not has_node(layout):
+        return None
+    address = _read(layout.run_file).get("api") or _read(layout.last_start_file).get("api")
+    return _local_url(address) if isinstance(address, str) else configured_api(layout)
+
+
+def running_api(layout: DataDir) -> str | None:
+    """Return the URL of the directory's node if its process runs on this machine, and otherwise None."""
+    announced = _read(layout.run_file)
+    pid, address = announced.get("pid"), announced.get("api")
+    if not isinstance(pid, int) or not isinstance(address, str):
+        return None
+    from facechain.media.system.processes import ProcessId  # noqa: PLC0415 - most folders have no node
+
+    return None if ProcessId.of(pid) is None else _local_url(address)
+
+
+def configured_api(layout: DataDir) -> str | None:
+    """Return the URL that the directory's settings files give to the API, or None if they cannot be read."""
+    from .config import load_config  # noqa: PLC0415 - most commands need not load the settings
+
+    with suppress(OSError, ReportedError):
+        return _local_url(str(load_config(overrides={"data_dir": layout.root}).api))
+    return None
+
+
+def _local_url(address: str) -> str | None:
+    """Return the URL for a listening address, or None if that is not this machine's, as in a copied directory."""
+    from .value_types import Endpoint  # noqa: PLC0415 - most folders have no node
+
+    with suppress(OSError, ValueError):
+        endpoint = Endpoint.parse(address).from_this_machine()
+        family = socket.AF_INET6 if ":" in endpoint.host else socket.AF_INET
+        with socket.socket(family) as probe:
+            probe.bind((endpoint.host, 0))  # only an address of this machine can be bound
+        return f"http://{endpoint}" if endpoint.port else None
+    return None
+
+
+def _read(path: Path) -> dict[str, object]:
+    with suppress(OSError, ValueError, RecursionError):
+        content = json.loads(path.read_bytes())
+        return content if isinstance(content, dict) else {}
+    return {}
