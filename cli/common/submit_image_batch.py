@@ -5,10 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
+from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from facechain.cli.errors import CommandError, UsageError, changed_command
+import click
+
+from facechain.cli.errors import ARGUMENTS, CommandError, UsageError, changed_command
 
 from .key_files_and_passphrases import Passphrases, ledger_key_info, open_key
 from .options import bundle_options
@@ -103,7 +106,7 @@ def submit_batch_folder(
             say(f"warning: {RISKS}")
         reporter = SubmissionReporter(target, progress, on_receipt)
         author = ledger_key_info(target.data_dir, key).public
-        mistakes = find_mistakes(folder, target, options, author, has_chosen=bool(attach or register))
+        mistakes = find_mistakes(folder, target, options, author, attach=attach, register=register)
         folder = _despite(mistakes, folder, reporter, may_ask=may_ask)
         receipt = reporter.finish(_submit(folder, key, target, reporter.options, options))
     if reporter.failed_uploads:
@@ -117,9 +120,10 @@ def find_mistakes(
     options: DraftOptions,
     author: bytes | None,
     *,
-    has_chosen: bool,
+    attach: Sequence[str],
+    register: Sequence[str],
 ) -> list[LikelyMistake]:
-    """Return what the `author` has probably not meant about a batch. `has_chosen` is for --register and --attach."""
+    """Return what the `author` has probably not meant about a batch."""
     from facechain.node.client.base.api_tokens import ask_node
     from facechain.node.client.submitting.likely_mistakes import likely_mistakes
     from facechain.node.client.submitting.outbox import Outbox
@@ -127,11 +131,31 @@ def find_mistakes(
 
     options = options | {"author": author or b"", "network": known_network(target.data_dir)}
     outbox = Outbox.of(target.data_dir)
-    check = partial(likely_mistakes, outbox=outbox, folder=folder, options=options, has_chosen=has_chosen)
+    check = partial(
+        likely_mistakes,
+        outbox=outbox,
+        folder=folder,
+        options=options,
+        has_chosen=bool(attach or register),
+        register=register,
+    )
     try:
-        return ask_node(target.api, target.data_dir, check)
+        return ask_node(target.api, target.data_dir, partial(check, node_options=_typed_node_options()))
     except (CommandError, OSError, UnicodeError):  # a dry run needs no valid address or token
         return []
+
+
+def _typed_node_options() -> list[str]:
+    """Return the words of the running command that name its node and data directory, except an address with a password."""
+    context = click.get_current_context(silent=True)
+    given = () if context is None else context.meta.get(ARGUMENTS, ())
+    found: list[str] = []
+    for word, following in pairwise((*given, "")):
+        name, equals, value = word.partition("=")
+        value = value if equals else following
+        if name == "--data-dir" or (name == "--api" and "@" not in value):
+            found += (name, value)
+    return found
 
 
 def say_meant_command(mistakes: Sequence[LikelyMistake]) -> None:
@@ -290,6 +314,6 @@ class SubmissionReporter:
             )
         if upload.not_shared:
             say(
-                f"note: only this node will serve {upload.not_shared} of the files: nodes do not pass on files over 4 MiB"
+                f"note: only this node and its mirrors will serve {upload.not_shared} of the files, because they exceed 4 MiB"
             )
         return receipt

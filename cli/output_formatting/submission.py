@@ -107,7 +107,7 @@ def registered_row(counted: Sequence[tuple[str, int]]) -> tuple[str, str]:
 
 
 def _folder_rows(receipt: SubmissionReceipt) -> Iterator[tuple[str, object]]:
-    if len(receipt.registered) > 1 or (receipt.registered and receipt.folder is not None):
+    if receipt.registered:
         yield registered_row(receipt.registered)
     if receipt.model_file is not None:
         state = (

@@ -324,8 +324,9 @@ def _plan(
 
     with bars() as progress:
         folder = read_folder(batch, progress, upload=options["upload"], **reading)
-    has_chosen = bool(reading["attach"] or reading["register"])
-    mistakes = find_mistakes(folder, target, options, _author(key, target), has_chosen=has_chosen)
+    mistakes = find_mistakes(
+        folder, target, options, _author(key, target), attach=reading["attach"], register=reading["register"]
+    )
     folder, draft = draft_batch(with_warnings(folder, mistakes), **options)
     genesis = _genesis(target)
     plan = plan_batch(folder, draft, genesis)

@@ -9,13 +9,13 @@ from __future__ import annotations
 import io
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, ExitStack, suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any
 
 from facechain.consensus.audit.batch_versions import version_key
-from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.consensus.withhold_or_erase_requests import FileState, Publication
 from facechain.media.dataset.attachments import in_requests
 from facechain.media.dataset.file_list import FileList
 from facechain.media.dataset.title import safe_title, title_in
@@ -30,7 +30,7 @@ from facechain.node.client.batch.hashed_copy import HashedCopy, open_copy
 from .attachment_upload import CHECKED_BYTES, send_attachments
 from .batch_parts import registered_parts
 from .copied_batches import BatchSearch, CopiedBatch
-from .file_upload import ImageUpload, Progress, removed_files
+from .file_upload import ImageUpload, Progress, unserved_files
 from .upload_result import UploadState
 
 if TYPE_CHECKING:
@@ -52,7 +52,7 @@ class UploadedBatch:
     held: int
     """The number of files that the node already had."""
     gone: tuple[str, ...]
-    """What is not uploaded because it was erased or withdrawn."""
+    """What is not uploaded because it was erased or withdrawn, or because its first registration keeps it back."""
     lacking: tuple[str, ...]
     """The files that neither the node nor the copy has: by path, or by hash for an image without one."""
     refused: str | None
@@ -138,10 +138,15 @@ async def upload_copy(
                 "the shards and the images in them are not uploaded, because nodes keep no shards"
             )
         # 4. Upload.
-        results = [
-            await _BatchRepair(client, copy, batch, dry_run=dry_run, on_progress=on_progress).run()
-            for batch in (*own, *others)
-        ]
+        repair = partial(_BatchRepair, client, copy, dry_run=dry_run, on_progress=on_progress)
+        results = [await repair(batch).run() for batch in (*own, *others)]
+        # An earlier version, which the node has only now, may give a batch the right to a withheld attachment.
+        for at, first in enumerate(results[: len(own)] if others and not dry_run else ()):
+            if first.gone:
+                again = await repair(own[at]).run()
+                results[at] = replace(
+                    again, uploaded=again.uploaded + again.held - first.held, held=first.held
+                )
     return UploadedCopy(
         batches=tuple(results[: len(own)]), others=tuple(results[len(own) :]), warnings=tuple(warnings)
     )
@@ -281,9 +286,13 @@ class _BatchRepair:
             hashes = [digest for digest in hashes if digest not in packed]
         missing = await client.missing_objects(hashes)
         lost = [digest for digest in hashes if missing is None or digest in missing]
-        removed = await removed_files(client, lost, self._on_progress)
-        if removed:
-            self._gone.append(f"{len(removed):,} of the images (erased or withdrawn)")
+        # Anybody can register the hashes of a private batch as published. Its files must not even be sent then.
+        removed = await unserved_files(client, lost, self._on_progress)
+        kept_back = sum(state in {FileState.PRIVATE, FileState.UNPUBLISHED} for state in removed.values())
+        if kept_back:
+            self._gone.append(f"{kept_back:,} of the images (registered first as private or unpublished)")
+        if len(removed) > kept_back:
+            self._gone.append(f"{len(removed) - kept_back:,} of the images (erased or withdrawn)")
         self._held += len(hashes) - len(lost)
         names = {
             digest: copy.name_of(digest) for digest in lost if digest in copy.hashes and digest not in removed
@@ -319,7 +328,9 @@ class _BatchRepair:
         self._held += len(distinct) - len(offsets)
         wanted, withheld = list["ListedFile"](), list[str]()
         for file in (file for file in distinct if file.digest in offsets):
-            if file.digest in self._copy.hashes or file.digest in self._batch.texts:
+            if offsets[file.digest] is None and file.digest in self._copy.images:
+                withheld.append(file.path)  # the node would refuse it, and it may be private
+            elif file.digest in self._copy.hashes or file.digest in self._batch.texts:
                 wanted.append(file)
             else:
                 (withheld if offsets[file.digest] is None else self._lacking).append(file.path)

@@ -142,11 +142,22 @@ async def removed_files(
     return frozenset(await _removals(client, digests, on_progress))
 
 
+async def unserved_files(
+    client: NodeApi, digests: Iterable[bytes], on_progress: Progress
+) -> dict[bytes, FileState]:
+    """Return the state of each file that is erased, withdrawn, private or unpublished."""
+    states = [state for state in FileState if state is not FileState.PUBLISHED]
+    return await _removals(client, digests, on_progress, states)
+
+
 async def _removals(
-    client: NodeApi, digests: Iterable[bytes], on_progress: Progress = lambda *_: None
+    client: NodeApi,
+    digests: Iterable[bytes],
+    on_progress: Progress = lambda *_: None,
+    states: Sequence[FileState] = (FileState.ERASED, FileState.WITHDRAWN),
 ) -> dict[bytes, FileState]:
     """The node answers fastest if the hashes are in the order of their records. Only one answer is held at a time."""
-    asked, states, removed = list(digests), (FileState.ERASED, FileState.WITHDRAWN), dict[bytes, FileState]()
+    asked, removed = list(digests), dict[bytes, FileState]()
     for start in range(0, len(asked), LOOK_UPS_PER_REQUEST):
         try:
             found = await client.find(asked[start : start + LOOK_UPS_PER_REQUEST])

@@ -6,23 +6,22 @@ guard against the author's own mistakes, so they take the node's word, and are s
 
 from __future__ import annotations
 
+import glob
 from collections import Counter
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from pathlib import Path
+from pathlib import Path, PurePath
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.consensus.audit.model_terms import TERMS
-from facechain.consensus.payloads import ImageBatch
-from facechain.consensus.statement import Statement
 from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
 from facechain.media.dataset.file_list import FileList
 from facechain.media.dataset.image_groups import ImageGroup, counted_patterns, describe_groups, group_images
 from facechain.media.dataset.title import safe_title, title_in
 from facechain.media.errors import FileRejected
-from facechain.media.files.listed_paths import with_folders
+from facechain.media.files.listed_paths import paths_matching, with_folders
 from facechain.media.system.command_lines import join_words
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.attachment_download import download_list
@@ -36,6 +35,7 @@ from .batch_parts import all_parts, clustering_details
 from .lost_batches import is_wholly_withdrawn
 from .planning import DraftOptions, draft_batch
 from .predecessor import find_predecessor
+from .shared_images import registered_files
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
@@ -63,11 +63,19 @@ class LikelyMistake:
 
 
 async def likely_mistakes(
-    client: NodeApi, outbox: Outbox, folder: BatchFolder, options: DraftOptions, *, has_chosen: bool
+    client: NodeApi,
+    outbox: Outbox,
+    folder: BatchFolder,
+    options: DraftOptions,
+    *,
+    has_chosen: bool,
+    register: Sequence[str] = (),
+    node_options: Sequence[str] = (),
 ) -> list[LikelyMistake]:
     """Return the likely mistakes of a batch that is about to be signed. One that is signed already has none.
 
-    `has_chosen` says that the author has chosen among the folder's images, with --register or --attach.
+    `has_chosen` says that the author has chosen among the folder's images, with --attach or the patterns in `register`.
+    `node_options` are the words with which a suggested command reaches the same node and keys.
     """
     if not folder.image_groups and options.get("replaces") is None:
         return []
@@ -78,7 +86,7 @@ async def likely_mistakes(
     found: list[LikelyMistake] = []
     with suppress(ClientError):
         if draft.replaces is not None:
-            found += await _dropped_from_predecessor(client, outbox, folder, draft)
+            found += await _dropped_from_predecessor(client, outbox, folder, draft, node_options)
         elif link := await _earlier_link(client, folder, draft, saved):
             warning = (
                 f"this folder was published before, as {link}. Without --replaces, that link does not lead to this "
@@ -86,9 +94,11 @@ async def likely_mistakes(
             )
             found.append(LikelyMistake(warning=warning, options=(("--replaces", link),)))
     is_advised = any(name == "--attach" for mistake in found for name, _ in mistake.options)
-    if not (has_chosen or is_advised) and len(folder.image_groups) > 1:
-        found.insert(0, await in_thread(_unlike_groups, folder))
-    return found
+    if is_advised or len(folder.image_groups) <= 1:
+        return found
+    if has_chosen:
+        return [*await in_thread(_names_found_elsewhere, folder, register), *found]
+    return [await in_thread(_unlike_groups, folder), *found]
 
 
 def with_warnings(folder: BatchFolder, mistakes: Sequence[LikelyMistake]) -> BatchFolder:
@@ -116,7 +126,7 @@ def _is_same(draft: Draft, earlier: Draft) -> bool:
 def _unlike_groups(folder: BatchFolder) -> LikelyMistake:
     """Name a folder's groups of images, and guess which of them are the faces."""
     groups = folder.image_groups
-    faces = max(groups, key=lambda group: (group.seems_generated, not group.words, len(group.paths)))
+    faces = _likely_faces(groups)
     warning = (
         "the folder has unlike groups of images, and all of them are registered as AI-generated: "
         f"{describe_groups(counted_patterns(groups))}"
@@ -137,6 +147,28 @@ def _unlike_groups(folder: BatchFolder) -> LikelyMistake:
     return LikelyMistake(warning=warning, options=_attach_options(folder, others))
 
 
+def _likely_faces(groups: Sequence[ImageGroup]) -> ImageGroup:
+    return max(groups, key=lambda group: (group.seems_generated, not group.words, len(group.paths)))
+
+
+def _names_found_elsewhere(folder: BatchFolder, register: Sequence[str]) -> list[LikelyMistake]:
+    """Find a name without wildcards that also matches unlike images further down, as `faces` does in `real/faces`."""
+    found = []
+    for pattern in (pattern for pattern in register if glob.escape(pattern) == pattern):
+        paths = paths_matching(folder.names, pattern)
+        if all(PurePath(path).is_relative_to(pattern) for path in paths):
+            continue
+        groups = group_images(paths)
+        faces = _likely_faces(groups)
+        if others := [group for group in groups if group.words != faces.words]:
+            warning = (
+                f"--register {pattern!r} matches at any depth, so these unlike groups of images are all registered as "
+                f"AI-generated: {describe_groups(counted_patterns(groups))}"
+            )
+            found.append(LikelyMistake(warning=warning, options=_attach_options(folder, others)))
+    return found
+
+
 def _attach_options(folder: BatchFolder, groups: Sequence[ImageGroup]) -> tuple[tuple[str, str], ...]:
     """Return the options that attach exactly the images of these groups, or none if no few patterns do."""
     wanted = {path for group in groups for path in group.paths}
@@ -150,7 +182,7 @@ def _attach_options(folder: BatchFolder, groups: Sequence[ImageGroup]) -> tuple[
 
 
 async def _dropped_from_predecessor(
-    client: NodeApi, outbox: Outbox, folder: BatchFolder, draft: Draft
+    client: NodeApi, outbox: Outbox, folder: BatchFolder, draft: Draft, node_options: Sequence[str]
 ) -> list[LikelyMistake]:
     """Return what the earlier version had and this one lacks: its title, its terms, and its choice of attachments."""
     first = (await find_predecessor(client, outbox, draft.replaces or b"")).first_part
@@ -168,36 +200,40 @@ async def _dropped_from_predecessor(
             found += await in_thread(_formerly_attached, folder, files)
     if folder.file_list is not None:
         with suppress(ClientError):  # the node may have pruned the earlier version
-            found += await _still_claimed(client, first, folder, draft)
+            found += await _still_claimed(client, first, folder, draft, node_options)
     return found
 
 
 async def _still_claimed(
-    client: NodeApi, first: bytes, folder: BatchFolder, draft: Draft
+    client: NodeApi, first: bytes, folder: BatchFolder, draft: Draft, node_options: Sequence[str]
 ) -> list[LikelyMistake]:
     """Say how to end the claim about the images that the earlier version registers, and that this one attaches."""
     claimed: set[bytes] = set()
     for part in await all_parts(client, first) or (first,):
-        if isinstance(
-            payload := Statement.decode(await client.statement_bytes(part)).decode_payload(), ImageBatch
-        ):
-            withdrawals = Fields.of("withdrawals", await client.get(f"/v1/batches/{part.hex()}/withdrawals"))
-            gone = {*withdrawals.numbers("withdrawn"), *withdrawals.numbers("erased")}
-            claimed.update(
-                digest for at, digest in enumerate(payload.records.file_hashes()) if at not in gone
-            )
-    claimed.difference_update(folder.records.file_hashes())
-    attachments = FileList.of(folder.file_list or b"").attachments()
-    if not (paths := await in_thread(lambda: [file.path for file in attachments if file.digest in claimed])):
+        withdrawals = Fields.of("withdrawals", await client.get(f"/v1/batches/{part.hex()}/withdrawals"))
+        gone = {*withdrawals.numbers("withdrawn"), *withdrawals.numbers("erased")}
+        claimed.update(
+            digest for at, digest in enumerate(await registered_files(client, part)) if at not in gone
+        )
+    faces = set(folder.records.file_hashes())
+    claimed -= faces
+    attachments = await in_thread(list, FileList.of(folder.file_list or b"").attachments())
+    if not (paths := [file.path for file in attachments if file.digest in claimed]):
         return []
-    with_faces = set(with_folders(folder.names))
-    targets = dict.fromkeys(str(folder.path / _highest_folder(path, with_faces)) for path in paths)
+    # `retract` goes by a file's hash, so it must not be given a folder with an attached copy of a face either.
+    with_faces = set(
+        with_folders([*folder.names, *(file.path for file in attachments if file.digest in faces)])
+    )
+    is_archive = not folder.path.is_dir()
+    top = Path("FOLDER") if is_archive else folder.path
+    targets = dict.fromkeys(str(top / _highest_folder(path, with_faces)) for path in paths)
     named = list(targets) if len(targets) <= PATHS_MAX else ["IMAGES"]
-    options = ["--keep-attached", "--reason", "not AI-generated", "--key", draft.key or "KEY"]
+    options = ["--keep-attached", "--reason", "not AI-generated", "--key", draft.key or "KEY", *node_options]
+    unpack = f"unpack {folder.path} into FOLDER, and " if is_archive else ""
     warning = (
         f"this version attaches images that the earlier one still registers as AI-generated: "
         f"{describe_groups(counted_patterns(group_images(paths)))}. To end that claim and keep this version whole, "
-        f"run `{join_words(['facechain', 'retract', *named, *options])}`"
+        f"{unpack}run `{join_words(['facechain', 'retract', *named, *options])}`"
     )
     return [LikelyMistake(warning=warning, is_asked_about=False)]
 

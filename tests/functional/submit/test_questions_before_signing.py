@@ -157,3 +157,15 @@ def test_python_client_gets_the_warning_and_can_choose(typed):
         assert "unlike groups" in node.dry_run(folder, publish_folder=True).likely_mistakes[0]
         receipt = node.submit(folder, key=SUBMITTER, publish_folder=True, register=["fake"])
     assert (receipt.registered, receipt.likely_mistakes) == ((("fake/*.png", 3),), ())
+
+
+def test_name_that_also_matches_photographs_further_down_is_asked_about(typed):
+    write_tree("ours", {"faces/0.png": image(0), "real/faces/0.png": image(1), "logo.png": image(2)})
+    asked = typed(*PUBLISH, "--register", "faces", code=5)
+    assert "matches at any depth" in words(asked)
+    assert "AI-generated: faces/0.png (1)\n" in typed(*meant(asked))
+
+
+def test_receipt_of_a_plain_batch_states_the_claim(typed):
+    write_tree("ours", FACES)
+    assert "registered as AI-generated: fake/*.png (3)\n" in typed(*PLAIN)

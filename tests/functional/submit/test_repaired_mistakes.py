@@ -3,6 +3,7 @@
 import re
 import shlex
 from itertools import count
+from pathlib import Path
 
 import pytest
 
@@ -14,7 +15,7 @@ from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.data_dir import DataDir
 from support.chain import PRODUCER
 from support.commands import failure, output
-from support.folder_trees import download_zip, image, read_tree, write_tree
+from support.folder_trees import download_zip, image, read_tree, write_tree, zipped
 
 FACES = {"fake/0.png": image(0), "fake/1.png": image(1)}
 SET = FACES | {"real/a/0.png": image(5), "real/b/0.png": image(6), "fake/logo.png": image(7)}
@@ -140,3 +141,21 @@ def test_version_by_a_renewed_key_keeps_what_a_stranger_registered_later(capsys)
     second = output(capsys, *CORRECTED, "--replaces", first, "--key", "renewed")
     output(capsys, "fetch", second["link"], "--out", "theirs")
     assert read_tree("theirs") == SET
+
+
+def test_printed_command_spares_a_copy_of_a_face_and_works_for_an_archive(capsys, data_dir):
+    files = FACES | {"assets/logo.png": image(7), "assets/sample.png": FACES["fake/0.png"]}
+    Path("set.zip").write_bytes(zipped(files))
+    submit = ("submit", "--batch", "set.zip", "--publish-folder", *SIGNED, f"--data-dir={data_dir}")
+    second = output(capsys, *submit, "--register", "fake", "--replaces", output(capsys, *submit)["link"])
+    advice = re.search("unpack .*set.zip into FOLDER, and run `facechain (.*)`", second["likely_mistakes"][0])
+    command = shlex.split(advice[1])
+    assert command[-2:] == ["--data-dir", str(data_dir)]
+    write_tree("FOLDER", files)
+    output(capsys, *command)
+    assert [result_of(capsys, f"FOLDER/{name}") for name in files] == [
+        "verified",
+        "verified",
+        "withdrawn",
+        "verified",
+    ]

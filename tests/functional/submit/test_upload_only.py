@@ -9,6 +9,7 @@ from facechain.cli.main import run
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import PIECE_BYTES
 from facechain.node.client import NodeClient
+from facechain.node.client.submitting import copy_upload
 from facechain.node.keys.keystore import Keystore
 from support.chain import PRODUCER
 from support.commands import failure, output
@@ -196,3 +197,37 @@ def test_python_client_uploads_what_was_kept_back(capsys, data_dir):
     with NodeClient() as node:
         (batch,) = node.upload(Path("ours")).batches
     assert (batch.link, batch.uploaded, batch.held) == (receipt["link"], 6, 1)
+
+
+@pytest.mark.parametrize(
+    "options", [(), ("--publish-folder", "--attach", "ann")], ids=["registered", "attached"]
+)
+def test_private_images_are_not_sent_for_a_strangers_batch(capsys, upload, data_dir, monkeypatch, options):
+    publish(capsys, FACES, "--private")
+    Keystore(data_dir / "keys").add("other", PRODUCER, None)
+    publish(capsys, {"public.png": image(9)}, *options, "--no-objects", "--key", "other")
+    sent, read, send = [], copy_upload.HashedCopy.read_images, copy_upload.send_attachments
+
+    def note_images(copy, names):
+        sent.extend(names.values())
+        return read(copy, names)
+
+    def note_attachments(client, batch, files, *rest):
+        sent.extend(file.path for file in files)
+        return send(client, batch, files, *rest)
+
+    monkeypatch.setattr(copy_upload.HashedCopy, "read_images", note_images)
+    monkeypatch.setattr(copy_upload, "send_attachments", note_attachments)
+    assert "registered first as private or unpublished" in upload("ours")["batches"][0]["gone"][0]
+    assert [Path(name).name for name in sent] == ["public.png"]
+
+
+def test_new_version_gets_back_the_masks_that_a_stranger_registered_later(capsys, upload, data_dir):
+    first = publish(capsys, SET, *FOLDER)["link"]
+    Keystore(data_dir / "keys").add("other", PRODUCER, None)
+    output(capsys, "submit", "--batch", "ours/masks", "--private", "--key", "other", "--wait", "1")
+    second = publish(capsys, {"README.md": b"Faces"}, *FOLDER, "--replaces", first)["link"]
+    lose_files()
+    assert upload("ours")["batches"][0]["gone"] == []
+    output(capsys, "fetch", second, "--out", "theirs")
+    assert read_tree("theirs") == read_tree("ours")
