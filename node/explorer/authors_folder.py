@@ -59,7 +59,7 @@ def folder_view(
         "groups": [(group, files) for group, files in rows if files],
         "is_all_grouped": sum(group.count for group in groups) == overview.summary.files,
         "lacks_files": not all(held),
-        "is_elsewhere": has_no_image and not any(held),
+        "is_elsewhere": overview.summary.shards > 0 or (has_no_image and not any(held)),
         "fits_in_zip": overview.fits_in_zip,
         "readme": readme,
         "readme_html": readme_html(readme) if readme and is_markdown else None,

@@ -56,7 +56,7 @@ def groups_of(stored: StoredList) -> tuple[FileGroup, ...]:
     if (groups := _GROUPS.get(stored.path)) is None:
         with _GROUPING:  # requests that arrive together share the work
             if (groups := _GROUPS.get(stored.path)) is None:
-                groups = group_files(stored.files())
+                groups = group_files(stored.files_and_shards())
                 paths = (file.path for group in groups for file in group.examples)
                 _GROUPS.put(
                     stored.path, groups, _FILE_BYTES + sum(4 * len(path) + _FILE_BYTES for path in paths)

@@ -54,7 +54,6 @@ class FolderOverview:
     """What a page shows of a file list."""
 
     summary: FolderSummary
-    first: tuple[ListedFile, ...]
     attachments: tuple[ListedFile, ...]
     """The first `SHOWN_FILES`, and some later ones of other kinds."""
     readme: ListedFile | None
@@ -62,7 +61,7 @@ class FolderOverview:
 
     @property
     def memory_bytes(self) -> int:
-        return sum(sys.getsizeof(file.path) + _OBJECT_BYTES for file in (*self.first, *self.attachments))
+        return sum(sys.getsizeof(file.path) + _OBJECT_BYTES for file in self.attachments)
 
 
 class PackedFiles:
@@ -115,6 +114,10 @@ class StoredList:
     def files(self) -> Iterator[ListedFile]:
         """Yield the loose images and the attachments, which are the files that a node can have."""
         return (file for _, file in self._lines(b"") if not (file.is_shard or file.is_packed))
+
+    def files_and_shards(self) -> Iterator[ListedFile]:
+        """Yield every file of the author's folder."""
+        return (file for _, file in self._lines(b"") if not file.is_packed)
 
     def attachments(self) -> Iterator[ListedFile]:
         if self.overview().summary.attachments:
@@ -185,7 +188,7 @@ def _split(line: bytes) -> ListedFile:
 
 
 def _survey(files: FileList) -> tuple[FolderOverview, PackedFiles]:
-    first, attachments, readmes = list[ListedFile](), list[ListedFile](), list[ListedFile]()
+    attachments, readmes = list[ListedFile](), list[ListedFile]()
     images, attached = PackedFiles(), PackedFiles()
     kinds = Counter[str]()
     extra_bytes = path_bytes = 0
@@ -200,8 +203,6 @@ def _survey(files: FileList) -> tuple[FolderOverview, PackedFiles]:
             same_kind = images if file.is_image else attached
             if not same_kind.add(file.content):
                 extra_bytes += file.size_bytes
-            if len(first) < SHOWN_FILES:
-                first.append(file)
             if not file.is_image and len(attachments) < SHOWN_FILES + SHOWN_RARE_FILES:
                 kind = posixpath.splitext(file.path)[1]
                 if len(attachments) < SHOWN_FILES or kinds[kind] < SHOWN_OF_A_KIND:
@@ -214,7 +215,6 @@ def _survey(files: FileList) -> tuple[FolderOverview, PackedFiles]:
     summary = summarize(noted())
     overview = FolderOverview(
         summary=summary,
-        first=tuple(first),
         attachments=tuple(attachments),
         readme=next(iter(readmes), None),
         fits_in_zip=extra_bytes <= EXTRA_COPY_BYTES_MAX and path_bytes <= ZIP_PATH_BYTES_MAX,

@@ -8,7 +8,7 @@ import pytest
 
 from facechain.cli.main import run
 from support.commands import failure, output
-from support.folder_trees import image, read_tree, write_tree
+from support.folder_trees import image, read_tree, write_tree, zipped
 
 FACES = {"ann/1.png": image(1), "ann/2.png": image(2), "bob/1.png": image(3)}
 SET = FACES | {f"ann/{number}.txt": b"%d" % number for number in range(8)} | {"tables/ages.csv": b"ann,30\n"}
@@ -68,7 +68,12 @@ def test_page_shows_the_top_folder_first_and_the_other_files_in_groups(publish):
     )
 
 
-def test_page_of_a_set_that_is_hosted_elsewhere_offers_no_fetch(publish):
+@pytest.mark.parametrize(
+    "shards", [{}, {"shard-0.zip": zipped({"9.png": image(9)})}], ids=["loose", "shards"]
+)
+def test_page_of_a_set_that_is_hosted_elsewhere_offers_no_fetch(publish, shards):
+    write_tree("ours", shards)
     page = page_of(publish("--publish-folder", "--no-objects"))
     offers = [text in page for text in ("hosts them elsewhere", "facechain fetch", "/faces/user-17")]
     assert offers == [True, False, False]
+    assert all(name in page for name in shards)
