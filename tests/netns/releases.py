@@ -13,6 +13,7 @@ NEWEST: Final[Mapping[int, str]] = {
     1: "4b278fb2817b86ea921185a905a5111ee5bfffc5",
     2: "9a03716a8d93afe5b9db0108f987fe259c79a96f",
     3: "3ff30c2a1b3ef68d497feeee23e44257ea995112",
+    4: "a69a2232d4d25b31d4903b60477ecb031f286695",
 }
 """The newest commit whose highest version of the wire is this one. Whoever adds a version adds a row for the one before."""
 
@@ -26,7 +27,7 @@ def old_release(repository: Path, version: int, folder: Path) -> Path | None:
     if commit is None or shutil.which("git") is None:
         return None
     archive = subprocess.run(
-        ["git", "archive", "--format=tar", commit, ".layout", "cli", "consensus", "node"],
+        ["git", "archive", "--format=tar", commit, ":!tests", ":!docs"],
         cwd=repository,
         capture_output=True,
         check=False,
