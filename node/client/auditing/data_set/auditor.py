@@ -174,8 +174,8 @@ class Auditor(AuditOptions):
             return proofs
         own = list(filter(expected.matches, proofs))
         claimed = [(folder.path, batch) for folder, batch, _ in found]
-        if not found and not (own and expected.is_required):
-            claimed = [(path, batch) for batch in proofs]
+        if not found:
+            claimed = [(path, batch) for batch in (own if own and expected.is_required else proofs)]
         for place, batch in claimed:
             if (text := expected.compare(place, batch, subset=self.subset)) is not None:
                 self.listener.other_batch(text)
