@@ -102,7 +102,7 @@ def hashes(version, kind):
     }
 
 
-@pytest.mark.parametrize(("version", "kind"), PINNED_KINDS)
+@pytest.mark.parametrize("version, kind", PINNED_KINDS)
 def test_released_wording_gives_the_pinned_files(version, kind):
     assert hashes(version, kind) == json.loads(PINNED.read_text())[str(version)][kind]
 
