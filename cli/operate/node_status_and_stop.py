@@ -61,10 +61,10 @@ def _check_running(data_dir: DataDir) -> None:
     from facechain.node.client.base.connection_errors import START_THE_NODE
     from facechain.node.client.base.errors import UnreachableError
     from facechain.node.maintenance.find_and_stop_node import process_using_store
-    from facechain.node.settings.last_start import has_node
+    from facechain.node.settings.last_start import has_opened_ports
 
     with suppress(PermissionError):  # it is another user's node, which can still be asked
-        if has_node(data_dir) and process_using_store(data_dir.store) is None:
+        if has_opened_ports(data_dir) and process_using_store(data_dir.store) is None:
             raise UnreachableError(f"the node of {data_dir.root} is not running", advice=START_THE_NODE)
 
 

@@ -531,7 +531,7 @@ class AsyncNodeClient:
         options: DraftOptions = {"author": key.public, "network": self._trusted, "wait": wait}
         options |= {"private": private, "encrypt": encrypt, "unpublished": unpublished, "upload": upload}
         options |= {"model": model, "title": title, "terms": terms, "replaces": predecessor}
-        folder = await self._with_likely_mistakes(folder, options, has_chosen=bool(attach or register))
+        folder = await self._with_likely_mistakes(folder, options, attach, register)
         delivery: DeliveryOptions = {"timeout_seconds": timeout_seconds, "on_progress": on_progress}
         return await submit_batch(self.api, self._outbox(), folder, lambda: key, delivery, **options)
 
@@ -571,7 +571,7 @@ class AsyncNodeClient:
         options: DraftOptions = {"author": author or b"", "network": self._trusted, "upload": upload}
         options |= {"private": private, "encrypt": encrypt, "unpublished": unpublished, "model": model}
         options |= {"title": title, "terms": terms, "replaces": await self._replaced_id(replaces)}
-        folder = await self._with_likely_mistakes(folder, options, has_chosen=bool(attach or register))
+        folder = await self._with_likely_mistakes(folder, options, attach, register)
         folder, draft = draft_batch(folder, **options)
         genesis = await self.api.genesis()
         plan = await in_thread(plan_batch, folder, draft, genesis)
@@ -625,13 +625,21 @@ class AsyncNodeClient:
         )
 
     async def _with_likely_mistakes(
-        self, folder: BatchFolder, options: DraftOptions, *, has_chosen: bool
+        self, folder: BatchFolder, options: DraftOptions, attach: Sequence[str], register: Sequence[str]
     ) -> BatchFolder:
         """Note in a batch what the command `submit` would ask about."""
         from .submitting.likely_mistakes import likely_mistakes, with_warnings
 
         return with_warnings(
-            folder, await likely_mistakes(self.api, self._outbox(), folder, options, has_chosen=has_chosen)
+            folder,
+            await likely_mistakes(
+                self.api,
+                self._outbox(),
+                folder,
+                options,
+                has_chosen=bool(attach or register),
+                register=register,
+            ),
         )
 
     async def _replaced_id(self, given: BatchLink | Id | None) -> bytes | None:

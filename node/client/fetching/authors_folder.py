@@ -266,6 +266,11 @@ class AuthorsFolder:
                 "these images were withdrawn or erased. Their files are yours and were not deleted, so delete them "
                 f"before you pass the folder on: {join_names(sorted(images.not_written))}"
             )
+        if images.shards_with_gone:
+            self._warnings.append(
+                "these shards have withdrawn or erased images, so leave them out when you pass the folder on, or get "
+                f"the author's new version: {join_names(sorted(images.shards_with_gone))}"
+            )
         if gone:
             self._warnings.append(
                 "the file list and the attachments may still mention withdrawn or erased images"
@@ -306,7 +311,7 @@ class AuthorsFolder:
             found,
             attachments=attachments.present,
             attachments_not_requested=self._not_requested,
-            missing_attachments=tuple(attachments.missing),
+            missing_attachments=(*attachments.missing, *absent),
             unsupported_paths=unsupported,
             failed={path: reason for path, reason in failed.items() if path not in unsupported},
             warnings=(*found.warnings, *self._warnings),

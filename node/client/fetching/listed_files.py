@@ -46,6 +46,9 @@ class ListedImageFiles(ImageFiles):
         """For each image that is in a shard, whether that shard is here."""
         self.not_written: list[str] = []
         """The files in the places of withdrawn or erased images that are the user's."""
+        self._shards = shards
+        self.shards_with_gone: set[str] = set()
+        """The shards in the folder that have withdrawn or erased images."""
         super().__init__(folder, on_count)
 
     def _find_earlier(self) -> dict[str, list[str]]:
@@ -79,8 +82,12 @@ class ListedImageFiles(ImageFiles):
                 self.failed[image.stem] = IN_THE_WAY
 
     def remove(self, image: BatchMember) -> None:
-        """Delete the image's file if `fetch` wrote it."""
-        self.remove_path(self._paths[image.stem], image.record.file_hash)
+        """Delete the image's file if `fetch` wrote it. A shard is never changed."""
+        path = self._paths[image.stem]
+        if (shard := shard_holding(path, self._shards)) is not None:
+            self.shards_with_gone.add(shard)
+        else:
+            self.remove_path(path, image.record.file_hash)
 
     def remove_path(self, path: str, digest: bytes) -> None:
         (self.deleted if self._tree.remove(path, digest) else self.not_written).append(path)

@@ -204,3 +204,14 @@ def test_many_shards_give_the_records_of_loose_files_in_worker_processes(monkeyp
     packed = read({f"{at:02}/{name}": pack([faces[at]]) for at, (name, pack) in enumerate(packers)})
     assert (packed.records, packed.looks) == (loose.records, loose.looks)
     assert FileList.of(packed.file_list).summary().shards == len(faces)
+
+
+def test_fetch_misses_a_shard_without_registered_images_and_names_one_with_a_withdrawn_image(keeper, capsys):
+    link = host(capsys, keeper, {"a.zip": zipped(samples(FACES)), "train.rec": b"records"})["link"]
+    Path("ours/train.rec").unlink()
+    assert "train.rec" in said(capsys, "fetch", link, "--out", "ours", code=1)
+    write_tree("ours", {"train.rec": b"records"})
+    output(capsys, "retract", link, "--record", "0", "--reason", "blurred", "--key", "sam", "--wait", "1")
+    run(["fetch", link, "--out", "ours"])
+    assert "new version: a.zip" in " ".join(" ".join(capsys.readouterr()).split())
+    assert Path("ours/a.zip").read_bytes() == zipped(samples(FACES))
