@@ -88,7 +88,8 @@ async def test_visitor_downloads_the_zip_checks_an_image_and_proves_the_folder(
         assert await page.locator("[data-verdict]").get_attribute("data-verdict") == "verified"
     assert not [line for line in seen if line.startswith(("console", "error"))]
     words = shlex.split(command)[1:]
-    assert words == ["verify", "FOLDER", "--regenerate", "--trust-network", link]
+    network = link.rpartition("network=")[2]
+    assert words == ["verify", "FOLDER", "--regenerate", "--batch", link, "--trust-network", network]
     assert await asyncio.to_thread(run, [*words, "--exact"]) == 0
     assert "Proven: no image in this folder is a photograph." in " ".join(capsys.readouterr().out.split())
 
