@@ -44,9 +44,9 @@ def has_opened_ports(layout: DataDir) -> bool:
 def own_api(layout: DataDir) -> str | None:
     """Return the URL at which the directory's node answers, or answered last.
 
-    Returns None if the directory never had a node that opened its ports, or if that address is not one of this machine.
+    Returns None if the directory never had a node, or if that address is not one of this machine.
     """
-    if not has_opened_ports(layout):
+    if not has_node(layout):
         return None
     address = _read(layout.run_file).get("api") or _read(layout.last_start_file).get("api")
     return _local_url(address) if isinstance(address, str) else configured_api(layout)

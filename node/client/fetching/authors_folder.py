@@ -302,7 +302,11 @@ class AuthorsFolder:
         unsupported = self._tree.unsupported(path for path, reason in failed.items() if reason == IN_THE_WAY)
         lacking = [path for path, is_here in self._shards.items() if not is_here and self.is_chosen(path)]
         failed |= {path: _OTHER_SHARD for path in lacking if self._tree.exists(path)}
-        if absent := [path for path in lacking if path not in failed]:
+        # A shard with registered images is needed only for those of them that were requested.
+        with_images = {shard_holding(path, self._shards) for path in self._paths if lacking}
+        needed = {shard_holding(path, self._shards) for path in found.missing}
+        others = [path for path in lacking if path not in failed and path not in with_images]
+        if absent := [path for path in lacking if path not in failed and path in needed] + others:
             self._warnings.append(
                 "nodes keep no shards, so get these from where the author hosts the set, put them into "
                 f"{self._folder}, and run `facechain verify` on it: {join_names(absent)}"
@@ -311,7 +315,7 @@ class AuthorsFolder:
             found,
             attachments=attachments.present,
             attachments_not_requested=self._not_requested,
-            missing_attachments=(*attachments.missing, *absent),
+            missing_attachments=(*attachments.missing, *others),
             unsupported_paths=unsupported,
             failed={path: reason for path, reason in failed.items() if path not in unsupported},
             warnings=(*found.warnings, *self._warnings),

@@ -84,10 +84,10 @@ class ListedImageFiles(ImageFiles):
     def remove(self, image: BatchMember) -> None:
         """Delete the image's file if `fetch` wrote it. A shard is never changed."""
         path = self._paths[image.stem]
-        if (shard := shard_holding(path, self._shards)) is not None:
-            self.shards_with_gone.add(shard)
-        else:
+        if (shard := shard_holding(path, self._shards)) is None:
             self.remove_path(path, image.record.file_hash)
+        elif self._tree.exists(shard):
+            self.shards_with_gone.add(shard)
 
     def remove_path(self, path: str, digest: bytes) -> None:
         (self.deleted if self._tree.remove(path, digest) else self.not_written).append(path)

@@ -66,7 +66,10 @@ class FetchedBatch:
     attachments: int | None = None
     """The number of attachments that are in the folder. None unless it has the author's own tree."""
     missing_attachments: tuple[str, ...] = ()
-    """The attachments, the file list, the published labels or the requested model, if no node sent them."""
+    """The attachments, the file list, the published labels or the requested model, if no node sent them.
+
+    A shard without registered images is among them if it is not in the folder.
+    """
     unsupported_paths: Mapping[str, str] = field(default_factory=dict)
     """The paths of a published folder that this system cannot have, each with the reason."""
     is_model_published: bool = False

@@ -212,6 +212,15 @@ def test_fetch_misses_a_shard_without_registered_images_and_names_one_with_a_wit
     assert "train.rec" in said(capsys, "fetch", link, "--out", "ours", code=1)
     write_tree("ours", {"train.rec": b"records"})
     output(capsys, "retract", link, "--record", "0", "--reason", "blurred", "--key", "sam", "--wait", "1")
-    run(["fetch", link, "--out", "ours"])
-    assert "new version: a.zip" in " ".join(" ".join(capsys.readouterr()).split())
+    assert "new version: a.zip" in said(capsys, "fetch", link, "--out", "ours")
     assert Path("ours/a.zip").read_bytes() == zipped(samples(FACES))
+
+
+def test_fetch_of_a_sample_needs_only_the_shard_that_holds_it(keeper, capsys):
+    link = host(capsys, keeper, {name: SET[name] for name in ("a.zip", "b.tar")})["link"]
+    outcomes = set()
+    for name in ("a.zip", "b.tar"):
+        write_tree(f"with-{name}", {name: SET[name]})
+        code = run(["fetch", link, "--out", f"with-{name}", "--count", "1"])
+        outcomes.add((code, "nodes keep no shards" in " ".join(" ".join(capsys.readouterr()).split())))
+    assert outcomes == {(0, False), (1, True)}

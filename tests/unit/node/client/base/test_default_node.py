@@ -62,3 +62,9 @@ def test_the_settings_name_a_stopped_node_of_an_earlier_release(usual, settings)
 def test_a_stopped_node_is_asked_at_its_last_address_only_on_this_machine(usual, last, asked):
     note_start(usual, last)
     assert address_and_data_dir(None, usual.root) == (asked, usual)
+
+
+def test_a_directory_whose_first_start_failed_is_asked_at_the_address_of_its_settings(usual):
+    note_start(usual, None)
+    usual.config_file.write_text('api = "127.0.0.1:7451"\n')
+    assert address_and_data_dir(None, usual.root) == (OWN, usual)
