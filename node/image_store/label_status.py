@@ -44,7 +44,7 @@ def has_erased_image(chain: ChainReader, states: FileStates, parts: Collection[b
     """Return whether an image of these parts is erased, also by a request that names another batch with its file."""
     if any(chain.erasures_of(part) for part in parts):
         return True
-    if not chain.erasures_since(0):  # the usual case, which spares a look-up for each image
+    if not chain.erasures_since(0):  # usually nothing was erased, so no image needs a look-up
         return False
     statements = filter(None, map(chain.statement, parts))
     files = (digest for _, statement in statements for digest in batch_files(statement))

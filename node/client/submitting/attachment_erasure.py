@@ -71,7 +71,7 @@ async def erase_attachments(
 ) -> StatementStatus:
     """Ask nodes to delete a batch's file list, attachments and published labels, and no image.
 
-    `on_warning` is told of each other version that has some of these files too, and goes on serving them.
+    `on_warning` gets a warning for each other version that still publishes some of these files.
     """
     request = await _plan(client, target, author.key.public)
     with suppress(ClientError):  # the request does not depend on these remarks
