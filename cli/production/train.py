@@ -411,7 +411,7 @@ def _announce(run: "TrainingRun", faces: "FaceSet") -> tuple[str, ...]:
     """Describe the run on stderr before it starts, and return the warnings that were printed."""
     from facechain.gan.model.config import Family
     from facechain.gan.model.networks import parameter_count
-    from facechain.gan.model.presets import deviations
+    from facechain.gan.model.presets import deviations, slow_start_notice
     from facechain.gan.privacy.dataset_warnings_before_training import data_warnings, later_steps
 
     trainer, preset = run.trainer, run.config.preset
@@ -426,6 +426,8 @@ def _announce(run: "TrainingRun", faces: "FaceSet") -> tuple[str, ...]:
         say(f"deviation from the paper: {line}")
     if trainer.images_seen:
         say(f"resumed after {trainer.images_seen:,} images")
+    elif notice := slow_start_notice(run.config):
+        say(notice)
     if run.has_discarded_attempt:
         say(
             f"removed the statistics and samples of an earlier attempt in {run.folder}. The ε of this run does not "

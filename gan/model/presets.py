@@ -25,6 +25,8 @@ from .portrait_code import DIMENSION, SIDE
 
 CELEBA_IMAGES = 202_599
 PAPER_EPOCHS = 30
+PAPER_FIRST_FACES_IMAGES = 150_000
+"""`ppsa-paper` drew recognisable faces after this many images of CelebA, in the run of docs/paper.md."""
 
 PPSA_PAPER = TrainingConfig(
     preset="ppsa-paper",
@@ -245,6 +247,9 @@ PAPER_DEVIATIONS = (
     "generator loss: Algorithm 1 has the wrong sign; the non-saturating loss is minimised",
     "smoothed labels: Algorithm 1 ignores them; real ~ U(.9, 1), fake ~ U(0, .1) for D, 1 for G",
     "initialisation: not given; normal(0, .02) as in DCGAN",
+    "attention: no place is given; at 8x8 and 16x16 as in SAGAN, with a learned gate and unscaled scores",
+    "optimiser: no values are given; Adam with learning rate .0002 and betas .5 and .999, as in DCGAN",
+    "noise: Algorithm 1 draws it anew for the generator's update; both updates use the same images here",
     "clustering: Algorithm 2 clusters the real images; the synthetic ones are clustered here",
     "mining: Algorithm 3's string omits the previous hash; the header here contains it",
     "data: the length of an epoch is CelebA's 202,599 images whatever the set at hand",
@@ -257,6 +262,21 @@ def deviations(preset: str) -> tuple[str, ...]:
     The result is empty for every preset except `ppsa-paper`, the one that aims to follow the paper.
     """
     return PAPER_DEVIATIONS if preset == PPSA_PAPER.preset else ()
+
+
+def slow_start_notice(config: TrainingConfig) -> str:
+    """Return what a user should know about the first part of a run with `config`, or an empty string.
+
+    Only `ppsa-paper` has such a notice, and only if it starts from random weights.
+    """
+    if config.preset != PPSA_PAPER.preset or config.start_sha256:
+        return ""
+    too_short = f", and this run has only {config.total_images:,}"
+    return (
+        f"{PPSA_PAPER.preset} needs about {PAPER_FIRST_FACES_IMAGES:,} images before rough faces appear"
+        f"{too_short if config.total_images < PAPER_FIRST_FACES_IMAGES else ''}. "
+        f"--preset {PPSA_PLUS.preset} learns from far fewer images"
+    )
 
 
 def find_preset(name: str) -> TrainingConfig:
