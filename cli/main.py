@@ -7,6 +7,7 @@ longer than starting Python and click.
 from __future__ import annotations
 
 import gc
+import os
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -273,6 +274,8 @@ def main() -> None:
     """Run the command line and exit with its code. This is the `facechain` console script."""
     use_utf8_output()
     gc.set_threshold(*_GC_THRESHOLDS)
+    # With its own allocator, pyarrow keeps about 40 MB more while it reads a Parquet file.
+    os.environ.setdefault("ARROW_DEFAULT_MEMORY_POOL", "system")
     code = run()
     gc.freeze()  # skips the garbage collection at exit, which takes a second once torch is loaded
     sys.exit(code)

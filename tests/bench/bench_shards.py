@@ -19,7 +19,8 @@ from lab_server import single_server, timed, write_faces
 
 from facechain.cli.testnet.process import facechain_command
 
-SIDE_PIXELS = 112
+SIDE_PIXELS = 32
+"""Small images take little time to decode, so the cost of a shard shows most."""
 SHARDS = 10
 MEASURE = (
     "import resource, subprocess, sys; subprocess.run(sys.argv[1:], check=True); "
