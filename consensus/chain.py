@@ -29,7 +29,7 @@ from itertools import takewhile
 from .base.errors import RuleViolation, Temporary
 from .block import SealedHeader, unpack_header
 from .header_tree_node import (
-    ActiveChain,
+    ActiveHeaders,
     HeaderNode,
     StoredHeaderNode,
     StoredHeaders,
@@ -99,7 +99,7 @@ class BlockTree:
         )
         root.has_body = True
         root.arrival = 1
-        self.active = ActiveChain(root)
+        self.active = ActiveHeaders(root)
         self.nodes: dict[bytes, HeaderNode] = {root.hash: root}
         self.best_header = root
         """The header with the most work that is not known to be invalid, whether or not its body has arrived."""
@@ -224,7 +224,7 @@ class BlockTree:
         if height == 0:
             return
         (node,) = load_header_range(past, height, height + 1)
-        self.active = ActiveChain(node)
+        self.active = ActiveHeaders(node)
         self.active.past = past
         self.nodes = {node.hash: node}
         self.best_header = self._last_linked = node

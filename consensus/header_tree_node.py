@@ -236,7 +236,7 @@ def load_header_range(past: StoredHeaders, start: int, stop: int) -> list[Header
     return line
 
 
-class ActiveChain(Sequence[HeaderNode]):
+class ActiveHeaders(Sequence[HeaderNode]):
     """The active chain, indexed by height. Recent headers are in memory, and older ones are read from the store."""
 
     def __init__(self, root: HeaderNode) -> None:

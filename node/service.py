@@ -2,7 +2,7 @@
 
 `Node.open` opens the store and the chain. `Node.run` then opens the peer port and the HTTP API, and runs the
 peer connections and the miner in one task group. The chain and the mempool are changed only through
-`ChainRunner`. `Node` is also the interface (`NodePort`) through which the API and the miner reach the rest.
+`ChainWriter`. `Node` is also the interface (`NodePort`) through which the API and the miner reach the rest.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ from .api.base.marking_interface import MarkingPort
 from .api.base.node_interface import PeerInfo, Registrar, RuntimeStatus, StoreTrouble, WitnessPort
 from .api.base.sign_detection_results import ResultSigner
 from .api.handlers.server_config_and_context import ApiConfig
-from .chain.active_chain import ChainPolicy, ChainState
+from .chain.active_chain import ActiveChain, ChainPolicy
 from .chain.block_template import Template
-from .chain.chain_writer import ChainRunner
+from .chain.chain_writer import ChainWriter
 from .chain.protocol_version_watch import VersionWatch
 from .chain.reorg_watch import ReorgWatch
 from .chain.tip_change_types import ChainUpdate
@@ -51,7 +51,7 @@ from .mining.recent_peers import RecentPeers
 from .mining.staggered_start import has_mined_recent_blocks
 from .mining.worker_pool import MiningWorkerPool
 from .open_file_limit import api_connections_max
-from .peers.networking_service import Peering
+from .peers.networking_service import NetworkingService
 from .peers.operator_commands import PeerAdmin
 from .settings.config import NodeConfig
 from .settings.value_types import Endpoint
@@ -118,7 +118,7 @@ class Node:
         config: NodeConfig,
         keys: NodeKeys,
         store: Store,
-        chain: ChainState,
+        chain: ActiveChain,
         *,
         register: Registrar | None = None,
         marking: MarkingPort | None = None,
@@ -131,8 +131,8 @@ class Node:
         self._keys = keys
         self._store = store
         self.chain = chain
-        self.runner = ChainRunner.open(chain, clock_ms)
-        self.peering = Peering(
+        self.runner = ChainWriter.open(chain, clock_ms)
+        self.peering = NetworkingService(
             config=config, store=store, runner=self.runner, own_key=keys.identity.public, clock_ms=clock_ms
         )
         self.hub = self.peering.hub
@@ -208,7 +208,7 @@ class Node:
         )
         mark_if_lost(config.layout.store, has_run_before=(config.data_dir / CERTIFICATE_FILE).exists())
         with LmdbStore.open(config.layout.store) as store:
-            chain = ChainState.open(store, genesis, policy, versions=versions)
+            chain = ActiveChain.open(store, genesis, policy, versions=versions)
             node = cls(config, keys, store, chain, register=register, marking=marking)
             node._witness = witness  # the constructor of a subclass may not take it
             yield node

@@ -1025,6 +1025,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "hear_watermark": "media.verdict.registry_signals:watermark_result",
     },
     "consensus.header_tree_node": {
+        "ActiveChain": "ActiveHeaders",
         "Past": "StoredHeaders",
         "PastNode": "StoredHeaderNode",
         "past_node": "stored_header_node",
@@ -1428,7 +1429,9 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "is_ignored": "node.client._compat:is_ignored",
         "check_count": "node.client._compat:check_count",
     },
+    "node.chain.active_chain": {"ChainState": "ActiveChain"},
     "node.chain.chain_writer": {
+        "ChainRunner": "ChainWriter",
         "AT_ONCE_MAX": "INLINE_STATEMENTS_MAX",
         "OnRelayed": "node._compat:OnRelayed",
     },
@@ -1695,7 +1698,9 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "TOLD_SHARE": "ANNOUNCE_PEERS_DIVISOR",
     },
     "node.peers.dialer": {"FRUITLESS_LOOKS": "FRUITLESS_SEARCHES"},
-    "node.peers.message_loop": {"ASKED_WHEN_FULL": "REQUESTED_WHEN_FULL"},
+    "node.peers.message_dispatch": {"Inbox": "MessageDispatcher"},
+    "node.peers.message_loop": {"PeerHub": "MessageLoop", "ASKED_WHEN_FULL": "REQUESTED_WHEN_FULL"},
+    "node.peers.networking_service": {"Peering": "NetworkingService"},
     "node.peers.persistence": {
         "PeerMemory": "StoredPeers",
         "PeerPicture": "PeerSnapshot",
@@ -1703,6 +1708,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "save_picture": "save_peer_snapshot",
         "take_picture": "take_peer_snapshot",
     },
+    "node.peers.received_block_and_statement_queue": {"Backlog": "ReceivedBlockAndStatementQueue"},
     "node.peers.rules.address_buckets": {"PlaceHash": "SlotHash", "PlaceTable": "AddressTable"},
     "node.peers.rules.duplicate_connections": {"SAY_SECONDS": "CLONE_WARNING_SECONDS"},
     "node.proofs.batch_cache": {
@@ -1741,6 +1747,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "node.store.record_runs.update_and_lookup": {"whole_runs": "checked_live_runs"},
     "node.store.thread_locks": {"Gate": "StoreLocks"},
     "node.sync.actions": {"Drop": "DropPeer"},
+    "node.sync.bodies_to_download": {"ChainPaths": "BodiesToDownload"},
     "node.sync.body_requests": {"BodyAsking": "BodyRequester"},
     "node.sync.header_sync": {"Sifted": "ScreenedHeaders"},
     "node.sync.high_bandwidth_peers": {"Announcers": "HighBandwidthPeers"},

@@ -10,11 +10,11 @@ work. And administrators vote for checkpoints: once a quorum has voted for a blo
 even if another branch has more work, and never reorganises below it. The validation rules are in `consensus`;
 this package applies them.
 
-Start with `active_chain.ChainState`, which is synchronous. It keeps the header tree in memory, plans the blocks to
+Start with `active_chain.ActiveChain`, which is synchronous. It keeps the header tree in memory, plans the blocks to
 disconnect and connect, and has `reorg_execution` validate and write them in one store transaction. Whole blocks are
 committed together with their state changes, undo data and indexes, so a crash always leaves a valid chain.
 
-`chain_writer.ChainRunner` drives the chain state and the mempool from the event loop and is their only writer. It
+`chain_writer.ChainWriter` drives the chain state and the mempool from the event loop and is their only writer. It
 serialises all changes with one lock, runs slow work in one thread, and notifies subscribers after a change is
 durable. `block_template` builds the next block for the miner, `startup_check` checks the store at start-up, and the
 `*_watch` modules warn the operator about a slow clock, deep reorganisations and unsupported protocol

@@ -1,6 +1,6 @@
 """Maintains a node's header tree and active chain, and moves the tip to the best valid branch.
 
-The code is synchronous and has one writer. Only the calling thread changes `ChainState.tree`. The slow step,
+The code is synchronous and has one writer. Only the calling thread changes `ActiveChain.tree`. The slow step,
 `execute`, validates and writes blocks but uses only the store, so a caller with an event loop can run it in a
 worker thread.
 
@@ -101,7 +101,7 @@ class ChainPolicy:
     minimum_chainwork: int = 0
 
 
-class ChainState(ChainReading):
+class ActiveChain(ChainReading):
     """The chain of one node: its headers, its store and its tip. Opened with :meth:`open`."""
 
     def __init__(
@@ -134,7 +134,7 @@ class ChainState(ChainReading):
         self.tolerated_error: StoreError | None = None
         """The database error that occurred while a block was being recorded as invalid, or None if there was none.
 
-        The chain carries on despite such an error. `ChainRunner` later reports it and resets this attribute.
+        The chain carries on despite such an error. `ChainWriter` later reports it and resets this attribute.
         """
         self.old_headers = HeaderEviction()
         self.clock_watch = ClockWatch(genesis.params)
@@ -162,7 +162,7 @@ class ChainState(ChainReading):
         policy: ChainPolicy | None = None,
         *,
         versions: Collection[int] = SUPPORTED_VERSIONS,
-    ) -> ChainState:
+    ) -> ActiveChain:
         """Load the chain from a store, or initialise an empty store with block 0.
 
         Raises:

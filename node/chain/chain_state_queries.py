@@ -1,4 +1,4 @@
-"""Provides the read-only methods of `ChainState`. They also see blocks that are not yet written to the store."""
+"""Provides the read-only methods of `ActiveChain`. They also see blocks that are not yet written to the store."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from .pending_blocks import PendingBlocks
 
 
 class ChainReading:
-    """The base class of `ChainState`, with the methods that only read."""
+    """The base class of `ActiveChain`, with the methods that only read."""
 
     store: Store
     tree: BlockTree

@@ -6,7 +6,7 @@ while the lock is held. Blocks that arrive during a commit are written together 
 catch-up and fast mining commit in groups without a timer.
 
 A change runs to completion even if its caller is cancelled. If the store fails (a full disk, a read error),
-the caller gets the error, committed data stays readable, and :meth:`ChainRunner.retry` resumes the change.
+the caller gets the error, committed data stays readable, and :meth:`ChainWriter.retry` resumes the change.
 
 Validating on the loop would stall all peers during a large batch. Changing the header tree in the thread
 would need locks in every state machine that reads it.
@@ -32,7 +32,7 @@ from facechain.node.mempool.pending_state import lone_sealer
 from facechain.node.store.errors import StoreError
 from facechain.node.store.schema import PROBE_KEY, Table
 
-from .active_chain import ChainState
+from .active_chain import ActiveChain
 from .block_template import Template
 from .checkpoint_votes import votes_among
 from .listeners import Listeners, ListenerSlot, call_logging_errors
@@ -89,25 +89,25 @@ class StorePaused(StoreError):
 
 
 def _to_completion(
-    method: Callable[Concatenate[ChainRunner, P], Coroutine[Any, Any, T]],
-) -> Callable[Concatenate[ChainRunner, P], Coroutine[Any, Any, T]]:
+    method: Callable[Concatenate[ChainWriter, P], Coroutine[Any, Any, T]],
+) -> Callable[Concatenate[ChainWriter, P], Coroutine[Any, Any, T]]:
     """Decorate a method that changes the chain or mempool, so that it finishes even if its caller is cancelled."""
 
     @wraps(method)
-    async def shielded(runner: ChainRunner, /, *args: P.args, **kwargs: P.kwargs) -> T:
+    async def shielded(runner: ChainWriter, /, *args: P.args, **kwargs: P.kwargs) -> T:
         return await runner._shielded(method(runner, *args, **kwargs))  # noqa: SLF001
 
     return shielded
 
 
-class ChainRunner:
+class ChainWriter:
     """The only writer of a chain and its mempool. Create it with :meth:`open` and use it with `async with`."""
 
     on_trouble: ListenerSlot[[]] = ListenerSlot("trouble_changed")
     on_relayed: ListenerSlot[[Sequence[Relayed]]] = ListenerSlot("relayed")
     on_blocks: ListenerSlot[[]] = ListenerSlot("blocks_taken")
 
-    def __init__(self, chain: ChainState, mempool: DurableMempool, clock_ms: Callable[[], int]) -> None:
+    def __init__(self, chain: ActiveChain, mempool: DurableMempool, clock_ms: Callable[[], int]) -> None:
         self.chain = chain
         self.mempool = mempool
         self.intake = StatementIntake(chain, mempool)
@@ -137,7 +137,7 @@ class ChainRunner:
 
     @classmethod
     def open(
-        cls, chain: ChainState, clock_ms: Callable[[], int], limits: MempoolLimits = DEFAULT_LIMITS
+        cls, chain: ActiveChain, clock_ms: Callable[[], int], limits: MempoolLimits = DEFAULT_LIMITS
     ) -> Self:
         """Create the writer of `chain`, and restore the mempool from the statements saved on disk."""
         mempool = DurableMempool.open(
@@ -297,7 +297,7 @@ class ChainRunner:
             self.blocks_taken.tell()
 
     def _report_tolerated_error(self) -> None:
-        """Mark the database as failing if `ChainState` has caught a database error and carried on despite it.
+        """Mark the database as failing if `ActiveChain` has caught a database error and carried on despite it.
 
         The node then stops accepting new data, so that a full disk is noticed at the first failed write.
         """
@@ -446,7 +446,7 @@ class ChainRunner:
 
 
 @contextmanager
-def open_tip(chain: ChainState) -> Iterator[TipState]:
+def open_tip(chain: ActiveChain) -> Iterator[TipState]:
     """Open a snapshot of the chain's tip and its ledger state, against which the mempool validates statements."""
     tip = chain.tree.tip
     with chain.view() as state:

@@ -1,6 +1,6 @@
 """Keeps received headers and blocks in memory until they are written to the store.
 
-`ChainState` writes a block when it connects the block to the chain, or earlier if the waiting blocks use too
+`ActiveChain` writes a block when it connects the block to the chain, or earlier if the waiting blocks use too
 much memory.
 """
 

@@ -15,7 +15,7 @@ from typing import Final
 
 from facechain.consensus.upgrade import UpgradeNeeded
 
-from .active_chain import ChainState
+from .active_chain import ActiveChain
 
 _log = logging.getLogger(__name__)
 
@@ -31,7 +31,7 @@ GRACE_POLLS: Final = 20
 class VersionWatch:
     """Watches a chain's schedule of protocol versions. Use it only on the event loop's thread."""
 
-    def __init__(self, chain: ChainState) -> None:
+    def __init__(self, chain: ActiveChain) -> None:
         self._chain = chain
         self._needed: UpgradeNeeded | None = None
         self._news = asyncio.Event()

@@ -16,7 +16,7 @@ from facechain.node.index.chain_index import references
 from facechain.node.mempool import DurableMempool, MempoolRefusal, SequenceGap, TipState
 from facechain.node.mempool.pool import DEPENDENCY_CODES
 
-from .active_chain import ChainState
+from .active_chain import ActiveChain
 from .orphan_statements import Orphans
 
 Relayed = tuple[Statement, RuleViolation | MempoolRefusal | None]
@@ -26,7 +26,7 @@ Relayed = tuple[Statement, RuleViolation | MempoolRefusal | None]
 class StatementIntake:
     """Adds statements from peers to the mempool, and keeps as orphans those whose dependencies are missing."""
 
-    def __init__(self, chain: ChainState, mempool: DurableMempool) -> None:
+    def __init__(self, chain: ActiveChain, mempool: DurableMempool) -> None:
         """Prepare to add peers' statements to `mempool`, which must be up to date with the tip of `chain`."""
         self._chain = chain
         self._mempool = mempool

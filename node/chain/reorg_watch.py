@@ -21,7 +21,7 @@ from typing import Final
 from facechain.consensus.chain import HeaderNode
 from facechain.node.mempool import Drop
 
-from .active_chain import ChainState
+from .active_chain import ActiveChain
 from .tip_change_types import ChainUpdate
 
 DEEP: Final = "deep-reorganisation"
@@ -71,7 +71,7 @@ class ReorgWatch:
 
     def __init__(
         self,
-        chain: ChainState,
+        chain: ActiveChain,
         *,
         deep_blocks: int,
         now_ms: Callable[[], int],

@@ -1,6 +1,6 @@
 """Runs the chain's coroutines synchronously, for callers that have no event loop.
 
-The method that changes the tip, `ChainState.advance_with`, is a coroutine so that a running node can move its
+The method that changes the tip, `ActiveChain.advance_with`, is a coroutine so that a running node can move its
 slow steps to a thread. If it is given the function `run_here`, those steps run in the current thread, and the
 coroutine never suspends.
 """

@@ -20,7 +20,7 @@ from facechain.consensus.validation import earliest_time
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.mempool.persistence import DurableMempool
 
-from .active_chain import ChainState
+from .active_chain import ActiveChain
 from .block_template import Template, TemplateBase, build_template
 
 BLOCKS_MAX: Final = 32
@@ -39,7 +39,7 @@ class SpeculativeTemplates:
     The caller must hold the chain's write lock.
     """
 
-    def __init__(self, chain: ChainState, mempool: DurableMempool) -> None:
+    def __init__(self, chain: ActiveChain, mempool: DurableMempool) -> None:
         self._chain = chain
         self._mempool = mempool
         self._tip = self._last = chain.tree.tip

@@ -1,4 +1,4 @@
-"""Defines the results of changing the tip, which `ChainState` produces and its subscribers read."""
+"""Defines the results of changing the tip, which `ActiveChain` produces and its subscribers read."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class InvalidBlock(Exception):
 class ExecutedPlan:
     """What one store transaction did to the chain: the blocks it disconnected and connected, and the new tip.
 
-    `ChainState.settle` uses it to bring the in-memory chain up to date.
+    `ActiveChain.settle` uses it to bring the in-memory chain up to date.
     """
 
     target: HeaderNode

@@ -17,7 +17,7 @@ from typing import Final
 from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.state import StateView
 from facechain.consensus.withhold_or_erase_requests import Erasure, FileState
-from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.index.batch_groups import GroupIndex
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.index.erasure_requests import SignedErasure
@@ -39,7 +39,7 @@ _log = logging.getLogger(__name__)
 class Eraser:
     """A background task that deletes this node's copies of files named in erasure requests."""
 
-    def __init__(self, runner: ChainRunner, folders: ImageFolders) -> None:
+    def __init__(self, runner: ChainWriter, folders: ImageFolders) -> None:
         """Subscribe to changes of the tip. Nothing is deleted until `run` is called."""
         self._chain = runner.chain
         self._folders = folders

@@ -20,7 +20,7 @@ from facechain.consensus.block import Block
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Retract
 from facechain.consensus.statement import Statement
-from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.chain.tip_change_types import ChainUpdate
 from facechain.node.index.lazy_block import blocks_in_memory
 from facechain.node.mempool import Drop
@@ -57,7 +57,7 @@ class ImageFetcher:
     def __init__(
         self,
         *,
-        runner: ChainRunner,
+        runner: ChainWriter,
         folders: ImageFolders,
         clocks: Mapping[PeerId, ReplyClock],
         is_behind: Callable[[], bool],

@@ -17,7 +17,7 @@ from facechain.consensus.reinstatement import split_targets
 from facechain.consensus.state import StateView
 from facechain.consensus.statement import Statement
 from facechain.consensus.withhold_or_erase_requests import FileState, Publication
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.index.chain_index import ChainReader, Place
 from facechain.node.proofs.file_serving_status import FileStates
 from facechain.node.store.schema import Table, height_key
@@ -48,7 +48,7 @@ REFUSED_MAX: Final = 65_536
 class MissingImages:
     """Finds the registered images that this node lacks and may fetch."""
 
-    def __init__(self, chain: ChainState, folders: ImageFolders) -> None:
+    def __init__(self, chain: ActiveChain, folders: ImageFolders) -> None:
         self._chain = chain
         self._folders = folders
         self._states = FileStates()

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 from facechain.media.dataset.attachments import AttachmentKind
 from facechain.media.dataset.given_up import given_up_marker
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.index.batch_groups import GroupIndex
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.proofs.file_serving_status import FileStates
@@ -36,7 +36,7 @@ class RecordedUpload:
 class MissingAttachments:
     """Compares the files that the chain records with the node's. Use it from one thread at a time."""
 
-    def __init__(self, chain: ChainState, folders: ImageFolders) -> None:
+    def __init__(self, chain: ActiveChain, folders: ImageFolders) -> None:
         self._chain, self._folders = chain, folders
         self._states, self._groups = FileStates(), GroupIndex()
         self._by_block: dict[bytes, tuple[RecordedUpload, ...]] = {}

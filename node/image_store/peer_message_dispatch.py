@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
-from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.sync.actions import Action, PeerId, Send
 from facechain.node.sync.request_timeouts import ReplyClock
 from facechain.node.wire.messages import (
@@ -44,7 +44,7 @@ class ImageExchange:
     def __init__(
         self,
         *,
-        runner: ChainRunner,
+        runner: ChainWriter,
         folders: ImageFolders | None,
         clocks: Mapping[PeerId, ReplyClock],
         is_behind: Callable[[], bool],

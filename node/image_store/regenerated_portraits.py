@@ -25,7 +25,7 @@ from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.media.pixels.pixel_hashing import Pixels, pixel_hash
 from facechain.media.portraits.recipe import CannotRegenerate, PortraitRecipe, published_recipe
 from facechain.node.bounded_dict import put_bounded
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.index.chain_index import ChainReader, Place, RecordPlace
 from facechain.node.proofs.batch_cache import BatchCache, CachedBatch
 from facechain.node.proofs.file_serving_status import BATCHES_KEPT, CLAIMS_MAX, FileStates
@@ -77,7 +77,7 @@ class Portrait:
 class RegeneratedPortraits:
     """Decides which portraits may be regenerated, regenerates them, and caches the newest."""
 
-    def __init__(self, chain: ChainState, batches: BatchCache, hidden: HiddenImages) -> None:
+    def __init__(self, chain: ActiveChain, batches: BatchCache, hidden: HiddenImages) -> None:
         self._chain, self._batches, self._hidden = chain, batches, hidden
         self._states, self._recipes = FileStates(), PortraitRecipes()
         self._kept: dict[Record, Pixels] = {}

@@ -6,7 +6,7 @@ from collections.abc import Collection
 from pathlib import Path
 
 from facechain.consensus.withhold_or_erase_requests import FileState
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.keys.image_encryption import MAGIC, is_encrypted_image
 from facechain.node.proofs.file_serving_status import FileStates
 
@@ -25,7 +25,7 @@ class WithheldFiles(HiddenImages):
     """
 
     def __init__(
-        self, chain: ChainState, folder: Path | None = None, *, held: ImageFolders | None = None
+        self, chain: ActiveChain, folder: Path | None = None, *, held: ImageFolders | None = None
     ) -> None:
         """Set up the check for which files must not be served.
 

@@ -18,7 +18,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequen
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
-from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.chain.tip_change_types import ChainUpdate
 from facechain.node.index.lazy_block import blocks_in_memory
 from facechain.node.mempool import Drop
@@ -85,7 +85,7 @@ class ImageUpkeep:
     """Keeps `missing_files` and `data_sets` current, and repairs the uploads. `run` works until it is cancelled."""
 
     def __init__(
-        self, runner: ChainRunner, folders: ImageFolders, fetcher: ImageFetcher, mirror: SetMirror
+        self, runner: ChainWriter, folders: ImageFolders, fetcher: ImageFetcher, mirror: SetMirror
     ) -> None:
         self._folders, self._fetcher, self._mirror = folders, fetcher, mirror
         self._catalogue, self._counting_sets = SetCatalogue(runner.chain), asyncio.Lock()

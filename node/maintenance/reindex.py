@@ -15,7 +15,7 @@ from facechain.consensus.block import Block, Body, SealedHeader
 from facechain.consensus.params import Genesis
 from facechain.consensus.statement import Statement
 from facechain.consensus.validation import check_payload_hash
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.index.block_store import operator_refusals, write_operator_refusal, write_refused
 from facechain.node.index.chain_index import (
     BODY_DECODE_BYTES_MAX,
@@ -109,7 +109,7 @@ def _rebuild(reader: Reader, target: LmdbStore, progress: Progress) -> Reindexed
         genesis = Genesis.decode(reader.get(Table.META, GENESIS_KEY) or b"")
     done = Reindexed()
     stored = _read_headers(reader, done)
-    chain = ChainState.open(target, genesis)
+    chain = ActiveChain.open(target, genesis)
     total = len(stored.path)
     for number, sealed in enumerate(stored.path, start=1):
         _add_block(chain, reader, sealed, done)
@@ -158,7 +158,7 @@ def _read_headers(reader: Reader, done: Reindexed) -> _OldHeaders:
     return _OldHeaders(path, side, refused)
 
 
-def _add_block(chain: ChainState, reader: Reader, sealed: SealedHeader, done: Reindexed) -> bool:
+def _add_block(chain: ActiveChain, reader: Reader, sealed: SealedHeader, done: Reindexed) -> bool:
     """Add a block from the old store to the new chain, and return whether it was accepted."""
     try:
         chain.accept_header(sealed, now_ms=sealed.header.time_ms)
@@ -172,7 +172,7 @@ def _add_block(chain: ChainState, reader: Reader, sealed: SealedHeader, done: Re
     return True
 
 
-def _advance(chain: ChainState, done: Reindexed) -> None:
+def _advance(chain: ActiveChain, done: Reindexed) -> None:
     for block_hash, error in chain.advance().refused:
         done.leave_out(f"block {block_hash.hex()}", error)
 

@@ -15,7 +15,7 @@ only.
 
 `pool.Mempool` is the in-memory pool and does no I/O. `persistence.DurableMempool` adds the stored copies.
 `limits` defines the size limits, the errors and the record of why a statement was dropped. All changes go
-through `chain.chain_writer.ChainRunner`, so the tip cannot move during a call.
+through `chain.chain_writer.ChainWriter`, so the tip cannot move during a call.
 """
 
 from .limits import (

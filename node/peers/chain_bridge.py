@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from facechain.consensus.base.errors import ConsensusError, RuleViolation
 from facechain.consensus.block import Block
 from facechain.consensus.statement import Statement
-from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.chain.relayed_statements import Relayed
 from facechain.node.chain.tip_change_types import ChainUpdate
 from facechain.node.index.lazy_block import blocks_in_memory
@@ -28,7 +28,7 @@ from facechain.node.wire.limits import MAX_INVENTORY
 
 from .equivocation_watch import EquivocationWatch
 from .peer_link_and_send_queue import PeerLink
-from .received_block_and_statement_queue import Backlog
+from .received_block_and_statement_queue import ReceivedBlockAndStatementQueue
 from .recent_statements import RecentStatements
 from .split_watch import SplitWatch
 
@@ -68,7 +68,7 @@ class ChainBridge:
     def __init__(
         self,
         *,
-        runner: ChainRunner,
+        runner: ChainWriter,
         recent: RecentStatements,
         sync: Synchronizer,
         relay: Relay,
@@ -87,7 +87,7 @@ class ChainBridge:
         self._relay = relay
         self._links = links
         self._perform = perform
-        self.backlog = Backlog()
+        self.backlog = ReceivedBlockAndStatementQueue()
         self._flush_at = 0.0
         self._last_announced_to: PeerId = 0
         self.equivocations = EquivocationWatch(

@@ -1,6 +1,6 @@
 """Opens outbound connections and records the results in the address book.
 
-The module `rules.outbound` chooses the addresses. Each established connection is handed to the `PeerHub`,
+The module `rules.outbound` chooses the addresses. Each established connection is handed to the `MessageLoop`,
 which reads and answers its messages.
 """
 
@@ -23,7 +23,7 @@ from facechain.node.wire.messages import Service
 from facechain.node.wire.transport import connect
 
 from .admission import PeerAdmission
-from .message_loop import PeerHub
+from .message_loop import MessageLoop
 from .rules import address_entry as peer_entry
 from .rules.outbound import Dial, DialKind, Outbound, OutboundPlan
 
@@ -70,7 +70,7 @@ class Dialer:
         *,
         plan: OutboundPlan,
         door: PeerAdmission,
-        hub: PeerHub,
+        hub: MessageLoop,
         local: LocalNode,
         limits: ConnectionLimits,
         manual: Sequence[Endpoint],

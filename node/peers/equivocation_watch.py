@@ -16,7 +16,7 @@ from typing import Final
 from facechain.consensus.base.errors import RuleViolation
 from facechain.consensus.block import Block
 from facechain.consensus.statement import Statement
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.tip_change_types import ChainUpdate
 from facechain.node.index.lazy_block import blocks_in_memory
 from facechain.node.mempool import Drop, Mempool, MempoolRefusal, SequenceTaken, Submission
@@ -34,7 +34,7 @@ class EquivocationWatch:
     def __init__(
         self,
         *,
-        chain: ChainState,
+        chain: ActiveChain,
         pool: Mempool,
         found: Equivocations,
         now_ms: Callable[[], int],

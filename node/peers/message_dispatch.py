@@ -15,7 +15,7 @@ from typing import Any
 
 from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.block import SealedHeader
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.image_store.peer_message_dispatch import FileMessage, ImageExchange
 from facechain.node.store.errors import StoreError
 from facechain.node.sync.actions import Action, PeerId, Punish, Send
@@ -67,13 +67,13 @@ A statement is never split, so the last one may go beyond this limit.
 _log = logging.getLogger(__name__)
 
 
-class Inbox:
+class MessageDispatcher:
     """Passes each message from a peer to the component that handles its type, such as block download or relay."""
 
     def __init__(
         self,
         *,
-        chain: ChainState,
+        chain: ActiveChain,
         sync: Synchronizer,
         relay: Relay,
         gossip: AddressGossip,
@@ -241,23 +241,25 @@ def _parts(statements: Sequence[bytes]) -> Iterator[Sequence[bytes]]:
     yield statements[start:]
 
 
-_HANDLERS: Mapping[type[Message], Callable[[Inbox, PeerLink, Any], Sequence[Action]]] = MappingProxyType(
-    {
-        Status: Inbox.on_status,
-        SendAnnouncements: Inbox.on_send_announcements,
-        BodyChunk: Inbox.on_body_chunk,
-        Leaves: Inbox.on_leaves,
-        AnnounceBlock: Inbox.on_announce_block,
-        Inventory: Inbox.on_inventory,
-        GetStatements: Inbox.on_get_statements,
-        NotFound: Inbox.on_not_found,
-        GetAddresses: Inbox.on_get_addresses,
-        Addresses: Inbox.on_addresses,
-        ShareAddresses: Inbox.on_share_addresses,
-        Clock: Inbox.on_clock,
-    }
+_HANDLERS: Mapping[type[Message], Callable[[MessageDispatcher, PeerLink, Any], Sequence[Action]]] = (
+    MappingProxyType(
+        {
+            Status: MessageDispatcher.on_status,
+            SendAnnouncements: MessageDispatcher.on_send_announcements,
+            BodyChunk: MessageDispatcher.on_body_chunk,
+            Leaves: MessageDispatcher.on_leaves,
+            AnnounceBlock: MessageDispatcher.on_announce_block,
+            Inventory: MessageDispatcher.on_inventory,
+            GetStatements: MessageDispatcher.on_get_statements,
+            NotFound: MessageDispatcher.on_not_found,
+            GetAddresses: MessageDispatcher.on_get_addresses,
+            Addresses: MessageDispatcher.on_addresses,
+            ShareAddresses: MessageDispatcher.on_share_addresses,
+            Clock: MessageDispatcher.on_clock,
+        }
+    )
 )
 """The handler for each message type that is quick to handle.
 
-The types that may be slow are not listed here. `Inbox.take` calls their async handlers directly.
+The types that may be slow are not listed here. `MessageDispatcher.take` calls their async handlers directly.
 """

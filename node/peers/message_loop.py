@@ -1,7 +1,7 @@
 """Reads and answers the messages on all open peer connections.
 
 The module `message_dispatch` passes each message to the code for its part of the protocol. That code returns
-actions, such as sending a reply, and this module's `PeerHub` carries them out. Among the neighbouring
+actions, such as sending a reply, and this module's `MessageLoop` carries them out. Among the neighbouring
 modules, `admission` decides which peers may connect, `dialer` opens outbound connections, and `chain_bridge`
 passes received blocks and statements to the chain and the mempool.
 """
@@ -18,8 +18,8 @@ from functools import partial
 
 from facechain.consensus.block import Block
 from facechain.consensus.statement import Statement
-from facechain.node.chain.active_chain import ChainState
-from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.chain.active_chain import ActiveChain
+from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.chain.tip_change_types import ChainUpdate
 from facechain.node.image_store.combined_store import ImageFolders
 from facechain.node.image_store.peer_message_dispatch import ImageExchange
@@ -37,7 +37,7 @@ from facechain.node.wire.messages import Message
 from .address_gossip import AddressGossip
 from .admission import PeerAdmission, Refusal
 from .chain_bridge import ChainBridge
-from .message_dispatch import Inbox
+from .message_dispatch import MessageDispatcher
 from .peer_link_and_send_queue import PeerLink
 from .recent_statements import RecentStatements
 from .rules.address_entry import Endpoint
@@ -65,13 +65,13 @@ Below this size, the check is skipped to save time.
 _log = logging.getLogger(__name__)
 
 
-class PeerHub:
+class MessageLoop:
     """Passes messages between the peer connections and the protocol state machines. Start it by calling `run`."""
 
     def __init__(
         self,
         *,
-        runner: ChainRunner,
+        runner: ChainWriter,
         door: PeerAdmission,
         clock_ms: Callable[[], int],
         own_key: bytes,
@@ -109,7 +109,7 @@ class PeerHub:
             is_behind=self.sync.is_behind,
             perform=self.perform,
         )
-        self._inbox = Inbox(
+        self._inbox = MessageDispatcher(
             chain=runner.chain,
             sync=self.sync,
             relay=self.relay,
@@ -376,7 +376,7 @@ class PeerHub:
             _log.error("%s failed", task.get_name(), exc_info=error)
 
 
-def _synchronizer(chain: ChainState, find: Callable[[bytes], Statement | None]) -> Synchronizer:
+def _synchronizer(chain: ActiveChain, find: Callable[[bytes], Statement | None]) -> Synchronizer:
     limits = dataclasses.replace(DEFAULT_LIMITS, minimum_chainwork=chain.policy.minimum_chainwork)
     rules = HeaderRules(params=chain.params, versions=chain.versions, salt=secrets.token_bytes(SALT_BYTES))
     return Synchronizer(chain, find, limits, rules)

@@ -15,7 +15,7 @@ from dataclasses import replace
 from functools import partial
 from random import SystemRandom
 
-from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.image_store.combined_store import ImageFolders
 from facechain.node.image_store.comparison_thumbnails import References
 from facechain.node.image_store.mirror_policy import MirrorPolicy
@@ -33,7 +33,7 @@ from facechain.node.wire.transport import Listener
 
 from .admission import PeerAdmission
 from .dialer import Dialer
-from .message_loop import PeerHub
+from .message_loop import MessageLoop
 from .operator_commands import PeerAdmin
 from .own_hostname_resolver import follow_name
 from .persistence import SECRET_BYTES, load_stored_peers, save_peer_snapshot, take_peer_snapshot
@@ -48,7 +48,7 @@ SAVE_PAUSE_SECONDS = 1.0
 _log = logging.getLogger(__name__)
 
 
-class Peering:
+class NetworkingService:
     """The complete peer networking of one node. `run` works until it is cancelled.
 
     Call `save_last` afterwards, to store which peers to reconnect to at the next start.
@@ -59,7 +59,7 @@ class Peering:
         *,
         config: NodeConfig,
         store: Store,
-        runner: ChainRunner,
+        runner: ChainWriter,
         own_key: bytes,
         clock_ms: Callable[[], int],
     ) -> None:
@@ -86,7 +86,7 @@ class Peering:
         )
         runner.chain.erasures.keep_in(config.layout.erasures)
         self.images = _open_image_folders(config, runner)
-        self.hub = PeerHub(
+        self.hub = MessageLoop(
             runner=runner,
             door=self.door,
             clock_ms=clock_ms,
@@ -156,7 +156,7 @@ class Peering:
                 async with asyncio.timeout(SAVE_SECONDS):
                     await self._changed.wait()
             self._changed.clear()
-            with contextlib.suppress(StoreError):  # the runner has reported it; retry next round
+            with contextlib.suppress(StoreError):  # the chain writer has reported it; retry next round
                 await self.save_now()
             await asyncio.sleep(SAVE_PAUSE_SECONDS)
 
@@ -178,7 +178,7 @@ class Peering:
             _log.warning("could not save the address book: %s", error)
 
 
-def _open_image_folders(config: NodeConfig, runner: ChainRunner) -> ImageFolders:
+def _open_image_folders(config: NodeConfig, runner: ChainWriter) -> ImageFolders:
     """Return the node's image storage, with its reference copies and the list of files that it must not serve."""
     if config.mirror_authors and not config.mirror:
         _log.warning("mirror_authors has no effect, because this node is no mirror; set mirror = true")

@@ -32,7 +32,7 @@ SOURCES_MAX = 4_096
 """Maximum number of received blocks for which the node remembers the sending peer while the block awaits validation."""
 
 
-class Backlog:
+class ReceivedBlockAndStatementQueue:
     """A bounded queue of blocks and statements from peers that the chain has not yet processed."""
 
     def __init__(self) -> None:

@@ -22,7 +22,7 @@ from facechain.consensus.chain import HeaderNode
 from facechain.consensus.payloads import Checkpoint
 from facechain.consensus.statement import Statement
 from facechain.node.bounded_dict import put_bounded
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.checkpoint_votes import VOTES_EACH, BlockPlace, votes_among
 from facechain.node.index.checkpoint_votes import changed_quorums
 from facechain.node.store.errors import StoreError
@@ -44,7 +44,7 @@ class Split:
 class SplitWatch:
     """Compares the chains of peers with this node's final block. Use it only on the event loop's thread."""
 
-    def __init__(self, chain: ChainState) -> None:
+    def __init__(self, chain: ActiveChain) -> None:
         self._chain = chain
         self._votes: dict[bytes, dict[bytes, Statement]] = {}
         """Each administrator's last votes for other branches, by payload. The chain keeps only the highest ones."""

@@ -47,7 +47,7 @@ class ChainPath:
             self._position += 1
 
 
-class ChainPaths:
+class BodiesToDownload:
     """Works out, for each peer, which blocks this node must download to reach that peer's best block.
 
     The results are cached, and peers with the same best block share one.

@@ -19,7 +19,7 @@ from facechain.node.wire.limits import MAX_INVENTORY
 from facechain.node.wire.messages import GetBody, GetLeaves, GetStatements
 
 from .actions import Action, BlockReady, PeerId, Send
-from .bodies_to_download import ChainPath, ChainPaths
+from .bodies_to_download import BodiesToDownload, ChainPath
 from .body_assembly import BodyAssembly
 from .body_download_limit import BodyBudget
 from .body_download_state import Download, Downloads, ReadyBlock
@@ -49,7 +49,7 @@ class BodyRequester:
         self._limits = limits
         self._peers = peers
         self.downloads = Downloads()
-        self.paths = ChainPaths(chain, limits)
+        self.paths = BodiesToDownload(chain, limits)
         owners, ready = self.downloads.owners, self.downloads.ready
         self._window = WindowStall(peers, self.paths, owners, ready, limits)
         self._budget = BodyBudget(self.downloads.assemblies, owners, limits.in_flight_bytes)

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Container, Mapping
 
 from .actions import PeerId
-from .bodies_to_download import ChainPath, ChainPaths
+from .bodies_to_download import BodiesToDownload, ChainPath
 from .limits_and_peer_state import SyncLimits, SyncPeer
 
 
@@ -24,7 +24,7 @@ class WindowStall:
     def __init__(
         self,
         peers: Mapping[PeerId, SyncPeer],
-        paths: ChainPaths,
+        paths: BodiesToDownload,
         asked: Mapping[bytes, PeerId],
         ready: Container[bytes],
         limits: SyncLimits,

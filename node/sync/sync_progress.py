@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 from facechain.consensus.chain import HeaderNode
 
-from .bodies_to_download import ChainPaths
+from .bodies_to_download import BodiesToDownload
 from .limits_and_peer_state import SyncPeer
 
 
@@ -39,7 +39,7 @@ class SyncLag:
         return 1.0 if not self.height else 1.0 - min(self.bodies, self.height) / self.height
 
 
-def how_far_behind(tip: HeaderNode, paths: ChainPaths, peers: Iterable[SyncPeer]) -> SyncLag:
+def how_far_behind(tip: HeaderNode, paths: BodiesToDownload, peers: Iterable[SyncPeer]) -> SyncLag:
     """Return how far the tip is behind the best chain that a peer has shown."""
     states = tuple(peers)
     shown = [(state.stalls == 0, paths.goal(state), state) for state in states if paths.can_follow(state)]

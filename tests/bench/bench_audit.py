@@ -21,7 +21,7 @@ from statistics import median
 from typing import Any, Final
 
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.service import clock_ms
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.node.store.lmdb_store import LmdbStore
@@ -84,7 +84,7 @@ def build(folder: Path, records: int) -> None:
     blocks.append(chain.mine([chain.batch(count=records, **named)]))
     blocks += chain.mine_many(BLOCKS_AFTER)
     with LmdbStore.open(folder / "node" / "store") as store:
-        connect_all(ChainState.open(store, chain.genesis), blocks, now_ms=clock_ms())
+        connect_all(ActiveChain.open(store, chain.genesis), blocks, now_ms=clock_ms())
     write_document(folder / "genesis.json", GenesisDocument.of(chain.genesis))
 
 

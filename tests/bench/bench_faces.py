@@ -28,7 +28,7 @@ from facechain.consensus.payloads import ImageBatch
 from facechain.consensus.statement import group_id
 from facechain.media.pixels.pixel_hashing import Pixels, file_hash, pixel_hash
 from facechain.media.portraits.options import PortraitOptions
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.service import clock_ms
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.node.store.lmdb_store import LmdbStore
@@ -81,7 +81,7 @@ def build(folder: Path, sizes: list[int]) -> dict[int, tuple[bytes, list[Picture
             blocks.append(chain.mine([chain.statement(SUBMITTER, payload, batch=header)]))
         batches[size] = group, pictures[:TEXTS]
     with LmdbStore.open(folder / "node" / "store") as store:
-        connect_all(ChainState.open(store, chain.genesis), blocks, now_ms=clock_ms())
+        connect_all(ActiveChain.open(store, chain.genesis), blocks, now_ms=clock_ms())
     write_document(folder / "genesis.json", GenesisDocument.of(chain.genesis))
     return batches
 

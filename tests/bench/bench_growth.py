@@ -2,7 +2,7 @@
 
 Run: PYTHONPATH=tests python tests/bench/bench_growth.py [RECORDS] [RECORDS_PER_BLOCK] [FOLDER]
 
-Blocks with random records go through `ChainState.accept_block` into a store on disk (in FOLDER, default the system's
+Blocks with random records go through `ActiveChain.accept_block` into a store on disk (in FOLDER, default the system's
 temporary folder; 10 million records take 3 GB), each in a transaction of its own, as at the tip. Making the blocks
 is not counted. The last whole cycle of merges of the large store is measured, and in turns with its blocks, so that
 the machine's other work falls on both alike, small stores are filled from 0 to 200,000 records. `cpu` is the time
@@ -34,7 +34,7 @@ from facechain.consensus.block import Block, seal_header
 from facechain.consensus.image_records import RECORD_BYTES
 from facechain.consensus.pixel_hash_index import MAX_RUN_ROWS, MERGE_FAN_IN
 from facechain.node.chain import reorg_execution
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.index import block_store, chain_index
 from facechain.node.store.lmdb_file_check import DATA_NAME
 from facechain.node.store.lmdb_store import LmdbStore
@@ -97,7 +97,7 @@ class Chain:
 
     def __init__(self, store: LmdbStore, per_block: int) -> None:
         self.builder = ChainBuilder(make_genesis())
-        self.chain = ChainState.open(store, self.builder.genesis)
+        self.chain = ActiveChain.open(store, self.builder.genesis)
         self.per_block = per_block
         self.random = np.random.default_rng(1)
         self.known: list[bytes] = []
@@ -153,7 +153,7 @@ def window(blocks: list[Costs], per_block: int) -> dict[str, Any]:
     }
 
 
-def lookups(chain: ChainState, known: list[bytes]) -> dict[str, float]:
+def lookups(chain: ActiveChain, known: list[bytes]) -> dict[str, float]:
     """Look up hashes that are registered and hashes that are not; µs of one look-up in its own read."""
     choice, spent = random.Random(1), []
     for number in range(LOOKUPS_BEFORE + LOOKUPS):

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from facechain.consensus.audit.light_client import LightClient
 from facechain.consensus.base import signing
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.proofs.role_and_header_proofs import HeaderProver
 from facechain.node.store.lmdb_store import LmdbStore
 from support.chain import SUBMITTER, ChainBuilder, make_genesis
@@ -26,7 +26,7 @@ PAGE = 500
 NOW_MS = 10**14
 
 
-def grow(chain: ChainState, builder: ChainBuilder, count: int) -> None:
+def grow(chain: ActiveChain, builder: ChainBuilder, count: int) -> None:
     """Mine blocks into both; the builder keeps only the newest states."""
     for number in range(count):
         block = builder.mine([builder.batch(SUBMITTER, count=4, name=str(number))])
@@ -34,7 +34,7 @@ def grow(chain: ChainState, builder: ChainBuilder, count: int) -> None:
         chain.accept_block(block, now_ms=NOW_MS)
 
 
-def measure(chain: ChainState, count: int) -> dict[str, float]:
+def measure(chain: ActiveChain, count: int) -> dict[str, float]:
     """Return microseconds per header and bytes per header."""
     prover, client = HeaderProver(), LightClient.from_genesis(chain.genesis)
     proving = checking = sealing = 0.0
@@ -69,7 +69,7 @@ def main() -> None:
     count = int(sys.argv[1]) if len(sys.argv) > 1 else BLOCKS
     with tempfile.TemporaryDirectory() as folder, LmdbStore.open(Path(folder) / "store") as store:
         builder = ChainBuilder(make_genesis())
-        chain = ChainState.open(store, builder.genesis)
+        chain = ActiveChain.open(store, builder.genesis)
         grow(chain, builder, count)
         print(json.dumps(measure(chain, count)))
 

@@ -39,7 +39,7 @@ from facechain.consensus.statement import (
     Statement,
     sign_statement,
 )
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.client.auditing.image.audit import Result, audit_hash
 from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.service import clock_ms
@@ -132,10 +132,10 @@ def build(folder: Path, blocks: int, records: int, catch_up: int) -> list[bytes]
     )
     writer = Writer(genesis)
     with LmdbStore.open(folder / "full" / STORE) as store:
-        connect_all(ChainState.open(store, genesis), writer.history(blocks, records), now_ms=clock_ms())
+        connect_all(ActiveChain.open(store, genesis), writer.history(blocks, records), now_ms=clock_ms())
     shutil.copytree(folder / "full" / STORE, folder / "node" / STORE)
     with LmdbStore.open(folder / "full" / STORE) as store:
-        connect_all(ChainState.open(store, genesis), writer.catch_up(catch_up), now_ms=clock_ms())
+        connect_all(ActiveChain.open(store, genesis), writer.catch_up(catch_up), now_ms=clock_ms())
     write_document(folder / "genesis.json", GenesisDocument.of(genesis))
     return writer.known
 

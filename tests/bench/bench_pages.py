@@ -22,7 +22,7 @@ from statistics import median
 from typing import Any, Final
 
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.service import clock_ms
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.node.store.lmdb_store import LmdbStore
@@ -44,7 +44,7 @@ def build(folder: Path, batches: int, per_batch: int) -> list[bytes]:
         inputs = (stages[-1].id,)
     ids = []
     with LmdbStore.open(folder / "node" / "store") as store:
-        state = ChainState.open(store, chain.genesis)
+        state = ActiveChain.open(store, chain.genesis)
         connect_all(state, [chain.mine(stages)], now_ms=clock_ms())
         for number in range(batches):
             batch = chain.batch(

@@ -14,7 +14,7 @@ import time
 from collections.abc import Sequence
 
 from facechain.consensus.block import SealedHeader
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.store.memory import MemoryStore
 from facechain.node.sync.low_work_header_check import HeaderRules
 from facechain.node.sync.synchronizer import Synchronizer, SyncLimits
@@ -34,7 +34,7 @@ def rules() -> HeaderRules:
 
 def synchronizer(minimum: int, rules: HeaderRules | None) -> Synchronizer:
     """Return one at block 0, with a peer."""
-    chain = ChainState.open(MemoryStore.open(), GENESIS)
+    chain = ActiveChain.open(MemoryStore.open(), GENESIS)
     sync = Synchronizer(chain, lambda _leaf: None, SyncLimits(minimum_chainwork=minimum), rules)
     sync.on_connected(PEER, 0.0)
     return sync

@@ -26,8 +26,8 @@ from typing import Any
 from facechain.consensus.block import Block, Header
 from facechain.consensus.chain import BlockTree
 from facechain.consensus.params import Genesis
-from facechain.node.chain.active_chain import ChainState
-from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.chain.active_chain import ActiveChain
+from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.service import clock_ms
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.node.store.lmdb_store import LmdbStore
@@ -65,7 +65,7 @@ def build(folder: Path, blocks: int) -> Genesis:
             yield chain.mine(delay_ms=10_000)
 
     with LmdbStore.open(folder / "store") as store:
-        state = ChainState.open(store, genesis)
+        state = ActiveChain.open(store, genesis)
         connect_all(state, mined(), now_ms=clock_ms())
         store.transact(state.flush_pending)
     (folder / GENESIS_BYTES).write_bytes(genesis.encode())
@@ -80,8 +80,8 @@ def opening(folder: Path) -> dict[str, float]:
     before = memory_mib()["anonymous_mib"]
     started, cpu = time.perf_counter(), time.process_time()
     with LmdbStore.open(folder / "store") as store:
-        chain = ChainState.open(store, genesis)
-        runner = ChainRunner.open(chain, clock_ms)
+        chain = ActiveChain.open(store, genesis)
+        runner = ChainWriter.open(chain, clock_ms)
         seconds, cpu_seconds = time.perf_counter() - started, time.process_time() - cpu
         after = memory_mib()
         headers = len(runner.chain.tree.nodes)  # those in memory

@@ -1,6 +1,6 @@
 """Catch-up of a new node from one peer over TLS; prints a JSON line, with medians of five rounds.
 
-The floor is plain `ChainState.accept_block` for the same blocks; `ratio_to_floor` is the lower one of empty blocks and
+The floor is plain `ActiveChain.accept_block` for the same blocks; `ratio_to_floor` is the lower one of empty blocks and
 of blocks with statements. `ratio_to_peer` compares the empty blocks a second with those of a `litecoind` on regtest
 that catches up from another, null where that is not installed (Debian: apt-get install litecoind).
 
@@ -22,7 +22,7 @@ from facechain.consensus.block import Block, seal_header
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.statement import Statement
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.service import clock_ms
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.memory import MemoryStore
@@ -39,7 +39,7 @@ PEER_BLOCKS = 400
 
 def build(genesis: Genesis, empty: int, busy: int, statements: int) -> tuple[list[Block], list[Block]]:
     """Mine `empty` blocks without and then `busy` blocks with statements."""
-    chain = ChainState.open(MemoryStore.open(), genesis)
+    chain = ActiveChain.open(MemoryStore.open(), genesis)
     builder = ChainBuilder(genesis)
 
     def mine(number: int, offered: list[Statement]) -> Block:
@@ -61,7 +61,7 @@ def build(genesis: Genesis, empty: int, busy: int, statements: int) -> tuple[lis
     return idle, [mine(empty + number, offer(number)) for number in range(busy)]
 
 
-def accept(chain: ChainState, blocks: list[Block]) -> float:
+def accept(chain: ActiveChain, blocks: list[Block]) -> float:
     """Return the seconds that accepting blocks one by one takes."""
     started = time.perf_counter()
     for block in blocks:
@@ -115,7 +115,7 @@ def measure(genesis: Genesis, name: str, first: list[Block], blocks: list[Block]
     """Compare both ways for `blocks`, which come after `first`."""
     with tempfile.TemporaryDirectory() as folder:
         with LmdbStore.open(Path(folder) / "plain") as store:
-            chain = ChainState.open(store, genesis)
+            chain = ActiveChain.open(store, genesis)
             accept(chain, first)
             plain = accept(chain, blocks)
         STALLS[:] = [0.0]

@@ -15,7 +15,7 @@ from pathlib import Path
 from facechain.consensus.base.kv import Bucket
 from facechain.consensus.params import Genesis
 from facechain.consensus.statement import Statement
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.chain_writer import open_tip
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.maintenance.prune import prune
@@ -49,7 +49,7 @@ def state_hash(reader: Reader) -> str:
     return digest.hexdigest()
 
 
-def run_step(chain: ChainState, pool: DurableMempool, step: Step) -> bool:
+def run_step(chain: ActiveChain, pool: DurableMempool, step: Step) -> bool:
     """Do one step; tell whether the tip moved."""
     answers = pool.submit([Statement.decode(data) for data in step.submit])
     for answer in answers:
@@ -75,7 +75,7 @@ def live(folder: Path, script: Script, map_bytes: int) -> None:
     reached = 0
     while reached < len(script.steps):
         with LmdbStore.open(folder, map_bytes=map_bytes) as store:
-            chain = ChainState.open(store, genesis)
+            chain = ActiveChain.open(store, genesis)
             pool = DurableMempool.open(store, chain.params, chain.network_id, partial(open_tip, chain))
             say("open", chain.tree.tip.height)
             tell_kept(store, pool)
@@ -105,7 +105,7 @@ def tell_kept(store: LmdbStore, pool: DurableMempool) -> None:
             say("drop", statement.leaf.hex(), drop.code)
 
 
-def known(chain: ChainState, step: Step) -> bool:
+def known(chain: ActiveChain, step: Step) -> bool:
     node = chain.tree.get(step.decoded().hash)
     return node is not None and node.has_body
 

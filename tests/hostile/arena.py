@@ -28,7 +28,7 @@ from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import AnyPayload, Cancel, Stage
 from facechain.consensus.state_transition import genesis_block
 from facechain.consensus.statement import NEVER_EXPIRES, BatchHeader, Statement, sign_statement
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.keys.keystore import Keystore
 from facechain.node.service import clock_ms
@@ -108,7 +108,7 @@ class Mirror:
     genesis: Genesis
 
     def __post_init__(self) -> None:
-        self.chain = ChainState.open(MemoryStore.open(), self.genesis)
+        self.chain = ActiveChain.open(MemoryStore.open(), self.genesis)
 
     def take(self, block: Block) -> None:
         """Follow one block."""
@@ -223,7 +223,7 @@ class Arena:
         self.mirror.mine_past(LONG_BLOCKS)
         layout = DataDir(root=self.root / "miner").create()
         with LmdbStore.open(layout.store) as store:
-            chain = ChainState.open(store, self.genesis)
+            chain = ActiveChain.open(store, self.genesis)
             for block in self.mirror.blocks():
                 chain.accept_header(block.sealed, now_ms=clock_ms())
                 chain.accept_body(block)

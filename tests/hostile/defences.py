@@ -81,7 +81,7 @@ DEFENCES: Final[dict[str, Change]] = {
         removals.roles_do_not_matter,
         patched("node.wire.handshake", verify_signature=yes),
     ),
-    "one-connection-per-key": patched("node.peers.message_loop:PeerHub", _link_of=nothing),
+    "one-connection-per-key": patched("node.peers.message_loop:MessageLoop", _link_of=nothing),
     "handshake-time": timeouts(handshake=FOR_EVER),
     # frames
     "frame-size": limits(MAX_FRAME_BYTES=HUGE),

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from facechain.consensus.base.errors import RuleViolation, Temporary
 from facechain.consensus.block import Block
 from facechain.consensus.payloads import Cancel
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.store.memory import MemoryStore
 from support.chain import SUBMITTER, ChainBuilder, make_genesis
 
@@ -50,7 +50,7 @@ def test_the_tip_is_the_most_work_of_what_is_valid_in_any_order(
     headers_first: bool,
 ) -> None:
     builder, blocks, valid = grow(shape)
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     if headers_first:
         for block in blocks[1:]:
             chain.accept_header(block.sealed, now_ms=NOW_MS)
@@ -71,12 +71,12 @@ def test_the_tip_is_the_most_work_of_what_is_valid_in_any_order(
         waiting = later
     best = max(builder.node(block).chainwork for block, good in zip(blocks, valid, strict=True) if good)
     assert chain.tree.tip.chainwork == best
-    restarted = ChainState.open(chain.store, builder.genesis)
+    restarted = ActiveChain.open(chain.store, builder.genesis)
     assert restarted.tree.tip.hash == chain.tree.tip.hash
     for block, good in zip(blocks, valid, strict=True):
         known = restarted.tree.get(block.hash)
         assert good or known is None or not restarted.tree.is_active(known)
-    clean = ChainState.open(MemoryStore.open(), builder.genesis)
+    clean = ActiveChain.open(MemoryStore.open(), builder.genesis)
     line = [item.hash for item in chain.tree.active]
     by_hash = {block.hash: block for block in blocks}
     for block_hash in line[1:]:

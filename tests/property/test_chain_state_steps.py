@@ -16,7 +16,7 @@ from facechain.consensus.base.errors import RuleViolation, Temporary
 from facechain.consensus.block import Block
 from facechain.consensus.payloads import AnyPayload, Cancel, Checkpoint
 from facechain.consensus.validation import check_statement
-from facechain.node.chain.active_chain import ChainPolicy, ChainState
+from facechain.node.chain.active_chain import ActiveChain, ChainPolicy
 from facechain.node.store.memory import MemoryStore
 from support.chain import ADMIN, SUBMITTER, ChainBuilder, make_genesis
 
@@ -156,7 +156,7 @@ def test_every_step_is_that_of_the_model(
 ) -> None:
     builder, made = grow(shape)
     policy = ChainPolicy(max_reorg=max_reorg)
-    chain, model = ChainState.open(MemoryStore.open(), builder.genesis, policy), Model(made, max_reorg)
+    chain, model = ActiveChain.open(MemoryStore.open(), builder.genesis, policy), Model(made, max_reorg)
     if headers_first:
         for number, item in enumerate(made[1:], start=1):
             chain.accept_header(item.block.sealed, now_ms=NOW_MS)
@@ -172,12 +172,12 @@ def test_every_step_is_that_of_the_model(
             assert chain.checkpoint_height == model.checkpoint
         waiting, later = later, waiting
     assert all(made[number].parent not in model.headers for number in waiting)
-    again = ChainState.open(chain.store, builder.genesis, policy)
+    again = ActiveChain.open(chain.store, builder.genesis, policy)
     assert again.tree.tip.hash == chain.tree.tip.hash
     assert again.checkpoint_height == model.checkpoint
 
 
-def give(chain: ChainState, model: Model, number: int) -> bool:
+def give(chain: ActiveChain, model: Model, number: int) -> bool:
     """Hand a block to both; False when it must wait for its parent."""
     block, parent = model.made[number].block, model.made[number].parent
     if parent not in model.headers:

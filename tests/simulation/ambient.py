@@ -21,7 +21,7 @@ from facechain.consensus import state_transition, statement
 from facechain.consensus.block import Body, SealedHeader
 from facechain.consensus.statement import Statement, StatementHeader
 from facechain.node import service
-from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.mempool import MempoolLimits
 from facechain.node.peers import chain_bridge as hub_work
 from facechain.node.peers import dialer, message_loop, networking_service
@@ -80,7 +80,7 @@ def installed(events: Scheduler, pool_limits: MempoolLimits) -> Iterator[None]:
         (state_transition, "UPGRADE_NOTICE_DAYS", 0),  # a run is minutes long, and sees several versions
         (reference, "NOTICE_DAYS", 0),
         (service, "ApiServer", NoApi),
-        (service, "ChainRunner", SimpleNamespace(open=partial(ChainRunner.open, limits=pool_limits))),
+        (service, "ChainWriter", SimpleNamespace(open=partial(ChainWriter.open, limits=pool_limits))),
         # Every node decodes the same bytes many times, and the results are immutable. This only saves time.
         *(
             (kind, "decode", _remembered(kind.decode))

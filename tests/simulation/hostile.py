@@ -18,7 +18,7 @@ from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block, Body, seal_header
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.statement import Statement
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.store.memory import MemoryStore
 from facechain.node.wire import messages as wire
 from facechain.node.wire.codec import decode, encode
@@ -51,7 +51,7 @@ class Hostile(Host):
         self.mining_key = mining_key
         self.author = LedgerKey.from_seed(author_seed)
         self.author_seed = author_seed
-        self.chain = ChainState.open(MemoryStore.open(), world.genesis, versions=KNOWN)
+        self.chain = ActiveChain.open(MemoryStore.open(), world.genesis, versions=KNOWN)
         self.visits: dict[Side, Attack] = {}
         self.twins: dict[bytes, Block] = {}
         """Blocks of which it sealed two at one height."""

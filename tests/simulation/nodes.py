@@ -22,7 +22,7 @@ from facechain.consensus.chain import UNLIMITED_REORG
 from facechain.consensus.statement import Statement
 from facechain.consensus.upgrade import UpgradeNeeded
 from facechain.consensus.validation import earliest_time
-from facechain.node.chain.active_chain import ChainPolicy, ChainState
+from facechain.node.chain.active_chain import ActiveChain, ChainPolicy
 from facechain.node.chain.relayed_statements import StatementIntake
 from facechain.node.chain.tip_change_types import ChainUpdate
 from facechain.node.mempool import Drop, DurableMempool, Submission
@@ -123,7 +123,7 @@ class SimNode(Host):
         return START_MS + int(self.events.now * MS) + self.skew_ms
 
     @property
-    def chain(self) -> ChainState:
+    def chain(self) -> ActiveChain:
         return self.node.chain
 
     @property
@@ -200,7 +200,7 @@ class SimNode(Host):
         self.loop = ProcessLoop(self, work_seconds=self._work_seconds)
         self._loops.append(self.loop)
         try:
-            chain = ChainState.open(self.store, self.world.genesis, self._policy(), versions=self.versions)
+            chain = ActiveChain.open(self.store, self.world.genesis, self._policy(), versions=self.versions)
             self.node = Node(self._config, self._keys, self.store, chain)
         except StoreError as error:
             if not self.disk_is_full:

@@ -14,7 +14,7 @@ from typing import Final
 from facechain.consensus.chain import HeaderNode
 from facechain.consensus.params import Genesis
 from facechain.consensus.statement import Statement
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.store.interface import Store
 from facechain.node.store.memory import MemoryStore
 from facechain.node.store.schema import BUCKETS, Table
@@ -151,7 +151,7 @@ class Oracle:
     def replay(self, node: SimNode) -> str:
         """Return the state hash of a fresh node that is given nothing but a node's active chain."""
         with MemoryStore.open() as store:
-            fresh = ChainState.open(store, self._genesis, versions=KNOWN)
+            fresh = ActiveChain.open(store, self._genesis, versions=KNOWN)
             for item in node.chain.tree.active[1:]:
                 block = node.chain.block(item.hash)
                 if block is None or fresh.accept_block(block, now_ms=2 * item.time_ms).refused:

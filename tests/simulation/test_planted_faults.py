@@ -12,12 +12,12 @@ import pytest
 from facechain.consensus.chain import UNLIMITED_REORG, BlockTree
 from facechain.consensus.statement import Statement
 from facechain.consensus.upgrade import Schedule
-from facechain.node.chain.active_chain import ChainState
-from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.chain.active_chain import ActiveChain
+from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.mempool import DurableMempool
 from facechain.node.peers.address_gossip import AddressGossip
 from facechain.node.peers.chain_bridge import ChainBridge
-from facechain.node.peers.message_loop import PeerHub
+from facechain.node.peers.message_loop import MessageLoop
 from facechain.node.sync import low_work_header_check
 from facechain.node.sync.equivocation import Equivocations
 from facechain.node.sync.synchronizer import Synchronizer
@@ -171,7 +171,7 @@ PLANTED: Final = (
     ),
     Planted(
         name="offenders-stay",
-        where=PeerHub,
+        where=MessageLoop,
         what="end",
         by=nothing,
         told="still talks to",
@@ -200,7 +200,7 @@ PLANTED: Final = (
     ),
     Planted(
         name="a-full-disk-is-kept-secret",
-        where=ChainRunner,
+        where=ChainWriter,
         what="note_trouble",
         by=nothing,
         told="got None told of it",
@@ -252,7 +252,7 @@ PLANTED: Final = (
     ),
     Planted(
         name="an-old-release-goes-on",
-        where=ChainState,
+        where=ActiveChain,
         what="upgrade_needed",
         by=nothing,
         told="its last block before version",

@@ -14,7 +14,7 @@ from facechain.consensus.audit.light_client import LightClient
 from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.block import Block
 from facechain.consensus.payloads import Cancel
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.proofs.role_and_header_proofs import HeaderProver
 from facechain.node.sync.synchronizer import Synchronizer
 from facechain.node.wire import messages as wire
@@ -57,7 +57,7 @@ class Scene:
         shown = ShownChain(self.builder.genesis, self.builder.genesis_block.sealed, [*below, *branch])
         shown.withhold({"none": [], "own": branch, "all": [*below, *branch]}[withheld])
         node = self.net.nodes[STRANGER_NODE]
-        node.chain = cast("ChainState", shown)
+        node.chain = cast("ActiveChain", shown)
         node.sync = Synchronizer(shown, node.pool.get)
         return branch
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Checkpoint
 from facechain.consensus.statement import sign_statement
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.client.base.checkpoint_status import LOADED_BLOCKS_BETWEEN
 from facechain.node.maintenance.stats import read_stats
 from facechain.node.proofs.checkpoint_chain import LinkProver
@@ -48,14 +48,14 @@ def least_seconds(action):
 def measure(folder, checkpoints, *, has_votes):
     line, sent = LongChain(GENESIS), 0
     with LmdbStore.open(folder) as store:
-        chain = ChainState.open(store, GENESIS)
+        chain = ActiveChain.open(store, GENESIS)
         for height in range(1, checkpoints * LOADED_BLOCKS_BETWEEN + 1):
             block = line.mine(
                 votes_for_tip(line) if has_votes and height % LOADED_BLOCKS_BETWEEN == 0 else ()
             )
             chain.accept_block(block, now_ms=block.header.time_ms)
             sent += len(block.body.encode())
-        start = least_seconds(lambda: ChainState.open(store, GENESIS))
+        start = least_seconds(lambda: ActiveChain.open(store, GENESIS))
         with chain.snapshot() as reader:
             first_proof = least_seconds(lambda: LinkProver().reach(reader))
     stored = read_stats(folder).used_bytes

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from facechain.consensus.block import Block
 from facechain.consensus.params import Genesis
 from facechain.consensus.statement import Statement
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.store.memory import MemoryStore
 from facechain.node.sync.actions import Action, BlockReady, DropPeer, PeerId, Punish, Send
 from facechain.node.sync.statement_relay import DEFAULT_LIMITS as DEFAULT_RELAY_LIMITS
@@ -66,7 +66,7 @@ class CatchUp:
         served = chain_with(genesis, blocks)
         pool = {statement.leaf: statement for statement in waiting}
         known = pool | {item.leaf: item for block in blocks for item in block.body.statements}
-        self.chain = ChainState.open(MemoryStore.open(), genesis)
+        self.chain = ActiveChain.open(MemoryStore.open(), genesis)
         self.sync = Synchronizer(self.chain, lambda _leaf: None, limits)
         self.relay = Relay(lambda _leaf: None, relay_limits, counts=self.sync.counts, clocks=self.sync.clocks)
         self.peers: dict[PeerId, ServingPeer] = {}

@@ -16,7 +16,7 @@ from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.block import Block
 from facechain.consensus.params import Genesis
 from facechain.consensus.statement import Statement
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.chain_writer import open_tip
 from facechain.node.chain.checkpoint_votes import votes_among
 from facechain.node.chain.relayed_statements import StatementIntake
@@ -38,15 +38,15 @@ from .dispatch import hand_to_machines
 FAR_FUTURE_MS = GENESIS_TIME_MS * 2
 
 
-def chain_with(genesis: Genesis, blocks: Iterable[Block]) -> ChainState:
+def chain_with(genesis: Genesis, blocks: Iterable[Block]) -> ActiveChain:
     """Return the chain of a node that has accepted `blocks` and was restarted. It has a store of its own."""
-    return ChainState.open(_store_with(genesis, tuple(blocks)).reopen(), genesis)
+    return ActiveChain.open(_store_with(genesis, tuple(blocks)).reopen(), genesis)
 
 
 @lru_cache(maxsize=1)
 def _store_with(genesis: Genesis, blocks: tuple[Block, ...]) -> MemoryStore:
     store = MemoryStore.open()
-    chain = ChainState.open(store, genesis)
+    chain = ActiveChain.open(store, genesis)
     for block in blocks:
         chain.accept_block(block, now_ms=FAR_FUTURE_MS)
     return store
@@ -57,7 +57,7 @@ class SimulatedNode:
     """One node; `peers` maps a connection to the node at its other end."""
 
     number: int
-    chain: ChainState
+    chain: ActiveChain
     sync: Synchronizer
     relay: Relay
     pool: dict[bytes, Statement] = field(default_factory=dict)
@@ -114,9 +114,9 @@ class Gossip:
         make = self._real_node if real_pools else self._node
         self.nodes = [make(number, genesis, limits) for number in range(count)]
 
-    def _chain(self, number: int, genesis: Genesis) -> ChainState:
+    def _chain(self, number: int, genesis: Genesis) -> ActiveChain:
         blocks = self._chains.get(number)
-        return chain_with(genesis, blocks) if blocks else ChainState.open(MemoryStore.open(), genesis)
+        return chain_with(genesis, blocks) if blocks else ActiveChain.open(MemoryStore.open(), genesis)
 
     def _real_node(self, number: int, genesis: Genesis, limits: SyncLimits) -> SimulatedNode:
         chain = self._chain(number, genesis)

@@ -15,9 +15,9 @@ from facechain.consensus.payloads import AnyPayload
 from facechain.consensus.statement import NEVER_EXPIRES, BatchHeader, Statement, sign_statement
 from facechain.node.api.base.events import EventHub, ReceiptChanged, TipChanged
 from facechain.node.api.base.node_interface import PeerInfo, RuntimeStatus, StoreTrouble
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.block_template import Template
-from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.chain.reorg_watch import ReorgWatch
 from facechain.node.chain.tip_change_types import ChainUpdate
 from facechain.node.clock_health import ClockTrouble
@@ -76,8 +76,8 @@ class LoneNode:
     async def __aenter__(self) -> Self:
         self._stack = AsyncExitStack()
         store = self._stack.enter_context(self.open_store())
-        self.chain = ChainState.open(store, self.genesis)
-        runner = ChainRunner.open(self.chain, self.now_ms, self.limits)
+        self.chain = ActiveChain.open(store, self.genesis)
+        runner = ChainWriter.open(self.chain, self.now_ms, self.limits)
         self.runner = await self._stack.enter_async_context(runner)
         self.runner.moved.subscribe(self._on_update)
         self.reorgs = ReorgWatch(

@@ -10,7 +10,7 @@ from facechain.consensus.params import Genesis
 from facechain.consensus.state import StateView
 from facechain.consensus.state_transition import Transition
 from facechain.consensus.statement import Statement
-from facechain.node.chain.active_chain import GROUP_BLOCKS_MAX, ChainState
+from facechain.node.chain.active_chain import GROUP_BLOCKS_MAX, ActiveChain
 from support.chain import PRODUCER, DictState, solve
 
 
@@ -75,7 +75,7 @@ class LongChain:
             yield self.mine(delay_ms=delay_ms)
 
 
-def connect_all(chain: ChainState, blocks: Iterable[Block], *, now_ms: int) -> None:
+def connect_all(chain: ActiveChain, blocks: Iterable[Block], *, now_ms: int) -> None:
     """Hand blocks to a chain state as a catch-up does, a group in one transaction."""
     waiting = 0
     for block in blocks:

@@ -20,7 +20,7 @@ from facechain.consensus.payloads import AnyPayload, Checkpoint, Stage
 from facechain.consensus.state import StateView
 from facechain.consensus.state_transition import CheckedStatement, Transition
 from facechain.consensus.statement import BatchHeader, sign_statement
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.index.block_store import write_connected, write_header_and_body
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.store.interface import Store, Writer
@@ -54,7 +54,7 @@ PLAIN: Final = RoundTemplate(
 
 def write_rounds(store: Store, genesis: Genesis, count: int, template: RoundTemplate = PLAIN) -> bytes:
     """Fill an empty store with a model in block 1 and `count` rounds after it. Return the model's id."""
-    ChainState.open(store, genesis)
+    ActiveChain.open(store, genesis)
     trees = RunTrees()
 
     def begin(writer: Writer) -> bytes:

@@ -19,7 +19,7 @@ from facechain.consensus.payloads import Checkpoint, ImageBatch
 from facechain.consensus.statement import ABSENT, BatchHeader, Statement, group_id, seed_commitment
 from facechain.media.pixels.perceptual_hashing import perceptual_hash
 from facechain.media.pixels.pixel_hashing import decode_image, file_hash, pixel_hash
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.store.memory import MemoryStore
 from support.chain import ADMIN, SUBMITTER, ChainBuilder, make_genesis, make_stage, seed
 
@@ -84,7 +84,7 @@ def make_image_batch(
 class Registered:
     """A chain with one batch."""
 
-    chain: ChainState
+    chain: ActiveChain
     builder: ChainBuilder
     files: tuple[bytes, ...]
     batch: Statement
@@ -97,16 +97,16 @@ class Registered:
         return follow(self.chain, block)
 
 
-def follow(chain: ChainState, block: Block) -> Block:
+def follow(chain: ActiveChain, block: Block) -> Block:
     """Hand a block to the node's chain state; it must become the tip."""
     update = chain.accept_block(block, now_ms=block.header.time_ms)
     assert update.connected[-1].hash == block.hash, update.refused
     return block
 
 
-def open_chain(genesis: Genesis) -> ChainState:
+def open_chain(genesis: Genesis) -> ActiveChain:
     """Return an empty chain state on a store in memory."""
-    return ChainState.open(MemoryStore.open(), genesis)
+    return ActiveChain.open(MemoryStore.open(), genesis)
 
 
 def register(

@@ -8,7 +8,7 @@ from pathlib import Path
 from facechain.consensus.block import Block
 from facechain.consensus.payloads import Checkpoint, Retract
 from facechain.consensus.statement import Statement
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.chain_writer import open_tip
 from facechain.node.mempool import DurableMempool
 from facechain.node.store.lmdb_store import LmdbStore
@@ -61,7 +61,7 @@ def fill_store(folder: Path, *, blocks: int = 8, records: int = 3, version: int 
             )
         )
     with LmdbStore.open(folder) as store:
-        chain = ChainState.open(store, builder.genesis)
+        chain = ActiveChain.open(store, builder.genesis)
         for block in [*active[:4], *side, *active[4:]]:
             chain.accept_block(block, now_ms=NOW_MS)
         assert chain.tree.tip.hash == active[-1].hash

@@ -14,7 +14,7 @@ from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.params import Genesis
 from facechain.consensus.state import State
 from facechain.media.pixels.pixel_hashing import decode_image, file_hash, pixel_hash
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.index.block_store import apply_delta
 from facechain.node.proofs.evidence_collector import build_evidence
 from support.chain import STRANGER, ChainBuilder, make_genesis
@@ -39,7 +39,7 @@ class Forgery:
     """What the auditor has who is to be deceived."""
 
 
-def crown(builder: ChainBuilder, chain: ChainState, key: LedgerKey, *roles: Role) -> None:
+def crown(builder: ChainBuilder, chain: ActiveChain, key: LedgerKey, *roles: Role) -> None:
     """Give a key roles that nobody granted, in the state of a chain that has only block 0."""
     forged = State(builder.state().copy())
     for role in roles:

@@ -19,7 +19,7 @@ from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.block import SealedHeader
 from facechain.consensus.params import Genesis
 from facechain.consensus.state import StateView
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.image_store.operator_hidden import HiddenImages, HiddenStatements
 from facechain.node.index.block_index import IndexIncomplete
 from facechain.node.index.catalogue import Catalogue
@@ -211,7 +211,7 @@ class SnapshotReader:
 
     def __init__(
         self,
-        chain: ChainState,
+        chain: ActiveChain,
         hidden: HiddenStatements | None = None,
         hidden_files: HiddenImages | None = None,
     ) -> None:

@@ -13,7 +13,7 @@ from typing import Any, Protocol
 
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.statement import Statement
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.reorg_watch import ReorgWatch
 from facechain.node.clock_health import ClockTrouble
 from facechain.node.image_store.sets.holdings import SetHoldings
@@ -145,7 +145,7 @@ class NodePort(Protocol):
     """The interface through which the HTTP API reaches the running node. Use it only on the event loop's thread."""
 
     @property
-    def chain(self) -> ChainState:
+    def chain(self) -> ActiveChain:
         """The node's chain state. Snapshots of its store may also be read in executor threads."""
         ...
 

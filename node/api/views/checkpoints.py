@@ -12,7 +12,7 @@ from facechain.consensus.payloads import Checkpoint
 from facechain.consensus.state import ENDORSEMENTS_PREFIX, OPEN_END, RoleEntry, role_key
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.limits import ENDORSED_BLOCKS_MAX, REGISTRATION_BLOCKS_MAX, ROLE_ENTRIES_MAX
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.index.checkpoint_votes import changed_quorums
 from facechain.node.index.stale_statements import StaleStatements
 from facechain.node.proofs.checkpoint_chain import LinkProver
@@ -68,7 +68,7 @@ def checkpoints_view(snapshot: ChainSnapshot, first: int | None = None, at: Sequ
     }
 
 
-def other_votes_view(snapshot: ChainSnapshot, chain: ChainState, stale: StaleStatements) -> list[str]:
+def other_votes_view(snapshot: ChainSnapshot, chain: ActiveChain, stale: StaleStatements) -> list[str]:
     """Return the signed votes that this node has seen for blocks that its chain lacks, in hex and highest first.
 
     They come from stale blocks and from peers. A witness learns from them what its key has signed, even if it

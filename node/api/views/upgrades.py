@@ -7,7 +7,7 @@ from collections.abc import Collection
 from facechain.consensus.state import upgrade_prefix
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.limits import UPGRADE_REQUESTS_MAX
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.store.schema import Table, prefix_stop
 
 from .blocks import JsonObject
@@ -26,7 +26,7 @@ def scheduled_view(scheduled: tuple[int, int] | None, versions: Collection[int])
     return {"version": version, "activation_height": height, "known": version in versions}
 
 
-def live_upgrade(chain: ChainState) -> JsonObject:
+def live_upgrade(chain: ActiveChain) -> JsonObject:
     """Return the status fields for the active and the scheduled protocol version. Call on the event loop."""
     return {
         "block_version": chain.version,

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from facechain.consensus.withhold_or_erase_requests import Publication
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.proofs.file_serving_status import FileStates
 
@@ -27,7 +27,7 @@ class PublishedSet:
 class SetCatalogue:
     """The sets that have been on this node's chain since its start. Use it from one thread at a time."""
 
-    def __init__(self, chain: ChainState) -> None:
+    def __init__(self, chain: ActiveChain) -> None:
         self._chain, self._states = chain, FileStates()
         self._read_up_to: tuple[int, bytes | None] = (0, None)
         self._read_blocks: set[bytes] = set()

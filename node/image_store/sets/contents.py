@@ -20,7 +20,7 @@ from facechain.media.dataset.file_list import ListedFile
 from facechain.media.dataset.given_up import given_up_marker
 from facechain.media.errors import FileRejected
 from facechain.media.formats.identification import IMAGE_SUFFIXES
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.image_store.attachment_rule import AttachmentRule
 from facechain.node.image_store.attachment_status import AttachingBatch, recorded_bytes_max
 from facechain.node.image_store.block_images import batch_files
@@ -76,7 +76,7 @@ class FileGroup:
 class SetContents:
     """Reads sets from the chain, and finds the files that this node lacks of them. It is thread-safe."""
 
-    def __init__(self, chain: ChainState, folders: ImageFolders) -> None:
+    def __init__(self, chain: ActiveChain, folders: ImageFolders) -> None:
         self._chain, self.folders = chain, folders
         self._states, self._groups, self._recipes = FileStates(), GroupIndex(), PortraitRecipes()
 

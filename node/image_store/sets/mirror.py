@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import Final
 
-from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.chain.tip_change_types import ChainUpdate
 from facechain.node.index.lazy_block import blocks_in_memory
 from facechain.node.mempool import Drop
@@ -65,7 +65,7 @@ class SetMirror:
 
     def __init__(
         self,
-        runner: ChainRunner,
+        runner: ChainWriter,
         contents: SetContents,
         *,
         clocks: Mapping[PeerId, ReplyClock],

@@ -11,8 +11,8 @@ import pytest
 from facechain.consensus.block import Block, seal_header
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.statement import Statement
-from facechain.node.chain.active_chain import ChainState
-from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.chain.active_chain import ActiveChain
+from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.chain.tip_change_types import ChainUpdate
 from facechain.node.index import lazy_block
 from facechain.node.index.lazy_block import StoredBlock, blocks_in_memory
@@ -48,7 +48,7 @@ def mine_with(chain: LongChain, waiting: Sequence[Statement]) -> list[Block]:
     return [chain.mine([queue.pop(0)] if number % STATEMENT_EVERY == 0 else ()) for number in range(DEPTH)]
 
 
-async def add(runner: ChainRunner, blocks: Sequence[Block]) -> ChainUpdate:
+async def add(runner: ChainWriter, blocks: Sequence[Block]) -> ChainUpdate:
     """Hand blocks over in groups; return the last move."""
     update = ChainUpdate()
     for start in range(0, len(blocks), GROUP):
@@ -78,7 +78,7 @@ async def test_two_thousand_blocks_go_off_and_their_statements_are_sealed_again(
     winning = list(winning_end.mine_many(DEPTH + 1, delay_ms=GENESIS.params.spacing_ms + 1))
     told: list[ChainUpdate] = []
     with LmdbStore.open(tmp_path) as store:
-        async with ChainRunner.open(ChainState.open(store, GENESIS), lambda: NOW_MS) as runner:
+        async with ChainWriter.open(ActiveChain.open(store, GENESIS), lambda: NOW_MS) as runner:
             runner.moved.subscribe(lambda update, _drops: told.append(update))
             assert all(answer.queued for answer in await runner.submit(made[:10]))
             await add(runner, [*common, *losing])
@@ -101,14 +101,14 @@ async def test_two_thousand_blocks_go_off_and_their_statements_are_sealed_again(
             assert block.body.statements == tuple(made), "all statements came back, in order"
             await add(runner, [block])
             assert not len(runner.mempool.pool)
-        again = ChainState.open(store, GENESIS)
+        again = ActiveChain.open(store, GENESIS)
         assert again.tree.tip.hash == block.hash
         clean = MemoryStore.open()
-        connect_all(ChainState.open(clean, GENESIS), [*common, *winning, block], now_ms=NOW_MS)
+        connect_all(ActiveChain.open(clean, GENESIS), [*common, *winning, block], now_ms=NOW_MS)
         assert contents(store) == contents(clean)
 
 
-async def mine_next(runner: ChainRunner) -> Block:
+async def mine_next(runner: ChainWriter) -> Block:
     template = await runner.template(PRODUCER.public, NOW_MS)
     assert not template.dropped
     return Block(seal_header(PRODUCER, GENESIS.network_id, solve(template.header)), template.body)

@@ -9,9 +9,9 @@ import pytest
 
 from facechain.consensus.block import Block, SealedHeader
 from facechain.node.chain import chain_writer as runner_module
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.block_template import Template
-from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.mining import controller as controller_module
 from facechain.node.mining.controller import MinerController, MiningSituation, mining_situation
 from facechain.node.mining.worker_pool import MiningWorkerPool
@@ -27,7 +27,7 @@ SECONDS = 60.0
 class RunnerChain:
     """The miner's chain over the node's own chain runner."""
 
-    def __init__(self, runner: ChainRunner) -> None:
+    def __init__(self, runner: ChainWriter) -> None:
         self.runner = runner
 
     async def mining_situation(self, producer: bytes) -> MiningSituation:
@@ -63,13 +63,13 @@ def ledger() -> Ledger:
 
 
 @pytest.fixture
-async def runner(ledger: Ledger, tmp_path: Path) -> AsyncIterator[ChainRunner]:
+async def runner(ledger: Ledger, tmp_path: Path) -> AsyncIterator[ChainWriter]:
     with LmdbStore.open(tmp_path / "store") as store:
-        async with ChainRunner.open(ChainState.open(store, ledger.genesis), clock_ms) as started:
+        async with ChainWriter.open(ActiveChain.open(store, ledger.genesis), clock_ms) as started:
             yield started
 
 
-def miner(ledger: Ledger, runner: ChainRunner, workers: MiningWorkerPool) -> MinerController:
+def miner(ledger: Ledger, runner: ChainWriter, workers: MiningWorkerPool) -> MinerController:
     """A miner that hears of new tips."""
     controller = MinerController(
         key=PRODUCER,
@@ -83,7 +83,7 @@ def miner(ledger: Ledger, runner: ChainRunner, workers: MiningWorkerPool) -> Min
     return controller
 
 
-async def test_submitted_statements_are_mined_and_leave_the_pool(ledger: Ledger, runner: ChainRunner) -> None:
+async def test_submitted_statements_are_mined_and_leave_the_pool(ledger: Ledger, runner: ChainWriter) -> None:
     statements = [ledger.stage(AUTHOR, sequence) for sequence in range(3)]
     assert all(answer.queued for answer in await runner.submit(statements[:2]))
     async with MiningWorkerPool(2) as workers:
@@ -122,7 +122,7 @@ async def test_full_blocks_that_are_found_at_once_are_written_together(
     monkeypatch.setattr(runner_module, "INLINE_STATEMENTS_MAX", at_once)
     ledger, moves = Ledger(authors=(AUTHOR,), params=replace(EASY, max_statements=1)), []
     with LmdbStore.open(tmp_path / "store") as store:
-        async with ChainRunner.open(ChainState.open(store, ledger.genesis), clock_ms) as runner:
+        async with ChainWriter.open(ActiveChain.open(store, ledger.genesis), clock_ms) as runner:
             await runner.submit([ledger.stage(AUTHOR, sequence) for sequence in range(20)])
             runner.moved.subscribe(lambda update, _: moves.append(len(update.connected)))
             async with MiningWorkerPool(1) as workers:

@@ -7,7 +7,7 @@ import pytest
 from facechain.consensus.enums_and_permissions import Role, RoleAction
 from facechain.consensus.payloads import Checkpoint, ProtocolUpgrade, RoleProposal
 from facechain.node.api.views.node_status import peer_view
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.checkpoint_votes import VOTES_EACH
 from facechain.node.maintenance.doctor_quorum_checks import examine_splits
 from facechain.node.maintenance.rollback import roll_back
@@ -41,7 +41,7 @@ def branch(builder, trunk, miner, voters, checkpoints=1):
 
 
 def chain_with(genesis, blocks):
-    chain = ChainState.open(MemoryStore.open(), genesis)
+    chain = ActiveChain.open(MemoryStore.open(), genesis)
     for block in blocks:
         chain.accept_block(block, now_ms=2 * PAST_MS)
     return chain

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 from facechain.cli.testnet.process import clean_environment
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.store.lmdb_store import LmdbStore
 from support.chain import make_genesis
 
@@ -33,7 +33,7 @@ sys.exit(run(command))
 def test_a_process_with_the_same_id_elsewhere_keeps_no_tool_from_reading(tmp_path: Path) -> None:
     folder = tmp_path / "node" / "store"
     with LmdbStore.open(folder) as store:
-        ChainState.open(store, make_genesis())
+        ActiveChain.open(store, make_genesis())
         for command in (["stats"], ["backup", "--out", str(tmp_path / "copy")]):
             words = [str(folder / "lock.mdb"), "db", *command, "--data-dir", str(tmp_path / "node")]
             done = subprocess.run(

@@ -13,7 +13,7 @@ from facechain.consensus.base.errors import ConsensusError, RuleViolation, Tempo
 from facechain.consensus.block import Block, Body
 from facechain.consensus.payloads import Cancel, Checkpoint, Retract
 from facechain.node.chain import active_chain as state_module
-from facechain.node.chain.active_chain import ChainMismatch, ChainPolicy, ChainState
+from facechain.node.chain.active_chain import ActiveChain, ChainMismatch, ChainPolicy
 from facechain.node.index.chain_index import Place, RecordPlace
 from facechain.node.store.interface import Store
 from facechain.node.store.lmdb_store import LmdbStore
@@ -47,7 +47,7 @@ def contents(store: Store) -> dict[str, dict[bytes, bytes]]:
     return rows
 
 
-def accept_all(chain: ChainState, blocks: list[Block]) -> None:
+def accept_all(chain: ActiveChain, blocks: list[Block]) -> None:
     for block in blocks:
         chain.accept_block(block, now_ms=NOW_MS)
 
@@ -68,7 +68,7 @@ def busy_blocks(
 
 
 def test_connects_blocks_and_answers_from_the_indexes(store: Store, builder: ChainBuilder) -> None:
-    chain = ChainState.open(store, builder.genesis)
+    chain = ActiveChain.open(store, builder.genesis)
     first = builder.batch(SUBMITTER, 3, name="first")
     again = builder.batch(PRODUCER, 3, name="first")
     blocks = [builder.mine([first]), builder.mine([again])]
@@ -85,7 +85,7 @@ def test_connects_blocks_and_answers_from_the_indexes(store: Store, builder: Cha
 
 
 def test_references_lead_to_the_statements_that_name_one(store: Store, builder: ChainBuilder) -> None:
-    chain = ChainState.open(store, builder.genesis)
+    chain = ActiveChain.open(store, builder.genesis)
     stage = builder.statement(SUBMITTER, make_stage())
     accept_all(chain, [builder.mine([stage])])
     retract = builder.statement(ADMIN, Retract(target=stage.id, record=None, reason="mistake"))
@@ -99,7 +99,7 @@ def test_a_reorganisation_leaves_exactly_what_a_clean_node_has(store: Store, bui
     common = busy_blocks(builder, 3, tag="common")
     short = busy_blocks(builder, 3, parent=common[-1], tag="short")
     long = busy_blocks(builder, 5, parent=common[-1], tag="long")
-    chain = ChainState.open(store, builder.genesis)
+    chain = ActiveChain.open(store, builder.genesis)
     accept_all(chain, [*common, *short])
     assert chain.tree.tip.hash == short[-1].hash
     for block in long[:-1]:
@@ -107,7 +107,7 @@ def test_a_reorganisation_leaves_exactly_what_a_clean_node_has(store: Store, bui
     update = chain.accept_block(long[-1], now_ms=NOW_MS)
     assert chain.tree.tip.hash == long[-1].hash
     clean = MemoryStore.open()
-    accept_all(ChainState.open(clean, builder.genesis), [*common, *long])
+    accept_all(ActiveChain.open(clean, builder.genesis), [*common, *long])
     assert contents(store) == contents(clean)
     assert not update.refused
 
@@ -116,7 +116,7 @@ def test_large_bodies_are_written_before_a_reorganisation(builder: ChainBuilder,
     monkeypatch.setattr(state_module, "MOVE_BYTES_MAX", 0)
     short = busy_blocks(builder, 1, tag="s")
     long = busy_blocks(builder, 2, parent=builder.genesis_block, tag="l")
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     execute, in_memory = chain.execute, []
 
     def watched(plan, **options):
@@ -133,7 +133,7 @@ def test_a_reorganisation_reports_blocks_oldest_first(builder: ChainBuilder) -> 
     common = builder.mine_many(1)
     short = busy_blocks(builder, 2, parent=common[-1], tag="s")
     long = busy_blocks(builder, 3, parent=common[-1], tag="l")
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     accept_all(chain, [*common, *short, *long[:2]])
     update = chain.accept_block(long[2], now_ms=NOW_MS)
     assert update.disconnected == tuple(short)
@@ -148,7 +148,7 @@ def test_any_order_of_arrival_ends_at_the_same_place(builder: ChainBuilder, seed
     right += builder.mine_many(4, parent=right[-1])
     blocks = [*trunk, *left, *right]
     random.Random(seed).shuffle(blocks)
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     waiting = blocks
     while waiting:
         later = []
@@ -161,14 +161,14 @@ def test_any_order_of_arrival_ends_at_the_same_place(builder: ChainBuilder, seed
         waiting = later
     assert chain.tree.tip.hash == right[-1].hash
     clean = MemoryStore.open()
-    accept_all(ChainState.open(clean, builder.genesis), [*trunk[:3], *right])
+    accept_all(ActiveChain.open(clean, builder.genesis), [*trunk[:3], *right])
     assert contents(chain.store) == contents(clean)
 
 
 def test_an_invalid_block_in_a_better_chain_is_refused_and_the_tip_stays(
     store: Store, builder: ChainBuilder
 ) -> None:
-    chain = ChainState.open(store, builder.genesis)
+    chain = ActiveChain.open(store, builder.genesis)
     good = builder.mine()
     accept_all(chain, [good])
     bad = builder.forge(state_root=bytes(32))
@@ -186,16 +186,16 @@ def test_an_invalid_block_in_a_better_chain_is_refused_and_the_tip_stays(
 def test_a_refused_block_stays_refused_after_a_restart(tmp_path: Path, builder: ChainBuilder) -> None:
     bad = builder.forge(state_root=bytes(32))
     with LmdbStore.open(tmp_path / "store") as store:
-        assert ChainState.open(store, builder.genesis).accept_block(bad, now_ms=NOW_MS).refused
+        assert ActiveChain.open(store, builder.genesis).accept_block(bad, now_ms=NOW_MS).refused
     with LmdbStore.open(tmp_path / "store") as store:
-        chain = ChainState.open(store, builder.genesis)
+        chain = ActiveChain.open(store, builder.genesis)
         assert chain.tree.nodes[bad.hash].invalid
         assert chain.tree.tip.height == 0
 
 
 @pytest.mark.slow
 def test_a_body_of_another_block_says_nothing_about_the_header(builder: ChainBuilder) -> None:
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     block = builder.forge([builder.statement(SUBMITTER, Cancel(note="right"))])
     wrong = Block(block.sealed, Body((builder.statement(SUBMITTER, Cancel(note="wrong"), sequence=0),)))
     with pytest.raises(RuleViolation) as caught:
@@ -209,10 +209,10 @@ def test_restarts_where_it_was(tmp_path: Path, builder: ChainBuilder) -> None:
     blocks = busy_blocks(builder, 6)
     side = builder.mine(parent=blocks[2], time_ms=blocks[2].header.time_ms + 12_000)
     with LmdbStore.open(tmp_path / "store") as store:
-        accept_all(ChainState.open(store, builder.genesis), [*blocks, side])
+        accept_all(ActiveChain.open(store, builder.genesis), [*blocks, side])
         before = contents(store)
     with LmdbStore.open(tmp_path / "store") as store:
-        chain = ChainState.open(store, builder.genesis)
+        chain = ActiveChain.open(store, builder.genesis)
         assert chain.tree.tip.hash == blocks[-1].hash
         assert [node.hash for node in chain.tree.active[1:]] == [block.hash for block in blocks]
         assert contents(store) == before
@@ -220,13 +220,13 @@ def test_restarts_where_it_was(tmp_path: Path, builder: ChainBuilder) -> None:
 
 
 def test_a_store_of_another_network_is_refused(store: Store, builder: ChainBuilder) -> None:
-    ChainState.open(store, builder.genesis)
+    ActiveChain.open(store, builder.genesis)
     with pytest.raises(ChainMismatch, match=builder.network_id.hex()):
-        ChainState.open(store, make_genesis(name="another"))
+        ActiveChain.open(store, make_genesis(name="another"))
 
 
 def test_nothing_is_reorganised_below_a_checkpoint_that_administrators_made(builder: ChainBuilder) -> None:
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     trunk = builder.mine_many(3)
     vouched = Checkpoint(height=2, block_hash=trunk[1].hash)
     trunk.append(builder.mine([builder.statement(ADMIN, vouched)]))
@@ -242,11 +242,11 @@ def test_nothing_is_reorganised_below_a_checkpoint_that_administrators_made(buil
     assert chain.tree.tip.hash == above[-1].hash, (
         "the reorganisation took the checkpoint's block off, not its force"
     )
-    assert ChainState.open(chain.store, builder.genesis).checkpoint_height == 2
+    assert ActiveChain.open(chain.store, builder.genesis).checkpoint_height == 2
 
 
 def test_nothing_is_reorganised_deeper_than_the_operator_allows(builder: ChainBuilder) -> None:
-    chain = ChainState.open(MemoryStore.open(), builder.genesis, ChainPolicy(max_reorg=2))
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis, ChainPolicy(max_reorg=2))
     trunk = builder.mine_many(5)
     accept_all(chain, trunk)
     deep = [builder.mine(parent=trunk[1], time_ms=trunk[1].header.time_ms + 11_000)]
@@ -258,7 +258,7 @@ def test_nothing_is_reorganised_deeper_than_the_operator_allows(builder: ChainBu
 
 def test_a_pinned_block_keeps_other_chains_out(builder: ChainBuilder) -> None:
     block, other = builder.forge(), builder.forge(time_ms=builder.genesis.time_ms + 12_000)
-    chain = ChainState.open(MemoryStore.open(), builder.genesis, ChainPolicy(pinned={1: block.hash}))
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis, ChainPolicy(pinned={1: block.hash}))
     with pytest.raises(RuleViolation) as caught:
         chain.accept_block(other, now_ms=NOW_MS)
     assert caught.value.code == "below-checkpoint"
@@ -266,7 +266,7 @@ def test_a_pinned_block_keeps_other_chains_out(builder: ChainBuilder) -> None:
 
 
 def test_a_block_from_the_future_is_temporary(builder: ChainBuilder) -> None:
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     block = builder.forge()
     early = block.header.time_ms - builder.params.future_limit_ms - 1
     with pytest.raises(Temporary) as caught:
@@ -278,7 +278,7 @@ def test_a_block_from_the_future_is_temporary(builder: ChainBuilder) -> None:
 def test_a_template_becomes_a_valid_block_without_what_the_rules_refuse(
     store: Store, builder: ChainBuilder
 ) -> None:
-    chain = ChainState.open(store, builder.genesis)
+    chain = ActiveChain.open(store, builder.genesis)
     good = builder.statement(SUBMITTER, Cancel(note="good"))
     stranger = builder.statement(STRANGER, Cancel(note="no role"))
     template = chain.make_template([good, stranger], producer=PRODUCER.public, now_ms=NOW_MS)
@@ -289,7 +289,7 @@ def test_a_template_becomes_a_valid_block_without_what_the_rules_refuse(
 
 
 def test_a_key_without_the_role_gets_no_template(builder: ChainBuilder) -> None:
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     with pytest.raises(RuleViolation) as caught:
         chain.make_template([], producer=STRANGER.public, now_ms=NOW_MS)
     assert caught.value.code == "unauthorized-producer"
@@ -323,17 +323,17 @@ def test_a_crash_at_any_store_operation_of_a_reorganisation_leaves_a_chain_that_
     long = busy_blocks(builder, 2, parent=common[-1], tag="l")
     blocks = [*common, *short, *long]
     clean = MemoryStore.open()
-    accept_all(ChainState.open(clean, builder.genesis), [*common, *long])
+    accept_all(ActiveChain.open(clean, builder.genesis), [*common, *long])
     wanted = contents(clean)
 
     def work(store: MemoryStore) -> None:
-        accept_all(ChainState.open(store, builder.genesis), blocks)
+        accept_all(ActiveChain.open(store, builder.genesis), blocks)
 
     number = 0
     while True:
         number += 7
         store = run_until_operation(number, work)
-        chain = ChainState.open(store, builder.genesis)
+        chain = ActiveChain.open(store, builder.genesis)
         finished = chain.tree.tip.hash == long[-1].hash
         for block in blocks:
             try:

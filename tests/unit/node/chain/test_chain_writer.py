@@ -14,8 +14,8 @@ from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.payloads import Cancel, Checkpoint, RoleApproval
 from facechain.consensus.statement import Statement
 from facechain.node.chain import active_chain as chainstate
-from facechain.node.chain.active_chain import ChainState
-from facechain.node.chain.chain_writer import ChainRunner, StorePaused
+from facechain.node.chain.active_chain import ActiveChain
+from facechain.node.chain.chain_writer import ChainWriter, StorePaused
 from facechain.node.chain.tip_change_types import ChainUpdate
 from facechain.node.store.errors import StoreFull
 from facechain.node.store.memory import MemoryStore, Operation
@@ -63,9 +63,9 @@ def disk() -> FaultyDisk:
 
 
 @pytest.fixture
-async def runner(builder: ChainBuilder, disk: FaultyDisk) -> AsyncIterator[ChainRunner]:
+async def runner(builder: ChainBuilder, disk: FaultyDisk) -> AsyncIterator[ChainWriter]:
     store = MemoryStore.open(on_operation=disk)
-    async with ChainRunner.open(ChainState.open(store, builder.genesis), lambda: NOW_MS) as started:
+    async with ChainWriter.open(ActiveChain.open(store, builder.genesis), lambda: NOW_MS) as started:
         yield started
 
 
@@ -73,7 +73,7 @@ def nobody(_block: Block) -> None:
     """Relay to nobody."""
 
 
-def works(runner: ChainRunner) -> bool:
+def works(runner: ChainWriter) -> bool:
     return runner.trouble is None
 
 
@@ -82,7 +82,7 @@ def notes(builder: ChainBuilder, count: int) -> list[Statement]:
 
 
 async def test_blocks_that_come_together_are_one_transaction(
-    builder: ChainBuilder, runner: ChainRunner, disk: FaultyDisk
+    builder: ChainBuilder, runner: ChainWriter, disk: FaultyDisk
 ) -> None:
     blocks = builder.mine_many(20)
     before = disk.commits
@@ -93,7 +93,7 @@ async def test_blocks_that_come_together_are_one_transaction(
 
 
 async def test_a_full_disk_is_told_and_work_goes_on_when_there_is_room(
-    builder: ChainBuilder, runner: ChainRunner, disk: FaultyDisk, caplog: pytest.LogCaptureFixture
+    builder: ChainBuilder, runner: ChainWriter, disk: FaultyDisk, caplog: pytest.LogCaptureFixture
 ) -> None:
     statements = notes(builder, 2)
     block = builder.mine(statements[:1])
@@ -116,7 +116,7 @@ async def test_a_full_disk_is_told_and_work_goes_on_when_there_is_room(
 
 
 async def test_what_was_connected_before_the_disk_was_full_is_followed(
-    builder: ChainBuilder, runner: ChainRunner, disk: FaultyDisk, monkeypatch: pytest.MonkeyPatch
+    builder: ChainBuilder, runner: ChainWriter, disk: FaultyDisk, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(chainstate, "GROUP_BLOCKS_MAX", 3)
     statements = notes(builder, 6)
@@ -136,7 +136,7 @@ async def test_what_was_connected_before_the_disk_was_full_is_followed(
 
 
 async def test_a_mempool_that_could_not_follow_does_so_later(
-    builder: ChainBuilder, runner: ChainRunner, disk: FaultyDisk
+    builder: ChainBuilder, runner: ChainWriter, disk: FaultyDisk
 ) -> None:
     statements = notes(builder, 3)
     block = builder.mine(statements[:2])
@@ -157,7 +157,7 @@ async def test_a_mempool_that_could_not_follow_does_so_later(
 
 
 async def test_a_listener_that_fails_keeps_nobody_else_from_hearing(
-    builder: ChainBuilder, runner: ChainRunner
+    builder: ChainBuilder, runner: ChainWriter
 ) -> None:
     told: list[ChainUpdate] = []
 
@@ -172,7 +172,7 @@ async def test_a_listener_that_fails_keeps_nobody_else_from_hearing(
 
 
 async def test_programs_may_set_a_listener_beside_those_that_subscribed(
-    builder: ChainBuilder, runner: ChainRunner
+    builder: ChainBuilder, runner: ChainWriter
 ) -> None:
     told: list[str] = []
     runner.blocks_taken.subscribe(lambda: told.append("subscribed"))
@@ -186,7 +186,7 @@ async def test_programs_may_set_a_listener_beside_those_that_subscribed(
 
 
 async def test_a_change_is_finished_when_its_caller_is_cancelled(
-    builder: ChainBuilder, runner: ChainRunner, disk: FaultyDisk
+    builder: ChainBuilder, runner: ChainWriter, disk: FaultyDisk
 ) -> None:
     block = builder.mine(notes(builder, 1))
     disk.waiting.clear()
@@ -209,7 +209,7 @@ async def test_leaving_waits_for_changes_whose_callers_are_gone(
 ) -> None:
     store = MemoryStore.open(on_operation=disk)
     block = builder.mine()
-    async with ChainRunner.open(ChainState.open(store, builder.genesis), lambda: NOW_MS) as runner:
+    async with ChainWriter.open(ActiveChain.open(store, builder.genesis), lambda: NOW_MS) as runner:
         disk.waiting.clear()
         disk.open.clear()
         caller = asyncio.create_task(runner.add_blocks([block], nobody))
@@ -220,7 +220,7 @@ async def test_leaving_waits_for_changes_whose_callers_are_gone(
 
 
 async def test_a_bad_block_of_an_earlier_call_is_named_when_it_is_found_out(
-    builder: ChainBuilder, runner: ChainRunner
+    builder: ChainBuilder, runner: ChainWriter
 ) -> None:
     first = builder.mine()
     bad = builder.forge(state_root=bytes(32))
@@ -233,7 +233,7 @@ async def test_a_bad_block_of_an_earlier_call_is_named_when_it_is_found_out(
 
 
 async def test_a_wrong_body_in_a_group_keeps_no_other_block_out(
-    builder: ChainBuilder, runner: ChainRunner
+    builder: ChainBuilder, runner: ChainWriter
 ) -> None:
     one, other = notes(builder, 1)[0], builder.statement(SUBMITTER, Cancel(note="other"), sequence=0)
     first = builder.mine()
@@ -247,7 +247,7 @@ async def test_a_wrong_body_in_a_group_keeps_no_other_block_out(
 
 @pytest.mark.parametrize("seed", range(5))
 async def test_statements_of_one_author_in_any_order_all_come_in(
-    builder: ChainBuilder, runner: ChainRunner, seed: int
+    builder: ChainBuilder, runner: ChainWriter, seed: int
 ) -> None:
     statements = notes(builder, 60)
     shuffled = random.Random(seed).sample(statements, len(statements))
@@ -259,7 +259,7 @@ async def test_statements_of_one_author_in_any_order_all_come_in(
 
 
 async def test_an_orphan_comes_in_when_a_block_brings_what_it_follows(
-    builder: ChainBuilder, runner: ChainRunner
+    builder: ChainBuilder, runner: ChainWriter
 ) -> None:
     statements = notes(builder, 3)
     told: list[Statement] = []
@@ -271,7 +271,7 @@ async def test_an_orphan_comes_in_when_a_block_brings_what_it_follows(
 
 
 async def test_an_orphan_comes_in_when_a_submitter_brings_what_it_follows(
-    builder: ChainBuilder, runner: ChainRunner
+    builder: ChainBuilder, runner: ChainWriter
 ) -> None:
     statements = notes(builder, 3)
     await runner.relay(statements[1:])
@@ -280,7 +280,7 @@ async def test_an_orphan_comes_in_when_a_submitter_brings_what_it_follows(
 
 
 async def test_a_statement_that_names_one_on_its_way_waits_for_it(
-    builder: ChainBuilder, runner: ChainRunner
+    builder: ChainBuilder, runner: ChainWriter
 ) -> None:
     proposal = builder.statement(ADMIN, grant(Role.SUBMITTER, STRANGER))
     stage = builder.statement(SUBMITTER, make_stage())
@@ -292,7 +292,7 @@ async def test_a_statement_that_names_one_on_its_way_waits_for_it(
 
 
 async def test_statements_of_keys_without_a_role_or_signature_are_not_kept(
-    builder: ChainBuilder, runner: ChainRunner
+    builder: ChainBuilder, runner: ChainWriter
 ) -> None:
     stranger = builder.statement(STRANGER, Cancel(note="nobody"), sequence=1)
     signed = builder.statement(SUBMITTER, Cancel(note="true"), sequence=1)
@@ -311,16 +311,16 @@ async def test_votes_that_peers_brought_hold_a_node_after_a_restart(disk: Faulty
     block = builder.mine()
     place = Checkpoint(height=1, block_hash=block.hash)
     votes = [builder.statement(key, place) for key in administrators]
-    async with ChainRunner.open(ChainState.open(store, builder.genesis), lambda: NOW_MS) as runner:
+    async with ChainWriter.open(ActiveChain.open(store, builder.genesis), lambda: NOW_MS) as runner:
         await runner.add_blocks([block], nobody)
         await runner.relay(votes)
         assert runner.chain.votes.final == (1, block.hash)
-    async with ChainRunner.open(ChainState.open(store.reopen(), builder.genesis), lambda: NOW_MS) as again:
+    async with ChainWriter.open(ActiveChain.open(store.reopen(), builder.genesis), lambda: NOW_MS) as again:
         assert again.chain.votes.final == (1, block.hash)
 
 
 async def test_a_vote_is_heeded_and_passed_on_though_the_disk_is_full(
-    builder: ChainBuilder, runner: ChainRunner, disk: FaultyDisk
+    builder: ChainBuilder, runner: ChainWriter, disk: FaultyDisk
 ) -> None:
     block = builder.mine()
     await runner.add_blocks([block], nobody)
@@ -332,7 +332,7 @@ async def test_a_vote_is_heeded_and_passed_on_though_the_disk_is_full(
 
 
 async def test_trouble_is_told_once_and_new_work_waits_for_its_end(
-    builder: ChainBuilder, runner: ChainRunner, disk: FaultyDisk
+    builder: ChainBuilder, runner: ChainWriter, disk: FaultyDisk
 ) -> None:
     told: list[bool] = []
     runner.trouble_changed.subscribe(lambda: told.append(works(runner)))
@@ -356,7 +356,7 @@ async def test_trouble_is_told_once_and_new_work_waits_for_its_end(
 
 
 async def test_a_full_disk_is_told_although_all_that_it_kept_back_was_a_refusal(
-    builder: ChainBuilder, runner: ChainRunner, disk: FaultyDisk
+    builder: ChainBuilder, runner: ChainWriter, disk: FaultyDisk
 ) -> None:
     bad = builder.forge(state_root=bytes(32))
     disk.full = True
@@ -368,7 +368,7 @@ async def test_a_full_disk_is_told_although_all_that_it_kept_back_was_a_refusal(
     assert runner.trouble is None
 
 
-async def test_the_probe_leaves_nothing(runner: ChainRunner, disk: FaultyDisk, builder: ChainBuilder) -> None:
+async def test_the_probe_leaves_nothing(runner: ChainWriter, disk: FaultyDisk, builder: ChainBuilder) -> None:
     disk.full = True
     with pytest.raises(StoreFull):
         await runner.submit(notes(builder, 1))

@@ -11,7 +11,7 @@ from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block
 from facechain.consensus.payloads import Checkpoint
 from facechain.consensus.statement import Statement
-from facechain.node.chain.active_chain import ChainPolicy, ChainState
+from facechain.node.chain.active_chain import ActiveChain, ChainPolicy
 from facechain.node.chain.checkpoint_votes import VOTES_EACH
 from facechain.node.maintenance.rollback import roll_back_store
 from facechain.node.store.memory import MemoryStore
@@ -37,14 +37,14 @@ class Parted:
     votes: Sequence[Statement]
 
 
-def take(chain: ChainState, votes: Iterable[Statement]) -> list[Statement]:
+def take(chain: ActiveChain, votes: Iterable[Statement]) -> list[Statement]:
     """Give a chain votes that peers brought; return those that it took."""
     fresh = chain.votes.select(votes)
     chain.take_votes(fresh)
     return fresh
 
 
-def called_to(chain: ChainState) -> bytes | None:
+def called_to(chain: ActiveChain) -> bytes | None:
     return None if chain.call is None else chain.call.block_hash
 
 
@@ -63,8 +63,8 @@ def part(signers: Sequence[LedgerKey], *, sealed: bool = True) -> Parted:
     return Parted(trunk=trunk, light=light, heavy=heavy, votes=votes)
 
 
-def chain_with(*blocks: Sequence[Block], store: MemoryStore | None = None, **policy: int) -> ChainState:
-    chain = ChainState.open(store or MemoryStore.open(), GENESIS, ChainPolicy(**policy))
+def chain_with(*blocks: Sequence[Block], store: MemoryStore | None = None, **policy: int) -> ActiveChain:
+    chain = ActiveChain.open(store or MemoryStore.open(), GENESIS, ChainPolicy(**policy))
     for part_of_it in blocks:
         for block in part_of_it:
             chain.accept_block(block, now_ms=NOW_MS)

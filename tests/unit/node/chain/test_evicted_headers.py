@@ -10,7 +10,7 @@ from facechain.consensus.base.errors import RuleViolation, Temporary
 from facechain.consensus.block import Block
 from facechain.consensus.header_tree_node import StoredHeaderNode
 from facechain.node.chain import evicted_headers, header_load
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.tip_change_types import InvalidBlock
 from facechain.node.maintenance.verify import Level, VerifyReport, verify_reader
 from facechain.node.store.memory import MemoryStore
@@ -30,13 +30,13 @@ def builder(monkeypatch: pytest.MonkeyPatch) -> ChainBuilder:
     return ChainBuilder(make_genesis())
 
 
-def opened(store: MemoryStore, builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch) -> ChainState:
+def opened(store: MemoryStore, builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch) -> ActiveChain:
     with monkeypatch.context() as patch:
         patch.setattr(evicted_headers, "HEADERS_KEPT", KEPT)
-        return ChainState.open(store, builder.genesis)
+        return ActiveChain.open(store, builder.genesis)
 
 
-def give(chain: ChainState, builder: ChainBuilder, block: Block) -> None:
+def give(chain: ActiveChain, builder: ChainBuilder, block: Block) -> None:
     """Hand over a block, and first those below it that are not known, as a peer does."""
     try:
         chain.accept_block(block, now_ms=NOW_MS)
@@ -50,7 +50,7 @@ def late(builder: ChainBuilder, parent: Block, by_ms: int = 1) -> Block:
     return builder.mine(parent=parent, time_ms=parent.header.time_ms + builder.params.spacing_ms + by_ms)
 
 
-def same(few: ChainState, every: ChainState) -> None:
+def same(few: ActiveChain, every: ActiveChain) -> None:
     """Compare all that the two trees say of the active chain."""
     ours, theirs = few.tree, every.tree
     assert ours.tip.hash == theirs.tip.hash
@@ -73,7 +73,7 @@ def test_forks_at_any_depth_and_restarts_change_nothing(
 ) -> None:
     rng = random.Random(seed)
     store = MemoryStore.open()
-    every, few = ChainState.open(MemoryStore.open(), builder.genesis), opened(store, builder, monkeypatch)
+    every, few = ActiveChain.open(MemoryStore.open(), builder.genesis), opened(store, builder, monkeypatch)
     deepest = first = 0
     for _ in range(12):
         line = every.tree.active
@@ -150,7 +150,7 @@ def test_a_store_without_marks_is_read_once_and_marked(
     builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     store = MemoryStore.open()
-    every = ChainState.open(store, builder.genesis)
+    every = ActiveChain.open(store, builder.genesis)
     for block in builder.mine_many(31):
         every.accept_block(block, now_ms=NOW_MS)
     few = opened(store, builder, monkeypatch)

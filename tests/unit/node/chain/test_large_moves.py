@@ -6,7 +6,7 @@ import pytest
 
 from facechain.consensus.block import Block
 from facechain.node.chain import reorg_execution
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.store.errors import StoreFull
 from facechain.node.store.memory import MemoryStore
 from facechain.node.store.schema import BUCKETS
@@ -35,7 +35,7 @@ def branch(builder: ChainBuilder, count: int, name: str) -> list[Block]:
     return blocks[1:]
 
 
-def accept_all(chain: ChainState, blocks: list[Block]) -> None:
+def accept_all(chain: ActiveChain, blocks: list[Block]) -> None:
     for block in blocks:
         chain.accept_block(block, now_ms=NOW_MS)
 
@@ -47,7 +47,7 @@ def contents(store: MemoryStore) -> dict[str, dict[bytes, bytes]]:
 
 def test_steps_add_up_to_one_move(builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch) -> None:
     short, long = branch(builder, 2, "short"), branch(builder, 3, "long")
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     accept_all(chain, [*short, *long[:2]])
     settled = []
     settle = chain.settle
@@ -56,7 +56,7 @@ def test_steps_add_up_to_one_move(builder: ChainBuilder, monkeypatch: pytest.Mon
     assert settled == [short[0].hash, builder.genesis_block.hash, *(block.hash for block in long)]
     assert (update.disconnected, update.connected) == (tuple(short), tuple(long))
     monkeypatch.undo()
-    whole = ChainState.open(MemoryStore.open(), builder.genesis)
+    whole = ActiveChain.open(MemoryStore.open(), builder.genesis)
     accept_all(whole, [*short, *long])
     assert contents(chain.store) == contents(whole.store)
 
@@ -68,7 +68,7 @@ def test_a_move_that_was_broken_off_ends_when_the_store_is_opened(
     monkeypatch.setattr("facechain.node.chain.active_chain.MOVE_BYTES_MAX", 0)
     short, long = branch(builder, 2, "short"), branch(builder, 3, "long")
     store = MemoryStore.open()
-    chain = ChainState.open(store, builder.genesis)
+    chain = ActiveChain.open(store, builder.genesis)
     accept_all(chain, [*short, *long[:2]])
     execute, left = chain.execute, steps
 
@@ -82,7 +82,7 @@ def test_a_move_that_was_broken_off_ends_when_the_store_is_opened(
     monkeypatch.setattr(chain, "execute", execute_some)
     with pytest.raises(StoreFull):
         chain.accept_block(long[2], now_ms=NOW_MS)
-    assert ChainState.open(store.reopen(), builder.genesis).tree.tip.hash == long[2].hash
+    assert ActiveChain.open(store.reopen(), builder.genesis).tree.tip.hash == long[2].hash
 
 
 def test_an_invalid_block_half_way_leads_back(builder: ChainBuilder) -> None:
@@ -94,7 +94,7 @@ def test_an_invalid_block_half_way_leads_back(builder: ChainBuilder) -> None:
         time_ms = parent.time_ms + builder.params.spacing_ms
         changes = {"height": parent.height + 1, "previous": above[-1].hash}
         above.append(builder.forge(parent=good[0], time_ms=time_ms, **changes))
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     accept_all(chain, [*short, *good, *above[:-1]])
     update = chain.accept_block(above[-1], now_ms=NOW_MS)
     assert [block_hash for block_hash, _ in update.refused] == [bad.hash]

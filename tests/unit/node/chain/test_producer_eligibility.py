@@ -6,7 +6,7 @@ import pytest
 
 from facechain.consensus.base.errors import RuleViolation
 from facechain.consensus.enums_and_permissions import Role
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.store.memory import MemoryStore
 from support.chain import ADMIN, PRODUCER, ChainBuilder, keys, make_genesis
 from support.light import active_blocks, authority_story
@@ -17,8 +17,8 @@ from support.strangers import strangers_line
 NOW_MS = 10**14
 
 
-def open_chain(builder: ChainBuilder) -> ChainState:
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+def open_chain(builder: ChainBuilder) -> ActiveChain:
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     for block in active_blocks(builder):
         chain.accept_block(block, now_ms=NOW_MS)
     return chain
@@ -90,7 +90,7 @@ def test_headers_that_came_before_their_parents_are_judged_when_those_are_connec
     builder = ChainBuilder(make_genesis())
     honest = builder.mine_many(4)
     branch = strangers_line(builder, honest[1], 6)
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     for block in (*honest, *branch):
         chain.accept_header(block.sealed, now_ms=NOW_MS)
     assert chain.tree.best_header.hash == branch[-1].hash
@@ -109,7 +109,7 @@ def test_stored_headers_of_strangers_are_judged_when_the_store_is_opened() -> No
     honest = builder.mine_many(2)
     branch = strangers_line(builder, honest[0], 4)
     store = MemoryStore.open()
-    chain = ChainState.open(store, builder.genesis)
+    chain = ActiveChain.open(store, builder.genesis)
     for block in (*honest, *branch[:3]):
         chain.accept_header(block.sealed, now_ms=NOW_MS)
     chain.accept_body(branch[2])
@@ -118,7 +118,7 @@ def test_stored_headers_of_strangers_are_judged_when_the_store_is_opened() -> No
     for block in honest:
         chain.accept_block(block, now_ms=NOW_MS)
     assert chain.tree.best_header is chain.tree.tip
-    again = ChainState.open(store.reopen(), builder.genesis)
+    again = ActiveChain.open(store.reopen(), builder.genesis)
     assert again.tree.nodes[branch[2].hash].invalid
     assert again.tree.best_header is again.tree.tip
     assert again.tree.tip.hash == honest[-1].hash

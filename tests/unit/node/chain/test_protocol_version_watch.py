@@ -10,7 +10,7 @@ import pytest
 from facechain.consensus.payloads import ProtocolUpgrade
 from facechain.consensus.upgrade import UpgradeNeeded
 from facechain.node.chain import protocol_version_watch
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.protocol_version_watch import VersionWatch
 from facechain.node.store.memory import MemoryStore
 from support.chain import ADMIN, PRODUCER, ChainBuilder, keys, make_genesis
@@ -24,9 +24,9 @@ def builder() -> ChainBuilder:
     return ChainBuilder(make_genesis(producers=(PRODUCER, OTHER), spacing_ms=100, heartbeat_ms=0))
 
 
-def stopped(builder: ChainBuilder) -> ChainState:
+def stopped(builder: ChainBuilder) -> ActiveChain:
     """Return a chain whose next block would have version 7."""
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     asked = builder.statement(ADMIN, ProtocolUpgrade(version=7, activation_height=3))
     for block in (builder.mine(), builder.mine([asked])):
         chain.accept_block(block, now_ms=NOW_MS)

@@ -14,7 +14,7 @@ from facechain.consensus.base.kv import Bucket
 from facechain.consensus.block import Block
 from facechain.consensus.payloads import ProtocolUpgrade
 from facechain.consensus.state import record_index
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.index import chain_index
 from facechain.node.proofs.absence import AbsenceProver, AbsenceUnprovable
 from facechain.node.proofs.checkpoint_chain import LinkProver
@@ -34,13 +34,13 @@ def _small(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rules, "MAX_RUN_ROWS", 60)
 
 
-def start(version: int = 2) -> tuple[ChainBuilder, ChainState]:
+def start(version: int = 2) -> tuple[ChainBuilder, ActiveChain]:
     builder = ChainBuilder(make_genesis(version=version))
-    return builder, ChainState.open(MemoryStore.open(), builder.genesis)
+    return builder, ActiveChain.open(MemoryStore.open(), builder.genesis)
 
 
 def mine_batch(
-    builder: ChainBuilder, chain: ChainState, count: int, name: str, parent: Block | None = None
+    builder: ChainBuilder, chain: ActiveChain, count: int, name: str, parent: Block | None = None
 ) -> Block:
     """Add a block with so many records, which the node takes: its state root is that of the builder."""
     payload, header = make_batch(count, name=name)
@@ -54,19 +54,19 @@ def mine_batch(
 
 
 def extend(
-    builder: ChainBuilder, chain: ChainState, counts: Sequence[int], *, name: str = "a"
+    builder: ChainBuilder, chain: ActiveChain, counts: Sequence[int], *, name: str = "a"
 ) -> list[Block]:
     made = [mine_batch(builder, chain, count, f"{name} {number}") for number, count in enumerate(counts)]
     assert chain.tree.tip.hash == builder.tip.hash
     return made
 
 
-def stored(chain: ChainState) -> dict[str, list[tuple[bytes, bytes]]]:
+def stored(chain: ActiveChain) -> dict[str, list[tuple[bytes, bytes]]]:
     with chain.store.read() as reader:
         return {bucket.value: list(reader.scan(bucket.value)) for bucket in Bucket}
 
 
-def prove(chain: ChainState, pixel_hash: bytes, trees: RunTrees | None = None) -> AbsenceFile:
+def prove(chain: ActiveChain, pixel_hash: bytes, trees: RunTrees | None = None) -> AbsenceFile:
     with chain.snapshot() as reader:
         data = AbsenceProver(LinkProver()).prove(reader, trees or chain.trees, pixel_hash)
     file = AbsenceFile.decode(data)
@@ -74,7 +74,7 @@ def prove(chain: ChainState, pixel_hash: bytes, trees: RunTrees | None = None) -
     return file
 
 
-def verdict(chain: ChainState, file: AbsenceFile) -> Result:
+def verdict(chain: ActiveChain, file: AbsenceFile) -> Result:
     own = TrustAnchors(network_id=chain.network_id, block=file.anchor.hash)
     return judge_absence(file, own, pixel_hash=file.pixel_hash).result
 
@@ -82,7 +82,7 @@ def verdict(chain: ChainState, file: AbsenceFile) -> Result:
 def test_a_node_merges_as_the_rules_say_and_goes_on_after_a_restart() -> None:
     builder, chain = start()
     extend(builder, chain, COUNTS)
-    again = ChainState.open(chain.store, builder.genesis)
+    again = ActiveChain.open(chain.store, builder.genesis)
     extend(builder, again, (2, 1, 1), name="b")
     with again.store.read() as reader:
         runs = record_index(reader).runs()

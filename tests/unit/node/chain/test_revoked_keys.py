@@ -11,8 +11,8 @@ from facechain.consensus.base.errors import RuleViolation
 from facechain.consensus.block import Block
 from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.payloads import Cancel, Checkpoint
-from facechain.node.chain.active_chain import ChainPolicy, ChainState
-from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.chain.active_chain import ActiveChain, ChainPolicy
+from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.store.memory import MemoryStore
 from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder, keys, make_genesis
 from support.statements import revoke
@@ -35,8 +35,8 @@ def nobody(_block: Block) -> None:
 async def test_what_waits_when_its_author_is_revoked_never_gets_in(builder: ChainBuilder) -> None:
     late = [builder.statement(SUBMITTER, Cancel(note=str(number))) for number in range(2)]
     revocation = builder.statement(ADMIN, revoke(Role.SUBMITTER, SUBMITTER, suspect_since=1))
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
-    async with ChainRunner.open(chain, lambda: NOW_MS) as runner:
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
+    async with ChainWriter.open(chain, lambda: NOW_MS) as runner:
         assert all(answer.queued for answer in await runner.submit(late))
         # Another producer seals the revocation without the statements that wait here.
         await runner.add_blocks([builder.mine([revocation])], nobody)
@@ -58,7 +58,7 @@ async def test_the_revoking_block_itself_may_hold_what_waited(builder: ChainBuil
     late = builder.statement(SUBMITTER, Cancel(note="in time"))
     revocation = builder.statement(ADMIN, revoke(Role.SUBMITTER, SUBMITTER))
     block = builder.mine([revocation, late])
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     assert chain.accept_block(block, now_ms=NOW_MS).connected == (block,)
 
 
@@ -76,7 +76,7 @@ def branches(builder: ChainBuilder) -> tuple[list[Block], list[Block], Block]:
     return trunk, rogue, vouching
 
 
-def tip_after(chain: ChainState, blocks: Sequence[Block]) -> bytes:
+def tip_after(chain: ActiveChain, blocks: Sequence[Block]) -> bytes:
     for block in blocks:
         chain.accept_block(block, now_ms=NOW_MS)
     return chain.tree.tip.hash
@@ -84,22 +84,22 @@ def tip_after(chain: ChainState, blocks: Sequence[Block]) -> bytes:
 
 def test_work_alone_would_let_a_revoked_key_rewrite_its_revocation(builder: ChainBuilder) -> None:
     trunk, rogue, _ = branches(builder)
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     assert tip_after(chain, [*trunk, *rogue]) == rogue[-1].hash
 
 
 def test_a_checkpoint_keeps_a_revoked_key_from_forking_below_its_revocation(builder: ChainBuilder) -> None:
     trunk, rogue, vouching = branches(builder)
     store = MemoryStore.open()
-    chain = ChainState.open(store, builder.genesis)
+    chain = ActiveChain.open(store, builder.genesis)
     assert tip_after(chain, [*trunk, vouching, *rogue]) == vouching.hash
-    again = ChainState.open(store, builder.genesis)
+    again = ActiveChain.open(store, builder.genesis)
     assert tip_after(again, rogue) == vouching.hash
 
 
 def test_max_reorg_keeps_a_revoked_key_from_forking_below_its_revocation(builder: ChainBuilder) -> None:
     trunk, rogue, _ = branches(builder)
-    chain = ChainState.open(MemoryStore.open(), builder.genesis, ChainPolicy(max_reorg=MARGIN))
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis, ChainPolicy(max_reorg=MARGIN))
     assert tip_after(chain, [*trunk, *rogue]) == trunk[-1].hash
     for block, following in itertools.pairwise(trunk):
         assert following.header.previous == block.hash
@@ -107,7 +107,7 @@ def test_max_reorg_keeps_a_revoked_key_from_forking_below_its_revocation(builder
 
 def test_a_revoked_key_seals_nothing_above_its_revocation(builder: ChainBuilder) -> None:
     trunk, _, _ = branches(builder)
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     tip_after(chain, trunk)
     forged = builder.forge(parent=trunk[-1], key=ROGUE)
     with pytest.raises(RuleViolation, match="producer") as caught:

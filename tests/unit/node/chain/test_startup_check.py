@@ -10,7 +10,7 @@ import pytest
 
 from facechain.consensus.base.kv import Bucket
 from facechain.node.chain import startup_check
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.startup_check import StoreUnsound
 from facechain.node.index.chain_index import HEADER_FLAG_INVALID, TIP_KEY
 from facechain.node.maintenance.prune import prune
@@ -32,7 +32,7 @@ def whole(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, StoredChain]:
     return folder, fill_store(folder)
 
 
-def opened(rows: Rows, stored: StoredChain) -> ChainState:
+def opened(rows: Rows, stored: StoredChain) -> ActiveChain:
     """Open a chain on a store that holds exactly these rows."""
     store = MemoryStore.open()
 
@@ -41,7 +41,7 @@ def opened(rows: Rows, stored: StoredChain) -> ChainState:
             writer.put_many(table, items.items())
 
     store.transact(fill)
-    return ChainState.open(store, stored.builder.genesis)
+    return ActiveChain.open(store, stored.builder.genesis)
 
 
 def drop(table: str, key: Callable[[StoredChain], bytes]) -> Damage:
@@ -300,7 +300,7 @@ def test_damage_on_disk_is_found_as_well(whole: tuple[Path, StoredChain], tmp_pa
     folder, stored = whole
     shutil.copytree(folder, tmp_path / "store")
     with LmdbStore.open(tmp_path / "store") as store:
-        ChainState.open(store, stored.builder.genesis)
+        ActiveChain.open(store, stored.builder.genesis)
         store.transact(lambda writer: writer.delete(Table.UNDO, stored.active[-1].hash))
         with pytest.raises(StoreUnsound, match="table 'undo'"):
-            ChainState.open(store, stored.builder.genesis)
+            ActiveChain.open(store, stored.builder.genesis)

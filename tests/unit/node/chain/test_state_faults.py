@@ -10,7 +10,7 @@ import pytest
 from facechain.consensus.block import Block, SealedHeader
 from facechain.consensus.payloads import Cancel
 from facechain.node.chain import active_chain as chainstate
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.run_coroutines_inline import run_synchronously
 from facechain.node.chain.tip_change_types import InvalidBlock
 from facechain.node.index.chain_index import HEADER_FLAG_INVALID
@@ -29,13 +29,13 @@ def builder() -> ChainBuilder:
     return ChainBuilder(make_genesis())
 
 
-def give_body(chain: ChainState, block: Block) -> None:
+def give_body(chain: ActiveChain, block: Block) -> None:
     chain.accept_header(block.sealed, now_ms=NOW_MS)
     chain.check_new_body(block)
     chain.accept_body(block)
 
 
-def flush(chain: ChainState) -> None:
+def flush(chain: ActiveChain) -> None:
     chain.store.transact(chain.flush_pending)
     chain.forget_flushed()
 
@@ -45,13 +45,13 @@ def test_a_body_that_was_stored_before_its_parents_is_loaded_again(
 ) -> None:
     blocks = builder.mine_many(4)
     with LmdbStore.open(tmp_path / "store") as store:
-        chain = ChainState.open(store, builder.genesis)
+        chain = ActiveChain.open(store, builder.genesis)
         for block in blocks:
             chain.accept_header(block.sealed, now_ms=NOW_MS)
         give_body(chain, blocks[3])
         flush(chain)
     with LmdbStore.open(tmp_path / "store") as store:
-        chain = ChainState.open(store, builder.genesis)
+        chain = ActiveChain.open(store, builder.genesis)
         assert chain.tree.best_header.hash == blocks[3].hash
         for block in blocks[:3]:
             chain.accept_block(block, now_ms=NOW_MS)
@@ -64,16 +64,16 @@ def test_a_stored_header_without_its_parent_does_not_keep_the_node_from_starting
     first = builder.mine()
     bad = builder.forge(state_root=bytes(32))
     store = MemoryStore.open()
-    chain = ChainState.open(store, builder.genesis)
+    chain = ActiveChain.open(store, builder.genesis)
     row = bad.sealed.encode() + bytes([HEADER_FLAG_INVALID])
     store.transact(lambda writer: writer.put(Table.HEADERS, bad.hash, row))
-    chain = ChainState.open(store, builder.genesis)
+    chain = ActiveChain.open(store, builder.genesis)
     assert chain.accept_block(first, now_ms=NOW_MS).connected == (first,)
 
 
 def test_a_refused_block_that_lay_in_the_store_stays_refused_after_a_restart(builder: ChainBuilder) -> None:
     bad = builder.forge(state_root=bytes(32))
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     give_body(chain, bad)
     flush(chain)
     update = chain.advance()
@@ -83,12 +83,12 @@ def test_a_refused_block_that_lay_in_the_store_stays_refused_after_a_restart(bui
         assert row is not None
         assert row[-1] == HEADER_FLAG_INVALID
         assert reader.get(Table.BODIES, bad.hash) is None
-    assert ChainState.open(chain.store, builder.genesis).tree.nodes[bad.hash].invalid
+    assert ActiveChain.open(chain.store, builder.genesis).tree.nodes[bad.hash].invalid
 
 
 def test_bodies_below_a_refused_block_are_let_go(builder: ChainBuilder) -> None:
     bad = builder.forge(state_root=bytes(32))
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     give_body(chain, bad)
     # A child of the bad block: the builder would refuse its parent, so its header is made by hand.
     header, body = builder.draft([builder.statement(SUBMITTER, Cancel(note="child"))])
@@ -110,7 +110,7 @@ def test_bodies_below_a_refused_block_are_let_go(builder: ChainBuilder) -> None:
 def test_good_blocks_below_a_bad_one_of_the_same_plan_are_connected(builder: ChainBuilder) -> None:
     good = builder.mine_many(3)
     bad = builder.forge(state_root=bytes(32))
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     for block in [*good, bad]:
         chain.accept_header(block.sealed, now_ms=NOW_MS)
     for block in [bad, *reversed(good)]:
@@ -124,7 +124,7 @@ def test_headers_that_nobody_gives_bodies_for_are_forgotten(
     builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(chainstate, "HEADERS_WAITING_MAX", 10)
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     for block in builder.mine_many(20):
         chain.accept_block(block, now_ms=NOW_MS)
     known = set(chain.tree.nodes)
@@ -144,7 +144,7 @@ def test_a_heavier_chain_of_headers_is_kept_while_others_are_forgotten(
     builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(chainstate, "HEADERS_WAITING_MAX", 8)
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     trunk = builder.mine_many(4)
     for block in trunk:
         chain.accept_block(block, now_ms=NOW_MS)
@@ -161,7 +161,7 @@ def test_a_large_catch_up_is_cut_into_groups_by_bytes(
 ) -> None:
     monkeypatch.setattr(chainstate, "GROUP_BYTES_MAX", 1_000)
     blocks = [builder.mine([builder.statement(SUBMITTER, Cancel(note="n" * 200))]) for _ in range(9)]
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     for block in blocks:
         give_body(chain, block)
     plan = chain.next_plan()
@@ -172,7 +172,7 @@ def test_a_large_catch_up_is_cut_into_groups_by_bytes(
 
 def test_a_damaged_body_is_a_failure_of_the_store_and_not_of_the_block(builder: ChainBuilder) -> None:
     block = builder.mine([builder.statement(SUBMITTER, Cancel(note="x"))])
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     give_body(chain, block)
     flush(chain)
     chain.store.transact(lambda writer: writer.put(Table.BODIES, block.hash, b"\x91\xc1"))
@@ -185,7 +185,7 @@ def test_a_damaged_body_is_a_failure_of_the_store_and_not_of_the_block(builder: 
 
 def test_refusing_touches_the_store_in_one_call_of_its_own(builder: ChainBuilder) -> None:
     bad = builder.forge(state_root=bytes(32))
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     give_body(chain, bad)
     plan = chain.next_plan()
     assert plan is not None
@@ -194,14 +194,14 @@ def test_refusing_touches_the_store_in_one_call_of_its_own(builder: ChainBuilder
     sealed = chain.mark_refused(caught.value)
     assert chain.next_plan() is None
     chain.keep_refusal(bad.hash, sealed)
-    assert ChainState.open(chain.store, builder.genesis).tree.nodes[bad.hash].invalid
+    assert ActiveChain.open(chain.store, builder.genesis).tree.nodes[bad.hash].invalid
 
 
 def test_a_refusal_that_the_store_does_not_take_holds_until_a_restart(
     builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     bad = builder.forge(state_root=bytes(32))
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     give_body(chain, bad)
 
     def fail(_hash: bytes, _sealed: SealedHeader | None) -> None:
@@ -210,7 +210,7 @@ def test_a_refusal_that_the_store_does_not_take_holds_until_a_restart(
     monkeypatch.setattr(chain, "keep_refusal", fail)
     assert [block_hash for block_hash, _ in chain.advance().refused] == [bad.hash]
     assert chain.tree.nodes[bad.hash].invalid
-    assert bad.hash not in ChainState.open(chain.store, builder.genesis).tree.nodes
+    assert bad.hash not in ActiveChain.open(chain.store, builder.genesis).tree.nodes
 
 
 def test_what_is_done_at_once_may_not_wait() -> None:

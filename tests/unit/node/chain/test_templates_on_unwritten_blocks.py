@@ -5,8 +5,8 @@ import pytest
 from facechain.consensus.block import Block, seal_header
 from facechain.consensus.payloads import ProtocolUpgrade
 from facechain.node.chain import templates_on_unwritten_blocks
-from facechain.node.chain.active_chain import ChainState
-from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.chain.active_chain import ActiveChain
+from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.store.memory import MemoryStore
 from support.chain import (
     ADMIN,
@@ -52,8 +52,8 @@ def builder(request):
 
 @pytest.fixture
 async def runner(builder):
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
-    async with ChainRunner.open(chain, lambda: NOW_MS) as started:
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
+    async with ChainWriter.open(chain, lambda: NOW_MS) as started:
         yield started
 
 
@@ -62,7 +62,7 @@ async def test_lines_of_blocks_hold_everything_in_order(builder, runner, monkeyp
     monkeypatch.setattr(templates_on_unwritten_blocks, "BLOCKS_MAX", 12)
     statements = batches(builder, 61)
     assert all(answer.queued for answer in await runner.submit(statements))
-    lengths, other = [], ChainState.open(MemoryStore.open(), builder.genesis)
+    lengths, other = [], ActiveChain.open(MemoryStore.open(), builder.genesis)
     while len(runner.mempool.pool):
         blocks = await sealed_line(runner)
         assert runner.chain.tree.tip.height == sum(lengths)
@@ -89,8 +89,8 @@ async def test_a_line_ends_when_another_block_becomes_the_tip(builder, runner):
 
 async def test_a_line_keeps_to_the_producer_s_share(builder):
     genesis = make_genesis(max_statements=1, producer_window=10, producer_share=4)
-    chain = ChainState.open(MemoryStore.open(), genesis)
-    async with ChainRunner.open(chain, lambda: NOW_MS) as runner:
+    chain = ActiveChain.open(MemoryStore.open(), genesis)
+    async with ChainWriter.open(chain, lambda: NOW_MS) as runner:
         await runner.submit(batches(ChainBuilder(genesis), 9))
         blocks = await sealed_line(runner)
         assert len(blocks) == 4
@@ -105,8 +105,8 @@ async def test_a_line_keeps_to_the_bytes_of_a_block(builder):
         max_statement_bytes=size + 100,
         max_statements=3,
     )
-    chain = ChainState.open(MemoryStore.open(), genesis)
-    async with ChainRunner.open(chain, lambda: NOW_MS) as runner:
+    chain = ActiveChain.open(MemoryStore.open(), genesis)
+    async with ChainWriter.open(chain, lambda: NOW_MS) as runner:
         await runner.submit(batches(ChainBuilder(genesis), 5, records=40))
         blocks = await sealed_line(runner)
         assert [len(block.body.statements) for block in blocks] == [2, 2, 1]
@@ -123,8 +123,8 @@ async def test_a_line_ends_with_the_producer_s_role(builder, runner):
 
 async def test_a_line_ends_before_another_protocol_version_begins():
     builder = ChainBuilder(make_genesis(max_statements=1))
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
-    async with ChainRunner.open(chain, lambda: NOW_MS) as runner:
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
+    async with ChainWriter.open(chain, lambda: NOW_MS) as runner:
         upgrade = builder.statement(ADMIN, ProtocolUpgrade(version=2, activation_height=5))
         await runner.submit([upgrade, *batches(builder, 9)])
         lengths = []
@@ -137,6 +137,6 @@ async def test_a_line_ends_before_another_protocol_version_begins():
 
 async def test_networks_with_large_blocks_have_no_lines(builder):
     genesis = make_genesis(max_statements=templates_on_unwritten_blocks.STATEMENTS_MAX)
-    async with ChainRunner.open(ChainState.open(MemoryStore.open(), genesis), lambda: NOW_MS) as runner:
+    async with ChainWriter.open(ActiveChain.open(MemoryStore.open(), genesis), lambda: NOW_MS) as runner:
         await runner.submit(batches(ChainBuilder(genesis), 3))
         assert len(await sealed_line(runner)) == 1

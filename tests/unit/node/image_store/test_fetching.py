@@ -2,8 +2,8 @@
 
 import asyncio
 
-from facechain.node.chain.active_chain import ChainState
-from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.chain.active_chain import ActiveChain
+from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.image_store.combined_store import ImageFolders
 from facechain.node.image_store.fetching import ImageFetcher
 from facechain.node.service import clock_ms
@@ -24,8 +24,8 @@ async def test_images_that_may_still_be_uploaded_are_asked_for_later(tmp_path, m
     builder = ChainBuilder(make_genesis(time_ms=now_ms - 3_600_000))
     old = builder.mine([builder.batch(SUBMITTER, 3, name="old")])
     young = builder.mine([builder.batch(SUBMITTER, 3, name="young")], time_ms=now_ms)
-    chain, sent = ChainState.open(MemoryStore.open(), builder.genesis), []
-    async with ChainRunner.open(chain, clock_ms) as runner:
+    chain, sent = ActiveChain.open(MemoryStore.open(), builder.genesis), []
+    async with ChainWriter.open(chain, clock_ms) as runner:
         await runner.add_blocks([old, young], lambda _block: None)
         fetcher = ImageFetcher(
             runner=runner,

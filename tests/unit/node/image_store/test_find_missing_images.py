@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from facechain.consensus.payloads import Retract
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.image_store import find_missing_images
 from facechain.node.image_store.combined_store import ImageFolders
 from facechain.node.image_store.find_missing_images import MissingImages
@@ -22,7 +22,7 @@ class Place:
 
     def __init__(self, root):
         self.builder = ChainBuilder(make_genesis())
-        self.chain = ChainState.open(MemoryStore.open(), self.builder.genesis)
+        self.chain = ActiveChain.open(MemoryStore.open(), self.builder.genesis)
         self.hidden = root / "hidden"
         self.folders = ImageFolders.at(root, fetched_bytes=10_000, hidden=self.hidden)
         self.missing = MissingImages(self.chain, self.folders)

@@ -13,7 +13,7 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.statement import group_id
 from facechain.media.watermark.registration_code import watermark_code
 from facechain.node.api.base.hidden_text import HiddenTextIndex
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.index import block_index, stage_index
 from facechain.node.index.block_index import IndexIncomplete
 from facechain.node.index.catalogue import Catalogue
@@ -42,7 +42,7 @@ def stores():
                 statements.append(builder.statement(key, make_stage(StageType.PRIVACY, model.id, name=name)))
             blocks.append(builder.mine(statements))
         for length in (3, 8, 14):
-            chain = ChainState.open(MemoryStore(), builder.genesis)
+            chain = ActiveChain.open(MemoryStore(), builder.genesis)
             for block in blocks[:length]:
                 chain.accept_block(block, now_ms=block.header.time_ms)
             found.append((chain, model.id))
@@ -140,7 +140,7 @@ def test_upgrade_finds_the_versions_that_the_earlier_release_passed_over(tmp_pat
     builder, path, old = ChainBuilder(make_genesis()), tmp_path / "index", seed("predecessor")
     stage = builder.statement(SUBMITTER, make_stage(StageType.CLUSTERING, replaces=old.hex()))
     batch = builder.batch(SUBMITTER, clustering=stage.id)
-    state, block = ChainState.open(MemoryStore(), builder.genesis), builder.mine([stage, batch])
+    state, block = ActiveChain.open(MemoryStore(), builder.genesis), builder.mine([stage, batch])
     state.accept_block(block, now_ms=block.header.time_ms)
     for _ in ("new", "upgraded"):
         with state.snapshot() as chain, kept_in(path) as catalogue:

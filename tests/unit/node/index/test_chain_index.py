@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.index.chain_index import BODIES_KEPT, ChainReader
 from facechain.node.maintenance.prune import prune_store
 from facechain.node.store.memory import MemoryStore
@@ -24,7 +24,7 @@ class CountingReader:
 
 def test_a_block_is_decoded_once_and_few_are_kept():
     builder, store = ChainBuilder(), MemoryStore()
-    chain, blocks = ChainState.open(store, builder.genesis), []
+    chain, blocks = ActiveChain.open(store, builder.genesis), []
     for number in range(BODIES_KEPT + 3):
         statements = [builder.batch(PRODUCER, name=f"{number}"), builder.statement(SUBMITTER, make_stage())]
         blocks.append(builder.mine(statements))

@@ -4,7 +4,7 @@ import pytest
 
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.withhold_or_erase_requests import Erasure
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.index.erasure_requests import ErasureIndex
 from facechain.node.store.memory import MemoryStore
 from support.chain import SUBMITTER, ChainBuilder, make_genesis
@@ -37,7 +37,7 @@ def test_a_request_has_one_spelling(note, expected):
 )
 def test_requests_outlast_a_restart_a_damaged_file_and_a_reorganisation(tmp_path, damage):
     builder, path = ChainBuilder(make_genesis()), tmp_path / "erasures"
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
 
     def mine(*statements, **where):
         block = builder.mine(statements, **where)

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from facechain.consensus.block import Block
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.index import multi_index_hashing, perceptual_index, perceptual_index_segment
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.index.hamming_scan import HashQuery, find_near
@@ -60,7 +60,7 @@ def test_a_wide_search_and_a_crowded_bucket_are_left_to_a_scan(many) -> None:
 class Chain:
     def __init__(self, store: MemoryStore) -> None:
         self.store, self.builder, self.index = store, ChainBuilder(make_genesis()), HashIndex()
-        self.state = ChainState.open(store, self.builder.genesis)
+        self.state = ActiveChain.open(store, self.builder.genesis)
         self.seen: set[bytes] = set()
 
     def grow(self, count: int, tag: str, parent: Block | None = None) -> list[Block]:

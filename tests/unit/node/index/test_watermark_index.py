@@ -1,7 +1,7 @@
 """The batches that a watermark names are found by their seed, also after a reorganisation and after pruning."""
 
 from facechain.media.watermark.registration_code import watermark_code
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.index.chain_index import ChainReader, Place
 from facechain.node.index.watermark_index import WatermarkIndex, records_with
 from facechain.node.maintenance.prune import prune_store
@@ -25,7 +25,7 @@ def test_batches_are_found_by_seed_and_index_and_leave_with_their_block():
     longer = [builder.mine([], parent=first)]
     longer.append(builder.mine([builder.batch(SUBMITTER, 3, name="late")], parent=longer[0]))
     store = MemoryStore()
-    chain = ChainState.open(store, builder.genesis)
+    chain = ActiveChain.open(store, builder.genesis)
     for block in (first, stale):
         chain.accept_block(block, now_ms=block.header.time_ms)
     assert find(found, store, "first") == (Place(1, 0),)
@@ -39,7 +39,7 @@ def test_batches_are_found_by_seed_and_index_and_leave_with_their_block():
 
 def test_a_pruned_batch_may_have_any_picture():
     builder, store = ChainBuilder(make_genesis()), MemoryStore()
-    chain = ChainState.open(store, builder.genesis)
+    chain = ActiveChain.open(store, builder.genesis)
     for number in range(3):
         block = builder.mine([builder.batch(PRODUCER, 3, name=f"batch {number}")])
         chain.accept_block(block, now_ms=block.header.time_ms)

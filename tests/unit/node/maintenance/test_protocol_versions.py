@@ -8,7 +8,7 @@ from facechain.cli.main import run
 from facechain.consensus import params
 from facechain.consensus.payloads import ProtocolUpgrade
 from facechain.consensus.upgrade import UpgradeNeeded
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.maintenance.doctor_peer_versions import examine_peer_versions
 from facechain.node.maintenance.snapshot import export_snapshot
 from facechain.node.maintenance.snapshot_file import SnapshotFrame, SnapshotWriter
@@ -27,7 +27,7 @@ def later(tmp_path):
     first = builder.mine([builder.statement(ADMIN, ProtocolUpgrade(version=LATER, activation_height=3))])
     (tmp_path / "data").mkdir(mode=0o700)
     with LmdbStore.open(tmp_path / "data" / "store") as store:
-        chain = ChainState.open(store, builder.genesis, versions=(1, LATER))
+        chain = ActiveChain.open(store, builder.genesis, versions=(1, LATER))
         chain.accept_block(first, now_ms=NOW_MS)
         for height in range(2, 6):
             time_ms = first.header.time_ms + height * builder.params.spacing_ms
@@ -56,7 +56,7 @@ def test_store_of_a_later_version_is_left_alone(later, tmp_path, capsys, monkeyp
 
 def test_node_does_not_start_on_a_later_version(later, tmp_path):
     with LmdbStore.open(tmp_path / "data" / "store") as store, pytest.raises(UpgradeNeeded, match="block 3 "):
-        ChainState.open(store, later.genesis)
+        ActiveChain.open(store, later.genesis)
 
 
 def test_later_version_is_backed_up_and_restored(later, tmp_path, capsys):

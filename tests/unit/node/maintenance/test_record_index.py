@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from facechain.consensus import pixel_hash_index as rules
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.maintenance.snapshot import export_snapshot, import_snapshot
 from facechain.node.maintenance.verify import Level, verify_store
 from facechain.node.store.lmdb_store import LmdbStore
@@ -21,7 +21,7 @@ def test_a_snapshot_start_takes_the_record_index_over(
     monkeypatch.setattr(rules, "MERGE_FAN_IN", 3)
     builder = ChainBuilder(make_genesis(version=2))
     with LmdbStore.open(tmp_path / "a") as store:
-        chain = ChainState.open(store, builder.genesis)
+        chain = ActiveChain.open(store, builder.genesis)
         for number in range(11):
             payload, header = make_batch(number + 1, name=f"batch {number}")
             block = builder.mine([builder.statement(SUBMITTER, payload, batch=header)])
@@ -31,7 +31,7 @@ def test_a_snapshot_start_takes_the_record_index_over(
     import_snapshot(tmp_path / "b", tmp_path / "snapshot", expected=builder.tip.hash)
     verify_store(tmp_path / "b", Level.STATE)
     with LmdbStore.open(tmp_path / "b") as store:
-        chain = ChainState.open(store, builder.genesis)
+        chain = ActiveChain.open(store, builder.genesis)
         payload, header = make_batch(5, name="later")
         block = builder.mine([builder.statement(SUBMITTER, payload, batch=header)])
         assert chain.accept_block(block, now_ms=block.header.time_ms).connected

@@ -10,8 +10,8 @@ from facechain.consensus.block import Block, seal_header
 from facechain.consensus.enums_and_permissions import Kind, Role
 from facechain.consensus.payloads import AnyPayload, Cancel, ProtocolUpgrade
 from facechain.consensus.statement import sign_statement
-from facechain.node.chain.active_chain import ChainState
-from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.chain.active_chain import ActiveChain
+from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.maintenance.errors import MaintenanceRefused
 from facechain.node.maintenance.rollback import Rollback, roll_back_store
 from facechain.node.store.memory import MemoryStore
@@ -41,13 +41,13 @@ async def test_the_chain_goes_on_without_the_decision(payload: AnyPayload, undo:
     builder, store = ChainBuilder(make_genesis(heartbeat_ms=0)), MemoryStore.open()
     decision, batch = builder.statement(ADMIN, payload), builder.batch()
     blocks = [*builder.mine_many(3), builder.mine([decision, batch])]
-    chain = ChainState.open(store, builder.genesis)
+    chain = ActiveChain.open(store, builder.genesis)
     for block in blocks:
         chain.accept_block(block, now_ms=NOW_MS)
     done = undo(store, decision.id)
     assert (done.blocks, done.statements, done.dropped) == (1, 1, (decision.id,))
-    chain = ChainState.open(store, builder.genesis)
-    async with ChainRunner.open(chain, lambda: NOW_MS) as runner:
+    chain = ActiveChain.open(store, builder.genesis)
+    async with ChainWriter.open(chain, lambda: NOW_MS) as runner:
         instead = sign_statement(
             ADMIN,
             builder.network_id,
@@ -70,14 +70,14 @@ async def test_the_chain_goes_on_without_the_decision(payload: AnyPayload, undo:
 
 def test_a_statement_that_waits_can_be_dropped_alone_and_an_unknown_one_is_named() -> None:
     builder, store = ChainBuilder(make_genesis(heartbeat_ms=0)), MemoryStore.open()
-    chain = ChainState.open(store, builder.genesis)
+    chain = ActiveChain.open(store, builder.genesis)
     chain.accept_block(builder.mine(), now_ms=NOW_MS)
     waiting = builder.batch()
-    ChainRunner.open(chain, lambda: NOW_MS).mempool.submit([waiting])
+    ChainWriter.open(chain, lambda: NOW_MS).mempool.submit([waiting])
     with pytest.raises(
         MaintenanceRefused, match=f"--drop names statements that .* mempool: {seed('nothing').hex()}"
     ):
         roll_back_store(store, 0, drop=[waiting.id, seed("nothing")])
     assert roll_back_store(store, 1, drop=[waiting.id]).dropped == (waiting.id,)
-    reopened = ChainRunner.open(ChainState.open(store, builder.genesis), lambda: NOW_MS)
+    reopened = ChainWriter.open(ActiveChain.open(store, builder.genesis), lambda: NOW_MS)
     assert len(reopened.mempool.pool) == 0

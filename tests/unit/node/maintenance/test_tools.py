@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from facechain.consensus.base.encoding import pack
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.chain_writer import open_tip
 from facechain.node.index.chain_index import ChainReader, Place
 from facechain.node.index.pruned_body import PrunedBody
@@ -44,7 +44,7 @@ def stored(folder: Path) -> StoredChain:
 def tip_of(folder: Path, stored: StoredChain) -> bytes:
     """Start a chain state on the store, as a node does."""
     with LmdbStore.open(folder) as store:
-        return ChainState.open(store, stored.builder.genesis).tree.tip.hash
+        return ActiveChain.open(store, stored.builder.genesis).tree.tip.hash
 
 
 @pytest.mark.slow
@@ -68,7 +68,7 @@ def test_rollback_keeps_statements_and_the_node_takes_the_blocks_again(
     assert (done.height, done.tip, done.blocks, done.statements) == (5, stored.active[4].hash, 3, 3)
     assert verify_store(folder, Level.STATE).height == 5
     with LmdbStore.open(folder) as store:
-        chain = ChainState.open(store, stored.builder.genesis)
+        chain = ActiveChain.open(store, stored.builder.genesis)
         pool = DurableMempool.open(store, chain.params, chain.network_id, lambda: open_tip(chain))
         waiting = [item.leaf for block in stored.active[5:] for item in block.body.statements]
         assert [item.leaf for item in pool.select()] == [*waiting, stored.promised.leaf]
@@ -83,7 +83,7 @@ def test_rollback_with_refuse_does_not_go_back_there(folder: Path, stored: Store
     roll_back(folder, 5, refuse=True)
     assert verify_store(folder, Level.STATE).height == 5
     with LmdbStore.open(folder) as store:
-        chain = ChainState.open(store, stored.builder.genesis)
+        chain = ActiveChain.open(store, stored.builder.genesis)
         assert chain.tree.nodes[stored.active[5].hash].invalid
 
 
@@ -160,7 +160,7 @@ def test_prune_keeps_headers_state_and_signed_headers(folder: Path, stored: Stor
     with pytest.raises(MaintenanceRefused, match="pruned below height 6"):
         verify_store(folder, Level.STATE)
     with LmdbStore.open(folder) as store:
-        chain = ChainState.open(store, stored.builder.genesis)
+        chain = ActiveChain.open(store, stored.builder.genesis)
         assert chain.pruned_below == 6
         assert chain.block(stored.active[4].hash) is None
         assert chain.block(stored.active[5].hash) == stored.active[5]
@@ -180,7 +180,7 @@ def test_a_pruned_node_reorganises_down_to_where_its_bodies_end(folder: Path, st
     prune(folder, 2)
     builder = stored.builder
     with LmdbStore.open(folder) as store:
-        chain = ChainState.open(store, builder.genesis)
+        chain = ActiveChain.open(store, builder.genesis)
         assert chain.lowest_fork == 6
         for fork, moves in ((5, False), (6, True)):
             branch = [busy_block(builder, f"fork {fork}", parent=stored.active[fork - 1])]
@@ -276,7 +276,7 @@ def test_a_snapshot_makes_a_store_that_goes_on(tmp_path: Path, folder: Path, sto
         name: rows for name, rows in theirs.items() if name not in kept
     }
     with LmdbStore.open(other) as store:
-        chain = ChainState.open(store, stored.builder.genesis)
+        chain = ActiveChain.open(store, stored.builder.genesis)
         assert chain.lowest_fork == 8
         chain.accept_block(stored.builder.forge([stored.promised], parent=tip), now_ms=NOW_MS)
         assert chain.tree.tip.height == 9
@@ -303,7 +303,7 @@ def test_a_pruned_store_makes_a_snapshot_too(tmp_path: Path, folder: Path, keep:
     ours, theirs = stored_rows(folder), stored_rows(other)
     assert all(rows == theirs[name] for name, rows in ours.items() if name not in own)
     with LmdbStore.open(other) as store:
-        chain = ChainState.open(store, stored.builder.genesis)
+        chain = ActiveChain.open(store, stored.builder.genesis)
         chain.accept_block(stored.builder.forge([stored.promised], parent=tip), now_ms=NOW_MS)
         assert (chain.tree.tip.height, chain.pruned_below) == (9, pruned)
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from facechain.consensus.base.kv import Bucket, Delta
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.index.chain_index import TIP_KEY
 from facechain.node.maintenance.errors import MaintenanceRefused, StoreDamage
 from facechain.node.maintenance.prune import prune_store
@@ -69,10 +69,10 @@ def test_a_block_off_the_chain_that_came_after_pruning_is_no_damage(tmp_path: Pa
     blocks, now_ms = builder.mine_many(6), 2 * builder.genesis.time_ms
     late = builder.mine(parent=blocks[1], time_ms=blocks[1].header.time_ms + 12_345)
     with LmdbStore.open(tmp_path) as store:
-        connect_all(ChainState.open(store, builder.genesis), blocks, now_ms=now_ms)
+        connect_all(ActiveChain.open(store, builder.genesis), blocks, now_ms=now_ms)
         prune_store(store, 2)
     with LmdbStore.open(tmp_path) as store:
-        chain = ChainState.open(store, builder.genesis)
+        chain = ActiveChain.open(store, builder.genesis)
         chain.accept_block(late, now_ms=now_ms)
         store.transact(chain.flush_pending)
     report = check(tmp_path, Level.BODIES)

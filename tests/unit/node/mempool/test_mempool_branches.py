@@ -11,7 +11,7 @@ import pytest
 from facechain.consensus.block import Block
 from facechain.consensus.payloads import Cancel, Checkpoint
 from facechain.consensus.statement import Statement
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.chain_writer import open_tip
 from facechain.node.mempool import Drop, DurableMempool
 from facechain.node.mempool.limits import KEEP_ROWS_BLOCKS, SPARE_ROWS_BLOCKS
@@ -30,12 +30,12 @@ class Half:
     """The half of a node that keeps promises."""
 
     store: MemoryStore
-    chain: ChainState
+    chain: ActiveChain
     durable: DurableMempool
 
     @classmethod
     def open(cls, store: MemoryStore) -> Self:
-        chain = ChainState.open(store, GENESIS)
+        chain = ActiveChain.open(store, GENESIS)
         durable = DurableMempool.open(store, chain.params, chain.network_id, partial(open_tip, chain))
         return cls(store, chain, durable)
 

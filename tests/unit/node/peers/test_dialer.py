@@ -15,7 +15,7 @@ from facechain.consensus.params import Genesis
 from facechain.node.peers import dialer
 from facechain.node.peers.admission import PeerAdmission
 from facechain.node.peers.dialer import Dialer
-from facechain.node.peers.message_loop import PeerHub
+from facechain.node.peers.message_loop import MessageLoop
 from facechain.node.peers.rules.bans import BanList
 from facechain.node.peers.rules.outbound import OutboundPlan, OutboundPolicy
 from facechain.node.service import clock_ms
@@ -146,7 +146,7 @@ def test_the_address_book_is_looked_through_less_often_while_nothing_changes(
     dialing = Dialer(
         plan=OutboundPlan(book, random.Random(1), OutboundPolicy()),
         door=door,
-        hub=cast("PeerHub", SimpleNamespace(links=links)),
+        hub=cast("MessageLoop", SimpleNamespace(links=links)),
         local=LocalNode(key=NodeKey.from_seed(seed("own")), network_id=seed("network"), user_agent="test"),
         limits=ConnectionLimits(),
         manual=(),

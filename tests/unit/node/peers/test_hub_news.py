@@ -11,7 +11,7 @@ from facechain.consensus.statement import Statement
 from facechain.node.peers import chain_bridge as hub_work
 from facechain.node.peers.admission import PeerAdmission
 from facechain.node.peers.chain_bridge import ANNOUNCE_PEERS_MIN
-from facechain.node.peers.message_loop import PeerHub
+from facechain.node.peers.message_loop import MessageLoop
 from facechain.node.peers.peer_link_and_send_queue import PeerLink
 from facechain.node.peers.rules.bans import BanList
 from facechain.node.wire.messages import Inventory, Message
@@ -43,7 +43,7 @@ class Crowd:
     def __init__(self, node: LoneNode) -> None:
         door = PeerAdmission(book=make_book(), bans=BanList(), clock_ms=node.now_ms, max_inbound=PEERS)
         self.node = node
-        self.hub = PeerHub(runner=node.runner, door=door, clock_ms=node.now_ms, own_key=seed("own"))
+        self.hub = MessageLoop(runner=node.runner, door=door, clock_ms=node.now_ms, own_key=seed("own"))
         self.readers = {number: Reader(number) for number in range(1, PEERS + 1)}
         self.hub.links.update(cast("dict[int, PeerLink]", self.readers))
         for number in self.readers:

@@ -14,7 +14,7 @@ from facechain.consensus.statement import Statement
 from facechain.node.peers import message_dispatch as hub_inbox
 from facechain.node.peers.admission import PeerAdmission
 from facechain.node.peers.message_dispatch import STATEMENTS_READ_IN_A_TURN
-from facechain.node.peers.message_loop import PeerHub
+from facechain.node.peers.message_loop import MessageLoop
 from facechain.node.peers.peer_link_and_send_queue import PeerLink
 from facechain.node.peers.rules.bans import BanList
 from facechain.node.sync.actions import Punish
@@ -38,7 +38,7 @@ class Reading:
 
     def __init__(self, node: LoneNode, monkeypatch: pytest.MonkeyPatch) -> None:
         door = PeerAdmission(book=make_book(), bans=BanList(), clock_ms=node.now_ms, max_inbound=1)
-        self.hub = PeerHub(runner=node.runner, door=door, clock_ms=node.now_ms, own_key=seed("own"))
+        self.hub = MessageLoop(runner=node.runner, door=door, clock_ms=node.now_ms, own_key=seed("own"))
         self.link = cast("PeerLink", SimpleNamespace(id=1))
         self.hub.links[1] = self.link
         self.hub.relay.on_connected(1, ())

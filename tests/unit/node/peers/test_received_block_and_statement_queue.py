@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from facechain.node.peers import received_block_and_statement_queue as module
-from facechain.node.peers.received_block_and_statement_queue import Backlog
+from facechain.node.peers.received_block_and_statement_queue import ReceivedBlockAndStatementQueue
 from facechain.node.sync.actions import BlockReady, StatementReceived
 from support.chain import SUBMITTER, ChainBuilder
 
@@ -20,7 +20,7 @@ async def test_blocks_are_taken_in_order_and_in_pieces(monkeypatch: pytest.Monke
     statement = StatementReceived(peer=1, statement=builder.batch(SUBMITTER, name="waits"))
     largest = max(item.block.body.byte_count() for item in items)
     monkeypatch.setattr(module, "TAKE_BYTES_MAX", 2 * largest)
-    backlog = Backlog()
+    backlog = ReceivedBlockAndStatementQueue()
     for item in items:
         backlog.add(item)
     backlog.add(statement)
@@ -36,7 +36,7 @@ async def test_blocks_are_taken_in_order_and_in_pieces(monkeypatch: pytest.Monke
 
 async def test_a_block_waits_for_a_few_statements_only(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "STATEMENTS_TAKEN", 2)
-    builder, backlog = ChainBuilder(), Backlog()
+    builder, backlog = ChainBuilder(), ReceivedBlockAndStatementQueue()
     statements = [StatementReceived(peer=1, statement=builder.batch(name=str(n))) for n in range(5)]
     for item in statements:
         backlog.add(item)
@@ -49,7 +49,7 @@ async def test_a_block_waits_for_a_few_statements_only(monkeypatch: pytest.Monke
 
 async def test_one_block_is_taken_however_large(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "TAKE_BYTES_MAX", 1)
-    builder, backlog = ChainBuilder(), Backlog()
+    builder, backlog = ChainBuilder(), ReceivedBlockAndStatementQueue()
     items = [ready(builder) for _ in range(2)]
     for item in items:
         backlog.add(item)
@@ -58,7 +58,7 @@ async def test_one_block_is_taken_however_large(monkeypatch: pytest.MonkeyPatch)
 
 
 async def test_readers_wait_while_too_much_waits(monkeypatch: pytest.MonkeyPatch) -> None:
-    builder, backlog = ChainBuilder(), Backlog()
+    builder, backlog = ChainBuilder(), ReceivedBlockAndStatementQueue()
     items = [ready(builder) for _ in range(2)]
     monkeypatch.setattr(module, "BACKLOG_BYTES_MAX", items[0].block.body.byte_count())
     monkeypatch.setattr(module, "TAKE_BYTES_MAX", 1)
@@ -74,7 +74,7 @@ async def test_readers_wait_while_too_much_waits(monkeypatch: pytest.MonkeyPatch
 async def test_few_statements_wait_for_more_and_a_block_ends_that(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "GATHER_SECONDS", 3_600.0)
     monkeypatch.setattr(module, "STATEMENTS_TAKEN", 3)
-    builder, backlog = ChainBuilder(), Backlog()
+    builder, backlog = ChainBuilder(), ReceivedBlockAndStatementQueue()
     items = [StatementReceived(peer=1, statement=builder.batch(name=str(n))) for n in range(6)]
     backlog.add(items[0])
     assert await backlog.take() == ([], items[:1])

@@ -19,7 +19,7 @@ from facechain.consensus.audit.proof_file_format import (
 from facechain.consensus.enums_and_permissions import Role, StageType
 from facechain.consensus.payloads import Attestation, Checkpoint, Retract
 from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.index.chain_index import RecordPlace
 from facechain.node.proofs import checkpoint_chain as links_module
 from facechain.node.proofs.checkpoint_chain import LinkProver
@@ -103,7 +103,7 @@ def test_an_administrator_that_came_after_the_link_is_not_quoted() -> None:
     assert prove(registered).later == ()
 
 
-def governed_chain() -> tuple[ChainBuilder, ChainState]:
+def governed_chain() -> tuple[ChainBuilder, ActiveChain]:
     story = governed_story()
     return story.builder, chain_of(story)
 
@@ -119,8 +119,8 @@ def test_as_few_links_as_lead_to_the_highest_block() -> None:
     assert [len(link.votes) for link in links] == [3, 3, 3]
 
 
-def chain_of(story: Governed) -> ChainState:
-    chain = ChainState.open(MemoryStore.open(), story.builder.genesis)
+def chain_of(story: Governed) -> ActiveChain:
+    chain = ActiveChain.open(MemoryStore.open(), story.builder.genesis)
     for block in active_blocks(story.builder):
         chain.accept_block(block, now_ms=NOW_MS)
     return chain
@@ -141,7 +141,7 @@ def test_an_auditor_can_follow_the_links_from_any_earlier_checkpoint(make: Calla
 def test_the_links_are_completed_when_the_last_vote_comes() -> None:
     story, prover = raised_story(), LinkProver()
     genesis, (*blocks, last_vote) = story.builder.genesis, active_blocks(story.builder)
-    chain, counts = ChainState.open(MemoryStore.open(), genesis), []
+    chain, counts = ActiveChain.open(MemoryStore.open(), genesis), []
     for added in (blocks, [last_vote]):
         for block in added:
             chain.accept_block(block, now_ms=NOW_MS)
@@ -164,7 +164,7 @@ def test_without_the_way_back_to_an_old_link_the_fewest_links_are_served() -> No
 
 def test_links_lead_past_a_change_of_the_quorum(tmp_path: Path) -> None:
     builder = fewer_story().builder
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     for block in active_blocks(builder):
         chain.accept_block(block, now_ms=NOW_MS)
     assert chain.votes.final == (chain.tree.tip.height - 1, builder.tip.header.previous), "two were enough"
@@ -184,7 +184,7 @@ def test_votes_are_gathered_from_several_blocks() -> None:
         builder.mine(vouch(builder, block, (key,)))
         builder.mine([builder.batch(name=f"between {builder.height}")])
         builder.mine(vouch(builder, builder.tip, (key,)))
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     for item in active_blocks(builder):
         chain.accept_block(item, now_ms=NOW_MS)
     with chain.snapshot() as reader:

@@ -11,7 +11,7 @@ from facechain.consensus.audit.state_proof import RoleProof
 from facechain.consensus.base.kv import Bucket
 from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.state import sub_roots
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.index.errors import StoreDamaged
 from facechain.node.proofs.evidence_collector import EvidenceUnavailable
 from facechain.node.proofs.role_and_header_proofs import HeaderProver, PastState, prove_role
@@ -30,20 +30,20 @@ def builder() -> ChainBuilder:
 
 
 @pytest.fixture(scope="module")
-def chain(builder: ChainBuilder) -> ChainState:
-    state = ChainState.open(MemoryStore.open(), builder.genesis)
+def chain(builder: ChainBuilder) -> ActiveChain:
+    state = ActiveChain.open(MemoryStore.open(), builder.genesis)
     for block in active_blocks(builder):
         state.accept_block(block, now_ms=NOW_MS)
     assert state.tree.tip.hash == builder.tip.hash
     return state
 
 
-def ask(chain: ChainState, first: int, count: int) -> tuple[ProvenHeader, ...]:
+def ask(chain: ActiveChain, first: int, count: int) -> tuple[ProvenHeader, ...]:
     with chain.snapshot() as reader:
         return HeaderProver().prove(reader, first, count)
 
 
-def test_the_states_of_all_blocks_come_back(builder: ChainBuilder, chain: ChainState) -> None:
+def test_the_states_of_all_blocks_come_back(builder: ChainBuilder, chain: ActiveChain) -> None:
     with chain.snapshot() as reader:
         past = PastState(reader)
         for block in reversed(active_blocks(builder)):
@@ -56,7 +56,7 @@ def test_the_states_of_all_blocks_come_back(builder: ChainBuilder, chain: ChainS
 
 @pytest.mark.parametrize("page", [1, 2, 7, 100])
 def test_a_light_client_follows_a_node_s_chain_page_by_page(
-    builder: ChainBuilder, chain: ChainState, page: int
+    builder: ChainBuilder, chain: ActiveChain, page: int
 ) -> None:
     client = LightClient.from_genesis(builder.genesis)
     while items := ask(chain, client.tip.height + 1, page):
@@ -66,7 +66,7 @@ def test_a_light_client_follows_a_node_s_chain_page_by_page(
     assert client.tip.hash == chain.tree.tip.hash
 
 
-def test_a_role_is_proven_where_it_is_needed_first_only(builder: ChainBuilder, chain: ChainState) -> None:
+def test_a_role_is_proven_where_it_is_needed_first_only(builder: ChainBuilder, chain: ActiveChain) -> None:
     items = ask(chain, 1, 1_000)
     assert [item.sealed for item in items] == [block.sealed for block in active_blocks(builder)]
     whole = proven(builder, active_blocks(builder))
@@ -88,7 +88,7 @@ def test_marks_on_the_way_change_no_answer(seed: int) -> None:
     """The chain grows and is reorganised between the pages; an old snapshot asks late."""
     rng = random.Random(seed)
     builder = ChainBuilder(make_genesis())
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     prover = HeaderProver(mark_blocks=4)
     jumped = 0
     for number in range(40):
@@ -116,7 +116,7 @@ def test_marks_on_the_way_change_no_answer(seed: int) -> None:
 
 def test_old_headers_are_proven_without_all_the_way_back() -> None:
     builder = ChainBuilder(make_genesis())
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     blocks = builder.mine_many(60)
     for block in blocks:
         chain.accept_block(block, now_ms=NOW_MS)
@@ -131,7 +131,7 @@ def test_old_headers_are_proven_without_all_the_way_back() -> None:
             HeaderProver().prove(reader, 1, 8)
 
 
-def test_roles_are_proven_under_the_tip(builder: ChainBuilder, chain: ChainState) -> None:
+def test_roles_are_proven_under_the_tip(builder: ChainBuilder, chain: ActiveChain) -> None:
     expected = {NEWCOMER: False, ROTATED: True, STRANGER: False}
     for key, held in expected.items():
         with chain.snapshot() as reader:
@@ -141,7 +141,7 @@ def test_roles_are_proven_under_the_tip(builder: ChainBuilder, chain: ChainState
 
 
 def test_what_was_pruned_or_damaged_is_said(builder: ChainBuilder) -> None:
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     blocks = active_blocks(builder)
     for block in blocks:
         chain.accept_block(block, now_ms=NOW_MS)

@@ -9,7 +9,7 @@ import pytest
 from facechain.consensus.block import Block
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.statement import Statement
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.store.memory import MemoryStore
 from facechain.node.sync.actions import Action, BlockReady, Punish, Send
 from facechain.node.sync.synchronizer import DEFAULT_LIMITS, Synchronizer
@@ -30,7 +30,7 @@ class Receiver:
         self.block = self.builder.mine(said)
         self.statements: tuple[Statement, ...] = self.block.body.statements
         self.pool = {item.leaf: item for item in self.statements[:here]}
-        self.chain = ChainState.open(MemoryStore.open(), self.builder.genesis)
+        self.chain = ActiveChain.open(MemoryStore.open(), self.builder.genesis)
         self.sync = Synchronizer(self.chain, self.pool.get)
         self.now = 0.0
         for peer in (FIRST, SECOND):

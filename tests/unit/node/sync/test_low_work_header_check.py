@@ -15,7 +15,7 @@ from facechain.consensus.chain import BlockTree, HeaderNode, context_headers
 from facechain.consensus.params import Genesis, Retarget
 from facechain.consensus.proof_of_work import block_work
 from facechain.consensus.retarget import fixed_bits
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.store.memory import MemoryStore
 from facechain.node.sync import header_sync
 from facechain.node.sync.low_work_header_check import (
@@ -252,7 +252,7 @@ def test_a_fixed_difficulty_below_the_limit_is_accepted(builder: ChainBuilder) -
 
 
 def make_sync(builder: ChainBuilder, minimum: int) -> Synchronizer:
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     sync = Synchronizer(
         chain, lambda _leaf: None, SyncLimits(minimum_chainwork=minimum), rules(builder.genesis)
     )
@@ -296,7 +296,7 @@ def test_branches_near_the_tip_are_stored_and_old_ones_are_not() -> None:
     sync = make_sync(builder, 0)
     blocks = builder.mine_many(30)
     chain = sync._chain
-    assert isinstance(chain, ChainState)
+    assert isinstance(chain, ActiveChain)
     for block in blocks:
         chain.accept_block(block, now_ms=FAR_FUTURE_MS)
     sync.headers._limits = SyncLimits(margin_blocks=10)

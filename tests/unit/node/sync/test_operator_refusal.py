@@ -3,7 +3,7 @@
 import pytest
 
 from facechain.cli.main import run
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.maintenance.reindex import reindex
 from facechain.node.maintenance.rollback import roll_back, roll_back_store
 from facechain.node.maintenance.verify import Level, verify_store
@@ -24,7 +24,7 @@ class Restarted(Gossip):
         self.run()
 
     def _chain(self, number, genesis):
-        return super()._chain(number, genesis) if number else ChainState.open(self._store.reopen(), genesis)
+        return super()._chain(number, genesis) if number else ActiveChain.open(self._store.reopen(), genesis)
 
 
 def after_refusal(builder, blocks, height):
@@ -83,7 +83,7 @@ def test_a_refusal_outlasts_a_reindex_and_ends_with_a_lower_rollback(tmp_path):
     def refused():
         verify_store(tmp_path, Level.FILE)
         with LmdbStore.open(tmp_path) as store:
-            return ChainState.open(store, stored.builder.genesis).refused_by_operator
+            return ActiveChain.open(store, stored.builder.genesis).refused_by_operator
 
     roll_back(tmp_path, 6, refuse=True)
     assert roll_back(tmp_path, 6, refuse=True).refused is None

@@ -9,7 +9,7 @@ import pytest
 from facechain.consensus.block import Block
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.statement import Statement
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.store.memory import MemoryStore
 from facechain.node.sync.actions import Action, BlockReady, DropPeer, Punish, Send
 from facechain.node.sync.body_assembly import BodyAssembly
@@ -33,7 +33,7 @@ def notes(builder: ChainBuilder, count: int) -> list[Statement]:
 
 
 def make_sync(builder: ChainBuilder, limits: SyncLimits = DEFAULT_LIMITS, peers: int = 1) -> Synchronizer:
-    sync = Synchronizer(ChainState.open(MemoryStore.open(), builder.genesis), lambda _leaf: None, limits)
+    sync = Synchronizer(ActiveChain.open(MemoryStore.open(), builder.genesis), lambda _leaf: None, limits)
     for peer in range(1, peers + 1):
         sync.on_connected(peer, 0.0)
     return sync
@@ -229,7 +229,7 @@ def test_statements_that_come_in_part_are_followed_by_a_request_for_the_rest(bui
     statements = notes(builder, 5)
     block = builder.mine(statements)
     pool = {statements[0].leaf: statements[0]}
-    sync = Synchronizer(ChainState.open(MemoryStore.open(), builder.genesis), pool.get)
+    sync = Synchronizer(ActiveChain.open(MemoryStore.open(), builder.genesis), pool.get)
     sync.on_connected(1, 0.0)
     actions = sync.on_announce_block(1, announce(block), now=0.0, now_ms=NOW_MS)
     assert len(sent(actions, wire.GetStatements)) == 1
@@ -249,7 +249,7 @@ def test_a_block_that_is_being_connected_is_not_put_together_again(builder: Chai
     statements = notes(builder, 2)
     block = builder.mine(statements)
     pool = {item.leaf: item for item in statements}
-    sync = Synchronizer(ChainState.open(MemoryStore.open(), builder.genesis), pool.get)
+    sync = Synchronizer(ActiveChain.open(MemoryStore.open(), builder.genesis), pool.get)
     for peer in (1, 2):
         sync.on_connected(peer, 0.0)
     ready = sync.on_announce_block(1, announce(block), now=0.0, now_ms=NOW_MS)
@@ -354,7 +354,7 @@ def test_who_announces_a_stranger_s_block_may_not_know_and_who_shows_it_as_its_c
 
 
 def test_who_passed_on_a_block_that_is_refused_hears_of_the_next_one(builder: ChainBuilder) -> None:
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     sync = Synchronizer(chain, lambda _leaf: None)
     sync.on_connected(1, 0.0)
     refused, valid = builder.forge(notes(builder, 1)), builder.forge(time_ms=NOW_MS // 2 + 20_000)
@@ -401,7 +401,7 @@ def test_a_body_in_chunks_is_read_once_and_little_is_remembered(builder: ChainBu
 
 def test_headers_are_served_in_one_read_of_the_store(builder: ChainBuilder) -> None:
     reads: list[str] = []
-    chain = ChainState.open(
+    chain = ActiveChain.open(
         MemoryStore.open(on_operation=lambda item: reads.append(item.value)), builder.genesis
     )
     for block in builder.mine_many(50):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from facechain.consensus.block import Block
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.maintenance.prune import prune_store
 from facechain.node.store.memory import MemoryStore
 from facechain.node.sync import header_sync
@@ -23,7 +23,7 @@ def builder() -> ChainBuilder:
 
 
 def make_sync(builder: ChainBuilder, blocks: list[Block], peers: int = 1) -> Synchronizer:
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     for block in blocks:
         chain.accept_block(block, now_ms=FAR_FUTURE_MS)
     sync = Synchronizer(chain, lambda _leaf: None, SyncLimits(body_timeout=5.0))
@@ -44,7 +44,7 @@ def test_what_is_missing_is_counted_in_bodies(builder: ChainBuilder) -> None:
     behind = sync.behind()
     assert (behind.height, behind.blocks, behind.bodies, behind.progress) == (10, 6, 6, 0.4)
     chain = sync._chain
-    assert isinstance(chain, ChainState)
+    assert isinstance(chain, ActiveChain)
     chain.accept_body(blocks[6])
     behind = sync.behind()
     assert (behind.blocks, behind.bodies, behind.progress) == (6, 5, 0.5)
@@ -125,7 +125,7 @@ def pruned(net: Gossip, number: int, blocks: list[Block], keep: int) -> Simulate
     store = node.chain.store
     prune_store(store, keep)
     node.pool.clear()
-    node.chain = ChainState.open(store, node.chain.genesis)
+    node.chain = ActiveChain.open(store, node.chain.genesis)
     node.sync = Synchronizer(node.chain, node.pool.get)
     return node
 

@@ -9,7 +9,7 @@ import pytest
 from facechain.consensus.block import Block
 from facechain.consensus.chain import HeaderNode
 from facechain.consensus.payloads import Cancel
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.store.memory import MemoryStore
 from facechain.node.sync.actions import Action, BlockReady, DropPeer, Punish, Send
 from facechain.node.sync.bodies_to_download import ChainPath
@@ -38,7 +38,7 @@ class Download:
 
     def __init__(self, builder: ChainBuilder, blocks: list[Block], limits: SyncLimits, peers: int) -> None:
         self.blocks = {block.hash: block for block in blocks}
-        self.chain = ChainState.open(MemoryStore.open(), builder.genesis)
+        self.chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
         self.sync = Synchronizer(self.chain, lambda _leaf: None, limits)
         self.now = 0.0
         self.owed: list[tuple[int, wire.GetBody]] = []
@@ -197,13 +197,13 @@ def test_node_catches_up_while_it_and_its_peer_mine(builder: ChainBuilder, seed:
 def test_bodies_that_were_flushed_before_a_crash_are_not_fetched_again(builder: ChainBuilder) -> None:
     blocks = busy(builder, 10)
     store = MemoryStore.open()
-    chain = ChainState.open(store, builder.genesis)
+    chain = ActiveChain.open(store, builder.genesis)
     for block in blocks:
         chain.accept_header(block.sealed, now_ms=FAR_FUTURE_MS)
     for block in blocks[4:8]:
         chain.accept_body(block)
     store.transact(chain.flush_pending)
-    again = ChainState.open(store.reopen(), builder.genesis)
+    again = ActiveChain.open(store.reopen(), builder.genesis)
     assert again.tree.tip.height == 0
     net = Gossip(builder.genesis, 2)
     net.give(0, *blocks)

@@ -8,7 +8,7 @@ import pytest
 
 from facechain.node.api.base import batched_store_reads
 from facechain.node.api.base.chain_snapshot import ChainSnapshot, SnapshotReader
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.store.memory import MemoryStore
 from support.chain import ChainBuilder, make_genesis
 
@@ -19,7 +19,7 @@ async def test_the_first_look_after_a_block_does_not_hold_up_the_loop(
     monkeypatch.setattr(batched_store_reads, "QUICK_BEFORE", 1)
     monkeypatch.setattr(batched_store_reads, "QUICK_SECONDS", 60.0)
     builder = ChainBuilder(make_genesis())
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
+    chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     reader = SnapshotReader(chain)
 
     def where(snapshot: ChainSnapshot) -> tuple[int, bool]:

@@ -11,7 +11,7 @@ import pytest
 
 from facechain.consensus import pixel_hash_index as rules
 from facechain.consensus.base.kv import Bucket
-from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.maintenance.errors import MaintenanceRefused
 from facechain.node.maintenance.open_store import ReadOnlyStore
@@ -222,7 +222,7 @@ def test_a_migrated_store_is_the_store_that_a_new_node_writes(tmp_path: Path, ke
     assert stored_rows(folder) == before
     assert verify_store(folder, Level.INDEXES).height == 8
     with LmdbStore.open(folder) as store:
-        chain = ChainState.open(store, stored.builder.genesis)
+        chain = ActiveChain.open(store, stored.builder.genesis)
         chain.accept_block(busy_block(stored.builder, "after"), now_ms=NOW_MS)
         assert chain.tree.tip.height == 9
     assert verify_store(folder, Level.INDEXES).height == 9
