@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from facechain.cli.common.options import path_option
 from facechain.node.client.base.hash_parsing import HASH_DIGITS
@@ -78,6 +78,13 @@ def trust_options(command: Command) -> Command:
         metavar="FILE",
         help="Certificates, in PEM, of authorities whose signers you trust.",
     )(command)
+
+
+def story_json(story: Provenance) -> dict[str, Any]:
+    """Return an image's provenance as JSON."""
+    from facechain.cli.output_formatting.audit import provenance_json
+
+    return provenance_json(story)
 
 
 def regenerates_identically(

@@ -935,7 +935,10 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     },
     "cli.marks.read_marks_in_folder": {"Answer": "ReadResult"},
     "cli.operate.node_status_and_stop": {"troubles": "status_problems"},
-    "cli.output_formatting.audit": {"LOOK_BITS": "PERCEPTUAL_HASH_BITS", "story_json": "provenance_json"},
+    "cli.output_formatting.audit": {
+        "LOOK_BITS": "PERCEPTUAL_HASH_BITS",
+        "story_json": "cli._compat:story_json",
+    },
     "cli.output_formatting.audit_file": {"JSON_START": "cli.output_formatting.audit_file_reader:JSON_START"},
     "cli.output_formatting.audit_file_reader": {
         "EarlierAnswers": "AuditFileContents",

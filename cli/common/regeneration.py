@@ -92,7 +92,12 @@ def regenerate_choice(*, regenerate: bool, no_regenerate: bool) -> bool | None:
 
 
 def regenerate_registered(
-    story: Provenance, image: AuditedImage | None, means: RegenerationOptions, *, api: str, data_dir: DataDir
+    provenance: Provenance,
+    image: AuditedImage | None,
+    means: RegenerationOptions,
+    *,
+    api: str,
+    data_dir: DataDir,
 ) -> Regeneration:
     """Generate a registered image again, and compare it with its hash and, if that is given, with its file `image`.
 
@@ -103,12 +108,12 @@ def regenerate_registered(
     from facechain.node.client.auditing.image.image_reading import registered_pixels
 
     try:
-        check_generated(story)
+        check_generated(provenance)
     except CannotRegenerate as error:
         raise CheckFailedError(f"{error.message}; {CANNOT_REGENERATE}") from error
-    seed = _seed(story, means.seed, api=api, data_dir=data_dir)
+    seed = _seed(provenance, means.seed, api=api, data_dir=data_dir)
     return _Generators(means).regenerate(
-        story, seed, story.record, registered_pixels(image, story.record.pixel_hash)
+        provenance, seed, provenance.record, registered_pixels(image, provenance.record.pixel_hash)
     )
 
 
@@ -223,7 +228,7 @@ def describe_regeneration(found: Regeneration) -> str:
     return f"other pixels, which differ by up to {found.difference_levels} levels of 255"
 
 
-def explain_difference(found: Regeneration, story: Provenance) -> str:
+def explain_difference(found: Regeneration, provenance: Provenance) -> str:
     """Return sentences that say where an image was generated and regenerated, and what a difference means."""
     if found.is_exact_everywhere and not found.is_within_rounding:
         return (
@@ -231,7 +236,7 @@ def explain_difference(found: Regeneration, story: Provenance) -> str:
             "Only a watermark that was embedded afterwards can round differently."
         )
     places = (
-        f"The batch was generated on {_computer(generation_details(story))}, and this image again on "
+        f"The batch was generated on {_computer(generation_details(provenance))}, and this image again on "
         f"{_computer(found.computed_by)}. Devices and library versions round differently"
     )
     if found.difference_levels is None:

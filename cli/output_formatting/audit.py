@@ -227,54 +227,54 @@ def checks_json(verdict: Verdict) -> dict[str, Any]:
     }
 
 
-def provenance_json(story: Provenance) -> dict[str, Any]:
+def provenance_json(provenance: Provenance) -> dict[str, Any]:
     """Return an image's provenance as JSON."""
     from facechain.consensus.image_records import NO_CLUSTER
 
-    record = story.record
+    record = provenance.record
     return {
-        "network": {"name": story.network_name, "id": story.network_id.hex()},
-        "author": story.author.hex(),
-        "author_name": story.author_name,
-        "batch": story.batch.hex(),
-        "record_index": story.record_index,
-        "record_count": story.header.record_count,
+        "network": {"name": provenance.network_name, "id": provenance.network_id.hex()},
+        "author": provenance.author.hex(),
+        "author_name": provenance.author_name,
+        "batch": provenance.batch.hex(),
+        "record_index": provenance.record_index,
+        "record_count": provenance.header.record_count,
         "pixel_hash": record.pixel_hash.hex(),
         "file_hash": record.file_hash.hex(),
         "generator_index": record.generator_index,
         "cluster": None if record.cluster == NO_CLUSTER else record.cluster,
-        "width": story.header.width,
-        "height_pixels": story.header.height,
-        "public": story.header.public,
-        "publication": story.publication.value,
+        "width": provenance.header.width,
+        "height_pixels": provenance.header.height,
+        "public": provenance.header.public,
+        "publication": provenance.publication.value,
         "time": {
-            "not_before_ms": story.not_before_ms,
-            "not_after_ms": story.not_after_ms,
-            "claimed_ms": story.claimed_time_ms,
+            "not_before_ms": provenance.not_before_ms,
+            "not_after_ms": provenance.not_after_ms,
+            "claimed_ms": provenance.claimed_time_ms,
         },
         "block": {
-            "height": story.height,
-            "hash": story.block_hash.hex(),
-            "sealed_by": story.sealed_by.hex(),
+            "height": provenance.height,
+            "hash": provenance.block_hash.hex(),
+            "sealed_by": provenance.sealed_by.hex(),
         },
-        "confirmations": story.confirmations,
-        "tip": {"height": story.tip_height, "hash": story.tip_hash.hex()},
-        "checkpoint": story.checkpoint_height,
-        "covered_by_checkpoint": _is_covered(story),
-        "model": _stage_json(story.model),
-        "terms": registered_terms(story),
-        "origin_declared": has_declared_origin(story),
-        "filter": NONE if story.filter is None else _stage_json(story.filter),
-        "stages": [_stage_json(fact) for fact in story.stages],
-        "retracted_height": story.retracted_height or None,
+        "confirmations": provenance.confirmations,
+        "tip": {"height": provenance.tip_height, "hash": provenance.tip_hash.hex()},
+        "checkpoint": provenance.checkpoint_height,
+        "covered_by_checkpoint": _is_covered(provenance),
+        "model": _stage_json(provenance.model),
+        "terms": registered_terms(provenance),
+        "origin_declared": has_declared_origin(provenance),
+        "filter": NONE if provenance.filter is None else _stage_json(provenance.filter),
+        "stages": [_stage_json(fact) for fact in provenance.stages],
+        "retracted_height": provenance.retracted_height or None,
         "record_retractions": [
-            {"author": author.hex(), "reason": reason} for author, reason in story.record_retractions
+            {"author": author.hex(), "reason": reason} for author, reason in provenance.record_retractions
         ],
-        "disputed_since": story.disputed_since,
-        "attested_by": [author.hex() for author in story.attestations],
-        "attested_by_own_author": story.attested_by_own_author,
-        "attested_keys": story.attested_keys,
-        **({"review": _review_json(story)} if story.has_replaced_faces else {}),
+        "disputed_since": provenance.disputed_since,
+        "attested_by": [author.hex() for author in provenance.attestations],
+        "attested_by_own_author": provenance.attested_by_own_author,
+        "attested_keys": provenance.attested_keys,
+        **({"review": _review_json(provenance)} if provenance.has_replaced_faces else {}),
     }
 
 
@@ -375,7 +375,7 @@ def offline_line(as_of_ms: int) -> str:
 
 
 def brief_rows(
-    stories: Sequence[Provenance], *, batch: bytes | None, is_trusted: bool
+    provenances: Sequence[Provenance], *, batch: bytes | None, is_trusted: bool
 ) -> Iterator[tuple[str, object]]:
     """Yield the authors, the title and the terms of verified registrations, and any warning about their stages."""
     # The start of a key could be imitated, so an author without a name gets the whole key.
@@ -383,23 +383,23 @@ def brief_rows(
         author_text(provenance.author, provenance.author_name)
         if provenance.author_name
         else f"key {provenance.author.hex()}"
-        for provenance in stories
+        for provenance in provenances
     )
     yield from (("author", author) for author in dict.fromkeys(authors))
     if batch is not None:
-        title = title_of(stories[0])
+        title = title_of(provenances[0])
         yield "batch", batch.hex()[:SHORT_ID_DIGITS] + (f' "{title}"' if title else "")
     yield from dict.fromkeys(
-        ("terms", registered_terms(provenance) or "not stated") for provenance in stories
+        ("terms", registered_terms(provenance) or "not stated") for provenance in provenances
     )
     yield from dict.fromkeys(
         (fact.stage.stage_type.label, _stage_line(fact, provenance.author))
-        for provenance in stories
+        for provenance in provenances
         for fact in provenance.stages
         if fact.retractions or epsilon_warning(dict(fact.stage.details))
     )
-    if stories and not is_trusted:
-        yield "network", f"{stories[0].network_name} {stories[0].network_id.hex()} (not confirmed)"
+    if provenances and not is_trusted:
+        yield "network", f"{provenances[0].network_name} {provenances[0].network_id.hex()} (not confirmed)"
 
 
 def _brief_image_rows(audit: Audit, provenance: Provenance) -> Iterator[tuple[str, object]]:

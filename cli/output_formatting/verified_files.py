@@ -31,13 +31,13 @@ class VerifiedFiles:
     def __bool__(self) -> bool:
         return bool(self._headlines)
 
-    def add(self, audit: Audit, story: Provenance, *, is_from_link: bool) -> None:
-        """Count a verified file, whose registration has the provenance `story`."""
+    def add(self, audit: Audit, provenance: Provenance, *, is_from_link: bool) -> None:
+        """Count a verified file, given the provenance of its registration."""
         found = audit.reproduction
         self._headlines[plain_headline(headline(audit)) + reproduction_note(found)] += 1
-        self._provenances[story.batch] = story
+        self._provenances[provenance.batch] = provenance
         self._caveats[ONLY_A_CLAIM] |= found is None or not found.is_proven
-        self._caveats[_MAY_BE_WITHDRAWN] |= story.attested_keys is None
+        self._caveats[_MAY_BE_WITHDRAWN] |= provenance.attested_keys is None
         self._caveats[FROM_LINK] |= is_from_link
         self._is_trusted &= audit.network_trusted
 

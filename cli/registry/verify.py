@@ -224,7 +224,7 @@ def _verify_role(
 
     store = trust_store(trusted, data_dir)
     answer = RoleProofReport.of(
-        verify_role_proof(proof, height=height, trusted=trusted, headers=headers, keeper=store)
+        verify_role_proof(proof, height=height, trusted=trusted, headers=headers, trust_store=store)
     )
     emit_report(answer.json(), as_json=as_json, lines=answer.lines())
     return answer.exit_code

@@ -252,17 +252,19 @@ def _erasure_requests(evidence: Evidence) -> tuple[bytes, ...]:
     return tuple(item.author for item in found if Erasure.read(item.decode_payload()) in about)
 
 
-def erased_by(story: Provenance, claims: Iterable[Provenance | None]) -> bytes | None:
+def erased_by(provenance: Provenance, claims: Iterable[Provenance | None]) -> bytes | None:
     """Return the public key that asked nodes to erase an image's file, or None if no valid request is shown.
 
-    `story` is the provenance of one registration of the image, and `claims` has that of every registration,
+    `provenance` is that of one registration of the image, and `claims` has that of every registration,
     oldest first. Several authors can register the same file. A request counts only if it refers to a
     registration by the first of them.
 
     If the request was signed by someone other than that author, this function relies on the node to have
     checked that the signer is an administrator.
     """
-    same = [item for item in claims if item and item.record.file_hash == story.record.file_hash] or [story]
+    same = [item for item in claims if item and item.record.file_hash == provenance.record.file_hash] or [
+        provenance
+    ]
     return next(
         (key for item in same if item.author == same[0].author for key in item.erasure_requests), None
     )

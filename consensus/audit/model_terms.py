@@ -97,18 +97,18 @@ def image_terms(of_model: str | None, generation: Mapping[str, str]) -> str | No
     return joined_terms(model_terms(generation.get("checkpoint_sha256"), generation), of_model)
 
 
-def registered_terms(story: Provenance) -> str | None:
+def registered_terms(provenance: Provenance) -> str | None:
     """Return the terms of use of a registered image, or None if its registration leaves them open."""
-    model = story.model
+    model = provenance.model
     of_model = None if model is None else model_terms(model.stage.artifact.hex(), dict(model.stage.details))
-    return image_terms(of_model, generation_details(story))
+    return image_terms(of_model, generation_details(provenance))
 
 
-def generation_details(story: Provenance) -> dict[str, str]:
+def generation_details(provenance: Provenance) -> dict[str, str]:
     """Return the details of the stage that generated a registered image. They are empty if there is no such stage."""
-    return next((dict(fact.stage.details) for fact in story.of_type(StageType.GENERATION)), {})
+    return next((dict(fact.stage.details) for fact in provenance.of_type(StageType.GENERATION)), {})
 
 
-def has_declared_origin(story: Provenance) -> bool:
+def has_declared_origin(provenance: Provenance) -> bool:
     """Return whether a registered image was made by another program, so that its origin rests on the author's word."""
-    return DECLARED_ORIGIN in generation_details(story).items()
+    return DECLARED_ORIGIN in generation_details(provenance).items()

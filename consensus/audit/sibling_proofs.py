@@ -90,13 +90,13 @@ def _has_counts(counts: Counts | None) -> bool:
     return counts is not None and (counts.withdrawn.value, counts.attested.value) != (None, None)
 
 
-def restate_checks(verdict: Verdict, story: Provenance, subject: Subject) -> Verdict:
+def restate_checks(verdict: Verdict, provenance: Provenance, subject: Subject) -> Verdict:
     """Return the checks of a valid proof for another image of its batch, whose record the caller has verified.
 
     `subject` must have that record's pixel hash or file hash.
     """
     file, pixels, position, *others = verdict.layers
-    record = story.record
+    record = provenance.record
     if subject.file_hash is None:
         file = replace(file, status=Status.SKIPPED, detail="no file given")
     elif subject.file_hash == record.file_hash:
@@ -108,5 +108,7 @@ def restate_checks(verdict: Verdict, story: Provenance, subject: Subject) -> Ver
         pixels = replace(pixels, status=Status.PASSED, detail=f"pixel hash {record.pixel_hash.hex()}")
     else:
         pixels = replace(pixels, status=Status.SKIPPED, detail="no pixels given")
-    position = replace(position, detail=f"record {story.record_index} of {story.header.record_count}")
+    position = replace(
+        position, detail=f"record {provenance.record_index} of {provenance.header.record_count}"
+    )
     return replace(verdict, layers=(file, pixels, position, *others))

@@ -317,7 +317,7 @@ class AsyncNodeClient:
             trust=TrustLists(signers=roots, time_stamps=tsa_roots),
             trustmarks=trustmarks,
             network_id=self._trusted,
-            keeper=self._trust_store(),
+            trust_store=self._trust_store(),
             upload=upload,
             regenerate=regenerate,
         )
@@ -342,7 +342,7 @@ class AsyncNodeClient:
             async with self._node_and_network().of(audits[0].source if audits else None) as there:
                 return await fetch_batch_proof(there.node, image)
         found = image if isinstance(image, Audit) else await self.audit(image)
-        return await fetch_proof(self.api, found, trusted=self._trusted, keeper=self._trust_store())
+        return await fetch_proof(self.api, found, trusted=self._trusted, trust_store=self._trust_store())
 
     async def data_sets(self, words: str = "", *, before: int | None = None, limit: int = 20) -> DataSetPage:
         """Return a page of the node's published data sets, newest first. The list is the node's word.
@@ -441,7 +441,7 @@ class AsyncNodeClient:
             trust=TrustLists(signers=roots, time_stamps=tsa_roots),
             trustmarks=trustmarks,
             trusted=self._trusted,
-            keeper=self._trust_store(),
+            trust_store=self._trust_store(),
         )
 
     def _trust_store(self) -> TrustStore | None:

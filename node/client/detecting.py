@@ -61,7 +61,7 @@ class MarkDetector:
     trust: TrustLists
     trustmarks: TrustMarkReader | None
     network_id: bytes | None
-    keeper: TrustStore | None
+    trust_store: TrustStore | None
     upload: bool = False
     """Whether an image is sent to the node if only the node can compare it with a registered one."""
     regenerate: bool | None = None
@@ -141,7 +141,7 @@ class MarkDetector:
             client=self.client,
             image=image,
             network_id=self.network_id,
-            keeper=self.keeper,
+            trust_store=self.trust_store,
             trustmarks=self.trustmarks,
         )
         reason = self.unreachable

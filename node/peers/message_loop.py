@@ -109,7 +109,7 @@ class MessageLoop:
             is_behind=self.sync.is_behind,
             perform=self.perform,
         )
-        self._inbox = MessageDispatcher(
+        self._dispatcher = MessageDispatcher(
             chain=runner.chain,
             sync=self.sync,
             relay=self.relay,
@@ -281,7 +281,7 @@ class MessageLoop:
                 self.images.on_connected(link.id, version=version, address=host, is_named=is_named)
             while True:
                 message = await link.connection.receive()
-                self.perform(await self._inbox.take(link, message))
+                self.perform(await self._dispatcher.take(link, message))
                 await link.room()
                 await self.work.backlog.room()
         except WireError as error:

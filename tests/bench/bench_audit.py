@@ -1,6 +1,6 @@
 """Proofs, look-ups and the explorer's first page from one node, against a bare aiohttp handler; prints a JSON line.
 
-One batch of RECORDS images (default 10,273) names a whole story of stages. Every image is asked for once, over 16
+One batch of RECORDS images (default 10,273) names every type of stage. Every image is asked for once, over 16
 kept connections, in turns with a server that answers with the same bytes and does nothing else. Medians of ROUNDS
 (default 5); `ratio_to_bare` is of proofs.
 
@@ -58,7 +58,7 @@ asyncio.run(main())
 
 
 def build(folder: Path, records: int) -> None:
-    """Write the store of a node whose chain has one batch with a whole story."""
+    """Write the store of a node whose chain has one batch with every type of stage."""
     chain = ChainBuilder(make_genesis(name="audit", time_ms=clock_ms() - BLOCKS_MS))
     ids: dict[StageType, bytes] = {}
     statements = []

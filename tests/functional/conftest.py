@@ -32,7 +32,7 @@ def node(monkeypatch: pytest.MonkeyPatch, data_dir: Path) -> Iterator[ApiThread]
 
 
 @pytest.fixture
-def keeper(monkeypatch: pytest.MonkeyPatch, data_dir: Path, tmp_path: Path) -> Iterator[ApiThread]:
+def image_node(monkeypatch: pytest.MonkeyPatch, data_dir: Path, tmp_path: Path) -> Iterator[ApiThread]:
     """A node that holds the images of public batches and seals a block after each submission."""
     thread = serve(monkeypatch, tmp_path / "objects")
     write_document(data_dir / "genesis.json", GenesisDocument.of(thread.genesis))

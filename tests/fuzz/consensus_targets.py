@@ -116,14 +116,14 @@ def _evidence_seeds() -> tuple[bytes, ...]:
 
 
 def _read_verdict(data: bytes) -> None:
-    """Walk the layers, which never raise; the story is told of evidence that holds, and of any that might."""
+    """Run the checks, which never raise, and read the provenance of any evidence that is or might be valid."""
     evidence = Evidence.decode(data)
     verdict = verify_evidence(evidence)
     try:
         read_provenance(evidence)
     except DecodeError:
         if verdict.is_verified:
-            raise Disagreement("verified evidence without a story") from None
+            raise Disagreement("verified evidence without a provenance") from None
 
 
 def _light_seeds(rows: str, column: str) -> tuple[bytes, ...]:

@@ -39,7 +39,7 @@ def request(url, data=None, kind="image/png"):
         return answer.read().decode()
 
 
-def page_of(keeper, data):
+def page_of(image_node, data):
     head = b'--part-7f3a\r\nContent-Disposition: form-data; name="image"; filename="a"\r\n\r\n'
     form = head + data + b"\r\n--part-7f3a--\r\n"
-    return request(f"{keeper.url}/detect", form, "multipart/form-data; boundary=part-7f3a")
+    return request(f"{image_node.url}/detect", form, "multipart/form-data; boundary=part-7f3a")

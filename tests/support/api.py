@@ -114,7 +114,7 @@ class Collection:
 
 
 async def register(node: LoneNode, count: int = 5, *, start: int = 0) -> Collection:
-    """Seal a whole story, from the data set to a batch of `count` pictures."""
+    """Mine every stage, from the data set to a batch of `count` images."""
 
     async def put(stage_type: StageType, *inputs: Statement, name: str, **details: str) -> Statement:
         stage = make_stage(stage_type, *(item.id for item in inputs), name=name, **details)

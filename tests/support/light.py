@@ -56,7 +56,7 @@ def trusted_start(builder: ChainBuilder, block: Block, *, ancestors: int = 10) -
     )
 
 
-def authority_story() -> ChainBuilder:
+def authority_chain() -> ChainBuilder:
     """Mine a chain on which producers are granted, revoked and rotated; whoever may seal seals in turn."""
     chain = ChainBuilder(make_genesis(administrators=(ADMIN, SECOND), quorum=2))
     for _ in range(3):

@@ -19,7 +19,7 @@ from .chain import ChainBuilder, keys, make_genesis
 from .statements import grant, revoke, rotation, wanted_quorum
 
 GOVERNORS = keys(8, start=700)
-"""The first five are the administrators of :func:`governed_story`'s genesis, three of them a quorum."""
+"""The first five are the administrators of :func:`governed_chain`'s genesis, three of them a quorum."""
 
 
 def make_link(builder: ChainBuilder, block: Block, votes: Iterable[Statement]) -> CheckpointLink:
@@ -63,48 +63,48 @@ class Governed:
         self.links.append(make_link(self.builder, block, votes))
 
 
-def fewer_story() -> Governed:
+def chain_with_fewer_administrators() -> Governed:
     """Mine a chain of version 2 on which three administrators decide that two of them are enough, and two vouch."""
     a = GOVERNORS[:3]
-    story = Governed(ChainBuilder(make_genesis(administrators=a, quorum=3, version=2)))
-    story.seal(decide(story.builder, wanted_quorum(2), a), a)
+    governed = Governed(ChainBuilder(make_genesis(administrators=a, quorum=3, version=2)))
+    governed.seal(decide(governed.builder, wanted_quorum(2), a), a)
     for _ in range(3):
-        story.builder.mine()
-    story.seal(story.builder.tip, a[1:])
-    return story
+        governed.builder.mine()
+    governed.seal(governed.builder.tip, a[1:])
+    return governed
 
 
-def raised_story() -> Governed:
+def chain_with_raised_quorum() -> Governed:
     """Mine a chain on which two administrators add a third, then raise the quorum to three, and vouch after each change.
 
     The votes for the last block come in one by one.
     """
     a = GOVERNORS[:3]
-    story = Governed(ChainBuilder(make_genesis(administrators=a[:2], quorum=2, version=2)))
-    builder = story.builder
-    story.seal(decide(builder, grant(Role.ADMIN, a[2]), a[:2]), a[:2])
-    story.seal(decide(builder, wanted_quorum(3), a[:2]), a[:2])
+    governed = Governed(ChainBuilder(make_genesis(administrators=a[:2], quorum=2, version=2)))
+    builder = governed.builder
+    governed.seal(decide(builder, grant(Role.ADMIN, a[2]), a[:2]), a[:2])
+    governed.seal(decide(builder, wanted_quorum(3), a[:2]), a[:2])
     last, votes = builder.mine(), []
     for key in a:
         votes += vouch(builder, last, (key,))
         builder.mine(votes[-1:])
-    story.links.append(make_link(builder, last, votes))
-    return story
+    governed.links.append(make_link(builder, last, votes))
+    return governed
 
 
-def governed_story() -> Governed:
+def governed_chain() -> Governed:
     """Mine a chain on which all first administrators but two are replaced, and vouched for after each change."""
     a = GOVERNORS
-    story = Governed(ChainBuilder(make_genesis(administrators=a[:5], quorum=3)))
-    builder = story.builder
+    governed = Governed(ChainBuilder(make_genesis(administrators=a[:5], quorum=3)))
+    builder = governed.builder
     for _ in range(3):
         builder.mine()
-    story.seal(decide(builder, revoke(Role.ADMIN, a[0]), a[1:4]), a[1:4])
-    story.seal(decide(builder, grant(Role.ADMIN, a[5]), a[1:4]), a[1:4])
-    story.seal(decide(builder, revoke(Role.ADMIN, a[1]), a[2:5]), (a[2], a[3], a[5]))
+    governed.seal(decide(builder, revoke(Role.ADMIN, a[0]), a[1:4]), a[1:4])
+    governed.seal(decide(builder, grant(Role.ADMIN, a[5]), a[1:4]), a[1:4])
+    governed.seal(decide(builder, revoke(Role.ADMIN, a[1]), a[2:5]), (a[2], a[3], a[5]))
     handover = rotation(a[2], a[6], builder.network_id)
-    story.seal(builder.mine([builder.statement(a[2], handover)]), (a[3], a[4], a[5]))
+    governed.seal(builder.mine([builder.statement(a[2], handover)]), (a[3], a[4], a[5]))
     for _ in range(3):
         builder.mine()
-    story.seal(builder.tip, (a[4], a[5], a[6]))
-    return story
+    governed.seal(builder.tip, (a[4], a[5], a[6]))
+    return governed

@@ -181,12 +181,12 @@ class Check:
             node.seal()
             node._call(node.node.put(ADMIN, Checkpoint(height=1, block_hash=node.block_hash(1))))
             node.seal()
-            keeper = TrustStore(Path(folder), node.genesis.network_id)
-            truth = asyncio.run(_audit(node, picture.pixel_hash, keeper, None))
+            trust_store = TrustStore(Path(folder), node.genesis.network_id)
+            truth = asyncio.run(_audit(node, picture.pixel_hash, trust_store, None))
             assert truth == Result.VERIFIED, truth
             for item in list(tamperings(asyncio.run(_evidence(node, picture.pixel_hash))))[::every]:
                 self.score.lies += 1
-                if asyncio.run(_audit(node, picture.pixel_hash, keeper, item.proof)) == Result.VERIFIED:
+                if asyncio.run(_audit(node, picture.pixel_hash, trust_store, item.proof)) == Result.VERIFIED:
                     self.score.note("lies_believed", item.what)
 
     def lie_about_batches(self) -> None:
@@ -213,11 +213,11 @@ async def _evidence(node: ApiThread, digest: bytes) -> bytes:
         return await client.linked_evidence(digest, 0)
 
 
-async def _audit(node: ApiThread, digest: bytes, keeper: TrustStore, lie: bytes | None) -> str:
+async def _audit(node: ApiThread, digest: bytes, trust_store: TrustStore, lie: bytes | None) -> str:
     async with Liar(node.url, token=node.token) as client:
         client.lie = lie
         try:
-            found = await audit_hash(client, digest, trusted=keeper.network_id, keeper=keeper)
+            found = await audit_hash(client, digest, trusted=trust_store.network_id, keeper=trust_store)
         except ClientError as error:
             return error.diagnostics()
     return found.result.value

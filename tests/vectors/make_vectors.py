@@ -62,7 +62,7 @@ from support.chain import (
     seed,
 )
 from support.light import active_blocks, prove_header, proven
-from support.links import governed_story
+from support.links import governed_chain
 from support.registry import make_png, register
 from support.reinstated import History
 from support.statements import grant, reinstate, revoke, rotation, sample_payloads, wanted_quorum, withdraw
@@ -350,7 +350,7 @@ def blocks() -> Row:
 
 
 def scripted_chain() -> ChainBuilder:
-    """Play a short story that touches every part of the state."""
+    """Mine a short chain that touches every part of the state."""
     chain = ChainBuilder(
         make_genesis(administrators=(ADMIN, SECOND), name="vectors", quorum=2, producer_share=0)
     )
@@ -377,7 +377,7 @@ def scripted_chain() -> ChainBuilder:
     return chain
 
 
-def chain_story() -> Row:
+def chain_vectors() -> Row:
     """Write the scripted chain of version 1 down."""
     return {
         **_chain_rows(scripted_chain()),
@@ -571,8 +571,8 @@ def light() -> Row:
 
 def links() -> Row:
     """Write down links from a genesis to its successors' successors, and a proof file under a link."""
-    story = governed_story()
-    genesis = story.builder.genesis
+    provenance = governed_chain()
+    genesis = provenance.builder.genesis
     files = [make_png(number) for number in range(3)]
     registered = register(files)
     said = Retract(target=registered.batch.id, record=1, reason="test")
@@ -591,9 +591,9 @@ def links() -> Row:
                 "administrators": [key.hex() for key in sorted(link.administrators_after)],
                 "link": link.encode().hex(),
             }
-            for link in story.links
+            for link in provenance.links
         ],
-        "seen": SeenLink.of(genesis, story.links[-1]).encode().hex(),
+        "seen": SeenLink.of(genesis, provenance.links[-1]).encode().hex(),
         "network_id": registered.chain.network_id.hex(),
         "pixel_hash": pixel_hash(decode_image(files[1])).hex(),
         "file_hash": file_hash(files[1]).hex(),
@@ -650,7 +650,7 @@ FILES: dict[str, Callable[[], Row]] = {
     "records": records,
     "statements": statements,
     "blocks": blocks,
-    "chain": chain_story,
+    "chain": chain_vectors,
     "chain_2": lambda: later_chain(2),
     "chain_3": lambda: later_chain(3),
     "texts": texts,

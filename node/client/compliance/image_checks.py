@@ -118,7 +118,7 @@ class CopyTracer:
     batch: bytes
     has_perceptual_hashes: bool
     trusted: bytes | None
-    keeper: TrustStore | None
+    trust_store: TrustStore | None
     trustmarks: TrustMarkReader
 
     async def leads_to(self, copy: bytes, record: Record) -> bool:
@@ -129,7 +129,7 @@ class CopyTracer:
             client=self.client,
             image=await in_thread(examine_image, copy, "copy"),
             network_id=self.trusted,
-            keeper=self.keeper,
+            trust_store=self.trust_store,
             trustmarks=self.trustmarks,
         )
         provenances = (claim.story for claim in (await look_up(registry)).judgement.claims)

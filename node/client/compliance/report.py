@@ -98,7 +98,7 @@ async def check_compliance(
     trust: TrustLists,
     trustmarks: TrustMarkReader | None,
     trusted: bytes | None,
-    keeper: TrustStore | None,
+    trust_store: TrustStore | None,
     originals: Path | None = None,
 ) -> Compliance:
     """Check a batch of images against the EU's Code of Practice on marking AI-generated content.
@@ -111,7 +111,7 @@ async def check_compliance(
         )
     if originals is not None and images is None:
         raise UsageError("originals are matched by name with the marked images", advice="give --images, too")
-    registered = await read_registered_batch(client, batch, trusted=trusted, keeper=keeper)
+    registered = await read_registered_batch(client, batch, trusted=trusted, trust_store=trust_store)
     members = await in_thread(lambda: list(registered.images()))
     withdrawn = tuple(member.stem for member in members if member.is_withdrawn)
     chosen = _sample(members, sample)
@@ -124,7 +124,7 @@ async def check_compliance(
             batch=part.id,
             has_perceptual_hashes=header.public,
             trusted=trusted,
-            keeper=keeper,
+            trust_store=trust_store,
             trustmarks=reader,
         )
         marks = check_image_marks(

@@ -114,7 +114,7 @@ async def fetch_and_remember(
             there.node.persistent(),
             source.batch,
             trusted=there.trusted,
-            keeper=there.keeper,
+            trust_store=there.trust_store,
             on_progress=on_progress,
         )
         _check_available(found, advice=_NAME_THE_NETWORK + "; if you did, ask another node")

@@ -186,7 +186,7 @@ class FetchNodes:
             return True
         if image.index not in own.withdrawn and image.index not in own.erased:
             return False
-        client, store = self.client, self._prover.keeper
+        client, store = self.client, self._prover.trust_store
         found = await audit_hash(
             client, image.record.pixel_hash, trusted=own.provenance.network_id, keeper=store
         )

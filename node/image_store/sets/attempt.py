@@ -16,7 +16,7 @@ from facechain.node.sync.image_fetch import BAD_FILE
 from facechain.node.sync.set_download import SetDownload, SoughtFile
 
 from .contents import FileGroup, SetContents, SetFacts
-from .keeping import ForgedFileError, NoRoomError, SetKeeper
+from .set_writer import ForgedFileError, NoRoomError, SetWriter
 from .sources import SetSource
 from .unfinished import UnfinishedFiles
 
@@ -102,7 +102,7 @@ class Attempt:
             )
 
     async def _complete(self, facts: SetFacts) -> None:
-        keeper = SetKeeper(self._contents, facts.batch, self._unfinished)
+        writer = SetWriter(self._contents, facts.batch, self._unfinished)
         groups = enumerate(self._contents.groups(facts.batch))
         first, self._progress.first_group = self._progress.first_group, 0
         while (found := await self._search(lambda: next(groups, None))) is not None:
@@ -112,7 +112,7 @@ class Attempt:
                 self._obstacles.add(Obstacle.WAITING)
             elif group.missing:
                 try:
-                    await self._complete_group(keeper, group, only_lost=not facts.is_kept)
+                    await self._complete_group(writer, group, only_lost=not facts.is_kept)
                 except _InterruptedError:
                     # Slow peers must not keep the next attempt from the later files, which a fast one may have.
                     self._progress.first_group = number + (self._slow_peer is not None or bool(self._failed))
@@ -121,16 +121,16 @@ class Attempt:
             self.left += 1
             self._obstacles.add(Obstacle.WAITING)
 
-    async def _complete_group(self, keeper: SetKeeper, group: FileGroup, *, only_lost: bool) -> None:
+    async def _complete_group(self, writer: SetWriter, group: FileGroup, *, only_lost: bool) -> None:
         lost = await self._search(partial(self._contents.lost_among, group))
         if not (files := lost if only_lost else group.missing):
             return
-        steps = keeper.begin(group, files, {file.digest for file in lost})
+        steps = writer.begin(group, files, {file.digest for file in lost})
         while await asyncio.to_thread(next, steps, False):  # noqa: FBT003 - the value when no step is left
             pass
-        await self._download(keeper, group, files)
-        self.stored += len(keeper.stored)
-        self.left += len(files) - len(keeper.stored)
+        await self._download(writer, group, files)
+        self.stored += len(writer.stored)
+        self.left += len(files) - len(writer.stored)
 
     async def _search(self, step: Callable[[], T]) -> T:
         def timed() -> T:
@@ -142,18 +142,18 @@ class Attempt:
 
         return await asyncio.to_thread(timed)
 
-    async def _download(self, keeper: SetKeeper, group: FileGroup, files: Sequence[SoughtFile]) -> None:
+    async def _download(self, writer: SetWriter, group: FileGroup, files: Sequence[SoughtFile]) -> None:
         """Give turns to the peers until each file is stored, or no peer is left that may have it."""
         lacking: dict[PeerId, set[bytes]] = {}
-        while files := [file for file in files if file.digest not in keeper.stored]:
-            wanted = [file for file in files if file.digest not in keeper.refused]
+        while files := [file for file in files if file.digest not in writer.stored]:
+            wanted = [file for file in files if file.digest not in writer.refused]
             if (chosen := self._choose(wanted, lacking)) is None:
                 self._obstacles.add(self._why_nobody_is_left())
                 return
             if self._has_used_its_time() and self._must_yield():
                 raise _InterruptedError
             source, asked = chosen
-            not_there = await self._give_turn(source, keeper, group, asked)
+            not_there = await self._give_turn(source, writer, group, asked)
             lacking.setdefault(source.peer, set()).update(not_there)
             if source.is_slow and len(not_there) < len(asked) and source.peer not in self._failed:
                 # A peer that trickles must not keep the files, so the others are asked again. They may have them by now.
@@ -194,14 +194,14 @@ class Attempt:
         return None
 
     async def _give_turn(
-        self, source: SetSource, keeper: SetKeeper, group: FileGroup, files: Sequence[SoughtFile]
+        self, source: SetSource, writer: SetWriter, group: FileGroup, files: Sequence[SoughtFile]
     ) -> set[bytes]:
         """Download from one peer for a while, and return the files that it lacks."""
-        resumed = await asyncio.to_thread(keeper.resumed, group.batch, files, source.peer)
+        resumed = await asyncio.to_thread(writer.resumed, group.batch, files, source.peer)
         image_bytes_max = self._contents.folders.policy.image_bytes_max
         download = SetDownload(group.batch, resumed, image_bytes_max=image_bytes_max)
         try:
-            received_bytes = await source.take_turn(download, partial(keeper.store, group, peer=source.peer))
+            received_bytes = await source.take_turn(download, partial(writer.store, group, peer=source.peer))
         except (DecodeError, ForgedFileError) as error:
             self._perform([Punish(source.peer, BAD_FILE, str(error))])
             self._failed.add(source.peer)

@@ -28,7 +28,7 @@ from facechain.node.wire.messages import SetFiles
 from .attempt import Attempt, Obstacle, SetProgress
 from .catalogue import PublishedSet, SetCatalogue
 from .contents import SetContents
-from .keeping import room_bytes
+from .set_writer import room_bytes
 from .sources import SetSource
 from .unfinished import UnfinishedFiles
 

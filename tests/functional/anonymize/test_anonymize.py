@@ -121,15 +121,15 @@ def test_a_photograph_with_covers_only_is_never_called_generated(
 
     assert output(capsys, "audit", str(out / "party.png"))["headline"].startswith(PHRASE)
     audit = output(capsys, "audit", str(file))
-    story = audit["claims"][0]["story"]
-    assert (audit["headline"], story["public"]) == (f"{covered}: registered, verified", False)
-    assert story["model"]["details"].items() >= {"content": PHRASE, "faces": "covered"}.items()
-    assert (story["model"]["name"], "steering" in story["model"]["details"]) == (
+    provenance = audit["claims"][0]["story"]
+    assert (audit["headline"], provenance["public"]) == (f"{covered}: registered, verified", False)
+    assert provenance["model"]["details"].items() >= {"content": PHRASE, "faces": "covered"}.items()
+    assert (provenance["model"]["name"], "steering" in provenance["model"]["details"]) == (
         "facechain face covers",
         False,
     )
     assert (run(["audit", str(file)]), run(["detect", str(file)])) == (0, 1)
-    shown = page(node, f"/image/{story['pixel_hash']}").decode().partition("<main")[2]
+    shown = page(node, f"/image/{provenance['pixel_hash']}").decode().partition("<main")[2]
     for text in (capsys.readouterr().out, shown):
         assert covered in text
         assert not re.search("AI-generated|with replaced|synthetic", text), text
@@ -147,19 +147,21 @@ def test_results_are_registered_privately_and_nothing_of_the_originals(
     output(capsys, *submit(out, "--wait", "1", *options))
 
     audit = output(capsys, "audit", str(out / "party.png"))
-    story = audit["claims"][0]["story"]
+    provenance = audit["claims"][0]["story"]
     assert audit["headline"] == f"{PHRASE}: registered, verified"
-    assert (story["public"], story["record_count"]) == (False, 1)
-    assert story["model"]["details"].items() >= {"detector": "drawn faces", "faces_replaced": "1"}.items()
+    assert (provenance["public"], provenance["record_count"]) == (False, 1)
+    assert (
+        provenance["model"]["details"].items() >= {"detector": "drawn faces", "faces_replaced": "1"}.items()
+    )
     assert output(capsys, "detect", str(out / "party.png"))["headline"].startswith(
         f"This image is a {PHRASE}, "
     )
-    assert json.loads(page(node, f"/v1/images/{story['pixel_hash']}"))["headline"].startswith(PHRASE)
-    shown = page(node, f"/image/{story['pixel_hash']}").decode().partition("<main")[2]
+    assert json.loads(page(node, f"/v1/images/{provenance['pixel_hash']}"))["headline"].startswith(PHRASE)
+    shown = page(node, f"/image/{provenance['pixel_hash']}").decode().partition("<main")[2]
     assert PHRASE in shown
     assert "AI-generated" not in shown
 
-    proof = page(node, f"/v1/evidence/{story['pixel_hash']}")
+    proof = page(node, f"/v1/evidence/{provenance['pixel_hash']}")
     pixels = decode_image(PHOTO)
     result_look = perceptual_hash(decode_image((out / "party.png").read_bytes()))
     for digest in (hashlib.sha256(PHOTO).digest(), pixel_hash(pixels), perceptual_hash(pixels), result_look):

@@ -41,14 +41,14 @@ def test_a_corrected_result_is_marked_and_registered_and_each_audit_states_its_r
     assert [(item["marked"], item["checked"]) for item in marked] == [(True, True), (True, False)]
     node.node.blocks_after_submit = 1
     output(capsys, *submit(out, "--wait", "1"))
-    story, other = (output(capsys, "audit", item["result"])["claims"][0]["story"] for item in marked)
-    assert story["review"] == {"checked": True, "faces_kept": 1}
+    provenance, other = (output(capsys, "audit", item["result"])["claims"][0]["story"] for item in marked)
+    assert provenance["review"] == {"checked": True, "faces_kept": 1}
     assert other["review"] == {"checked": False, "faces_kept": 0}
-    assert story["model"]["details"].items() >= {"faces_kept": "1", "images_checked": "1"}.items()
+    assert provenance["model"]["details"].items() >= {"faces_kept": "1", "images_checked": "1"}.items()
     phrase = "checked by a person; 1 real face kept on purpose"
     assert run(["audit", str(out / "checked.jpg")]) == 0
     assert f"  {phrase}" in capsys.readouterr().out
-    with urllib.request.urlopen(f"{node.url}/image/{story['pixel_hash']}") as answer:
+    with urllib.request.urlopen(f"{node.url}/image/{provenance['pixel_hash']}") as answer:
         assert f"Review: {phrase}" in answer.read().decode()
 
 

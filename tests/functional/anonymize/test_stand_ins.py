@@ -75,15 +75,15 @@ def test_the_audit_names_the_batch_only_if_it_has_all_the_portraits(
     anonymize_files(photo, out, ALIGNED, painter=Frontal(), stand_ins=made_stand_ins())
     output(capsys, *submit(out, "--wait", "1"))
 
-    story = output(capsys, "audit", str(out / photo.name))["claims"][0]["story"]
-    assert story["model"]["details"]["stand_ins"] == made_stand_ins().digest
+    provenance = output(capsys, "audit", str(out / photo.name))["claims"][0]["story"]
+    assert provenance["model"]["details"]["stand_ins"] == made_stand_ins().digest
     assert run(["audit", str(out / photo.name), "--verbose"]) == 0
     text = " ".join(capsys.readouterr().out.split())
     if registered == 22:
         assert f"new faces from stand-in portraits in batch {batch} (registered by " in text
         assert "model flux)" in text
-        with urllib.request.urlopen(f"{node.url}/image/{story['pixel_hash']}") as page:
+        with urllib.request.urlopen(f"{node.url}/image/{provenance['pixel_hash']}") as page:
             assert b"stand_ins_source" in page.read()
     else:
         assert DECLARED in text
-        assert story["model"]["details"]["stand_ins_source"] == "declared synthetic by the author"
+        assert provenance["model"]["details"]["stand_ins_source"] == "declared synthetic by the author"

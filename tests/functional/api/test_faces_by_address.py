@@ -366,15 +366,17 @@ async def test_cache_is_bounded_and_forgets_erased_files(objects, monkeypatch):
 
 
 async def test_portrait_without_a_file_is_regenerated_within_the_limits_of_the_explorer(
-    keeper, tmp_path, monkeypatch
+    image_node, tmp_path, monkeypatch
 ):
-    honest = portrait_batches.register(keeper, tmp_path / "a", 1).parts[0]
-    false = portrait_batches.register(keeper, tmp_path / "b", 1, first=1, instead={1: portrait(2)}).parts[0]
+    honest = portrait_batches.register(image_node, tmp_path / "a", 1).parts[0]
+    false = portrait_batches.register(image_node, tmp_path / "b", 1, first=1, instead={1: portrait(2)}).parts[
+        0
+    ]
     paired = portrait_batches.register(
-        keeper, tmp_path / "c", 1, first=3, instead={3: photograph()}, keep_pixel_hash=True
+        image_node, tmp_path / "c", 1, first=3, instead={3: photograph()}, keep_pixel_hash=True
     ).parts[0]
     plain = portrait_batches.register(
-        keeper,
+        image_node,
         tmp_path / "d",
         1,
         first=3,
@@ -385,7 +387,7 @@ async def test_portrait_without_a_file_is_regenerated_within_the_limits_of_the_e
     ).parts[0]
     write_objects(tmp_path / "objects", (describe(photograph()),))
     async with aiohttp.ClientSession() as session:
-        served = SimpleNamespace(server=keeper, session=session)
+        served = SimpleNamespace(server=image_node, session=session)
         with monkeypatch.context() as patch:
             patch.setattr(thumbnails, "PORTRAITS_WAITING_MAX", 0)
             assert (await ask(served, honest)).status == 503

@@ -8,7 +8,7 @@ from support.commands import output
 from support.pretend_cuda import pretend_cuda
 from support.submitting import submit
 
-pytestmark = pytest.mark.usefixtures("keeper")
+pytestmark = pytest.mark.usefixtures("image_node")
 
 
 @pytest.mark.parametrize("made_on", ["cpu", "cuda:0"])

@@ -23,7 +23,7 @@ def audit(capsys: Capture, subject: object, *more: str, code: int = 0) -> Any:
 
 
 def test_a_registered_image_is_verified_by_file_and_by_both_hashes(
-    keeper: ApiThread, tmp_path: Path, capsys: Capture
+    image_node: ApiThread, tmp_path: Path, capsys: Capture
 ) -> None:
     path = produced(tmp_path / "batch")
     receipt = output(capsys, *submit(path))
@@ -33,25 +33,25 @@ def test_a_registered_image_is_verified_by_file_and_by_both_hashes(
     assert (found["result"], found["headline"]) == ("verified", "claimed synthetic: registered, verified")
     (claim,) = found["claims"]
     assert {layer["status"] for layer in claim["layers"]} == {"passed"}
-    story = claim["story"]
-    assert (story["record_index"], story["batch"]) == (2, receipt["batches"][0])
-    assert story["filter"] == "none"
-    assert [stage["stage_type"] for stage in story["stages"]] == [
+    provenance = claim["story"]
+    assert (provenance["record_index"], provenance["batch"]) == (2, receipt["batches"][0])
+    assert provenance["filter"] == "none"
+    assert [stage["stage_type"] for stage in provenance["stages"]] == [
         "training",
         "clustering",
         "dataset",
         "generation",
     ]
     for name in ("pixel_hash", "file_hash"):
-        by_hash = audit(capsys, story[name])
+        by_hash = audit(capsys, provenance[name])
         assert by_hash["result"] == "verified"
-        assert by_hash["claims"][0]["story"] == story
+        assert by_hash["claims"][0]["story"] == provenance
 
 
-def test_an_audit_reads_well(keeper: ApiThread, tmp_path: Path, capsys: Capture) -> None:
+def test_an_audit_reads_well(image_node: ApiThread, tmp_path: Path, capsys: Capture) -> None:
     path = produced(tmp_path / "batch")
     output(capsys, *submit(path))
-    network = keeper.genesis.network_id.hex()
+    network = image_node.genesis.network_id.hex()
     command = ["audit", str(path / "images" / "00000002.png"), "--trust-network", network]
     assert run(command) == 0
     brief = capsys.readouterr().out
@@ -78,7 +78,7 @@ def test_an_audit_reads_well(keeper: ApiThread, tmp_path: Path, capsys: Capture)
 
 
 def test_the_same_pixels_in_another_file_are_said_to_be_re_coded(
-    keeper: ApiThread, tmp_path: Path, capsys: Capture
+    image_node: ApiThread, tmp_path: Path, capsys: Capture
 ) -> None:
     path = images(tmp_path / "images")
     output(capsys, *submit(path))
@@ -91,7 +91,7 @@ def test_the_same_pixels_in_another_file_are_said_to_be_re_coded(
 
 
 def test_altered_copies_are_recognised_and_strangers_are_not(
-    keeper: ApiThread, tmp_path: Path, capsys: Capture
+    image_node: ApiThread, tmp_path: Path, capsys: Capture
 ) -> None:
     path = images(tmp_path / "images", 20)
     output(capsys, *submit(path))
@@ -132,7 +132,7 @@ def test_without_the_image_the_distance_is_the_node_s_word(
 
 
 def test_a_private_batch_is_found_by_hash_and_never_by_look(
-    keeper: ApiThread, tmp_path: Path, capsys: Capture
+    image_node: ApiThread, tmp_path: Path, capsys: Capture
 ) -> None:
     path = images(tmp_path / "images")
     receipt = output(capsys, *submit(path, "--private"))
@@ -143,7 +143,7 @@ def test_a_private_batch_is_found_by_hash_and_never_by_look(
 
 
 def test_all_claims_of_the_same_pixels_are_told(
-    keeper: ApiThread, data_dir: Path, tmp_path: Path, capsys: Capture
+    image_node: ApiThread, data_dir: Path, tmp_path: Path, capsys: Capture
 ) -> None:
     Keystore(data_dir / "keys").add("paul", PRODUCER, None)
     path = images(tmp_path / "images")
@@ -159,12 +159,12 @@ def test_all_claims_of_the_same_pixels_are_told(
 
 
 def test_a_proof_file_is_verified_without_a_node(
-    keeper: ApiThread, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: Capture
+    image_node: ApiThread, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: Capture
 ) -> None:
     path = images(tmp_path / "images")
     output(capsys, *submit(path))
     proof, genesis = tmp_path / "x.fcproof", tmp_path / "genesis.json"
-    write_document(genesis, GenesisDocument.of(keeper.genesis))
+    write_document(genesis, GenesisDocument.of(image_node.genesis))
     audit(capsys, path / "00000001.png", "--proof", str(proof), "--network", str(genesis))
     monkeypatch.setenv("FACECHAIN_API", f"http://127.0.0.1:{free_ports(1)[0]}")
     network = ("--trust-network", str(genesis))
@@ -185,7 +185,7 @@ def test_a_proof_file_is_verified_without_a_node(
 
 
 def test_a_proof_under_a_link_needs_nothing_but_the_genesis(
-    keeper: ApiThread, data_dir: Path, tmp_path: Path, capsys: Capture
+    image_node: ApiThread, data_dir: Path, tmp_path: Path, capsys: Capture
 ) -> None:
     """Without a link, somebody else needs headers too."""
     Keystore(data_dir / "keys").add("admin", ADMIN, None)
@@ -211,7 +211,7 @@ def test_a_proof_under_a_link_needs_nothing_but_the_genesis(
     assert (code, "expected a facechain proof file" in err) == (3, True)
 
 
-def test_a_network_that_is_not_trusted_fails(keeper: ApiThread, tmp_path: Path, capsys: Capture) -> None:
+def test_a_network_that_is_not_trusted_fails(image_node: ApiThread, tmp_path: Path, capsys: Capture) -> None:
     path = images(tmp_path / "images")
     output(capsys, *submit(path))
     proof = tmp_path / "x.fcproof"

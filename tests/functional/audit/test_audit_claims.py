@@ -11,7 +11,7 @@ from support.submitting import images
 
 
 def test_every_claim_of_the_same_pixels_is_listed_oldest_first(
-    keeper: ApiThread, data_dir: Path, tmp_path: Path, capsys: Capture
+    image_node: ApiThread, data_dir: Path, tmp_path: Path, capsys: Capture
 ) -> None:
     Keystore(data_dir / "keys").add("carol", PRODUCER, None)
     folder = images(tmp_path / "images", 2)
@@ -19,9 +19,12 @@ def test_every_claim_of_the_same_pixels_is_listed_oldest_first(
     second = output(capsys, "submit", "--batch", str(folder), "--key", "carol")
     assert first["batches"] != second["batches"]
     found = output(capsys, "audit", str(folder / "00000001.png"))
-    stories = [claim["story"] for claim in found["claims"]]
-    assert [story["author"] for story in stories] == [SUBMITTER.public.hex(), PRODUCER.public.hex()]
-    assert [story["batch"] for story in stories] == [*first["batches"], *second["batches"]]
+    provenances = [claim["story"] for claim in found["claims"]]
+    assert [provenance["author"] for provenance in provenances] == [
+        SUBMITTER.public.hex(),
+        PRODUCER.public.hex(),
+    ]
+    assert [provenance["batch"] for provenance in provenances] == [*first["batches"], *second["batches"]]
     assert run(["audit", str(folder / "00000001.png")]) == 0
     page = capsys.readouterr().out
     for key in (SUBMITTER, PRODUCER):

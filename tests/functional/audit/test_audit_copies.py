@@ -62,7 +62,7 @@ def page_of(url: str, data: bytes) -> str:
     return text
 
 
-def test_one_answer_everywhere(keeper: ApiThread, tmp_path: Path, capsys: Capture) -> None:
+def test_one_answer_everywhere(image_node: ApiThread, tmp_path: Path, capsys: Capture) -> None:
     output(capsys, *submit(images(tmp_path / "faces", 3)))
     picture = Image.open(io.BytesIO(make_picture(1).data)).convert("RGB")
     grey = Image.fromarray(np.asarray(picture.convert("L"), np.uint16) * 256 + 7)
@@ -95,7 +95,7 @@ def test_one_answer_everywhere(keeper: ApiThread, tmp_path: Path, capsys: Captur
         answer = answers[name]
         assert (name, answer["result"]) == (name, result)
         assert answer["claims"][0]["story"]["pixel_hash"] == make_picture(1).pixel_hash.hex()
-        page = page_of(keeper.url, data)
+        page = page_of(image_node.url, data)
         assert f'data-verdict="{result}"' in page
         if result == "verified":
             assert answer["headline"].endswith("same pixels, but the file was re-encoded")
@@ -107,7 +107,7 @@ def test_one_answer_everywhere(keeper: ApiThread, tmp_path: Path, capsys: Captur
             assert f"{change}." in page
 
 
-def test_a_proof_holds_for_the_same_pixels_with_opaque_alpha(keeper, tmp_path, capsys):
+def test_a_proof_holds_for_the_same_pixels_with_opaque_alpha(image_node, tmp_path, capsys):
     output(capsys, *submit(images(tmp_path / "faces", 2)))
     original, copy, proof = (tmp_path / name for name in ("a.png", "b.png", "a.fcproof"))
     original.write_bytes(make_picture(1).data)
@@ -131,15 +131,15 @@ class OldNode(NodeApi):
 
 
 def test_a_node_of_the_first_release_is_asked_about_one_reading_after_another(
-    keeper: ApiThread, tmp_path: Path, capsys: Capture, monkeypatch: pytest.MonkeyPatch
+    image_node: ApiThread, tmp_path: Path, capsys: Capture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     output(capsys, *submit(images(tmp_path / "faces", 2)))
     picture = Image.open(io.BytesIO(make_picture(1).data)).convert("RGB")
     data = coded(ImageOps.mirror(picture), "PNG")
-    with NodeClient(keeper.url, network=keeper.genesis.network_id.hex()) as client:
+    with NodeClient(image_node.url, network=image_node.genesis.network_id.hex()) as client:
         expected = client.audit(data)
     monkeypatch.setattr("facechain.node.client.asynchronous.NodeApi", OldNode)
-    with NodeClient(keeper.url, network=keeper.genesis.network_id.hex()) as client:
+    with NodeClient(image_node.url, network=image_node.genesis.network_id.hex()) as client:
         found = client.audit(data)
     assert found.likeness == expected.likeness
     assert found.likeness is not None
@@ -158,18 +158,18 @@ class PartlySearchingNode(NodeApi):
 
 
 def test_an_incomplete_search_cannot_tell(
-    keeper: ApiThread, tmp_path: Path, capsys: Capture, monkeypatch: pytest.MonkeyPatch
+    image_node: ApiThread, tmp_path: Path, capsys: Capture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     output(capsys, *submit(images(tmp_path / "faces", 2)))
     data = coded(ImageOps.mirror(Image.open(io.BytesIO(make_picture(1).data))), "PNG")
     monkeypatch.setattr("facechain.node.client.asynchronous.NodeApi", PartlySearchingNode)
-    with NodeClient(keeper.url, network=keeper.genesis.network_id.hex()) as client:
+    with NodeClient(image_node.url, network=image_node.genesis.network_id.hex()) as client:
         found = client.audit(data)
     assert found.result == "cannot-tell"
     assert "search" in found.judgement.headline
 
 
-def test_transparent_deep_and_animated_images_are_registered_and_shown(keeper, tmp_path, capsys):
+def test_transparent_deep_and_animated_images_are_registered_and_shown(image_node, tmp_path, capsys):
     first, second, third, fourth = (Image.open(io.BytesIO(make_picture(n).data)) for n in range(4))
     first.putalpha(Image.linear_gradient("L").resize(first.size))
     files = {
@@ -186,7 +186,7 @@ def test_transparent_deep_and_animated_images_are_registered_and_shown(keeper, t
     assert run(["audit", str(folder)]) == 0
     for data in files.values():
         with urllib.request.urlopen(
-            f"{keeper.url}/thumbnail/{file_hash(data).hex()}", timeout=60
+            f"{image_node.url}/thumbnail/{file_hash(data).hex()}", timeout=60
         ) as response:
             assert Image.open(response).size == first.size
     other_ending = tmp_path / "other-ending.png"

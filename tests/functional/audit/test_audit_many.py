@@ -20,7 +20,7 @@ from support.submitting import images, submit
 
 
 @pytest.fixture
-def faces(keeper: ApiThread, tmp_path: Path, capsys: Capture) -> Path:
+def faces(image_node: ApiThread, tmp_path: Path, capsys: Capture) -> Path:
     """A folder of four registered images, beside a file that is no picture."""
     path = images(tmp_path / "faces", 4)
     output(capsys, *submit(path))
@@ -168,13 +168,13 @@ def test_programs_audit_many_as_an_iterator(faces: Path, capsys: Capture) -> Non
     assert "is not a hash of 64 hex digits" in str(found[6].error)
 
 
-def test_each_image_has_an_answer_though_blocks_arrive_meanwhile(faces, keeper):
+def test_each_image_has_an_answer_though_blocks_arrive_meanwhile(faces, image_node):
     given = [make_picture(number % 4).data for number in range(15)]
     found = []
     with NodeClient() as node:
         for item in node.audit_many(given):
             found.append((item.name, str(item.audit.result)))
-            keeper.seal()
+            image_node.seal()
     assert found == [(f"image {number}", "verified") for number in range(15)]
 
 

@@ -72,8 +72,8 @@ def test_edited_copy_is_not_proven(node, capsys):
         assert (found["result"], found["regenerated"]) == ("altered", None)
 
 
-def test_file_hash_is_proven_only_by_its_file(keeper, capsys):
-    batch = register(keeper, BATCH, 2, instead={1: photograph("JPEG")}, keep_pixel_hash=True)
+def test_file_hash_is_proven_only_by_its_file(image_node, capsys):
+    batch = register(image_node, BATCH, 2, instead={1: photograph("JPEG")}, keep_pixel_hash=True)
     honest, false = (record.file_hash.hex() for record in batch.records)
     assert "was not compared" in said(capsys, "audit", false)
     assert "was not compared" in said(capsys, "audit", false, "--regenerate", code=8)
@@ -120,7 +120,7 @@ def test_private_batch_is_proven_with_its_seed(node, capsys):
     assert "Proven:" in said(capsys, "audit", BATCH, "--regenerate", "--seed", RECIPE.seed.hex())
 
 
-def test_hash_of_an_encrypted_file_is_not_compared_and_does_not_fail(keeper, capsys):
+def test_hash_of_an_encrypted_file_is_not_compared_and_does_not_fail(image_node, capsys):
     seed = ("--seed", RECIPE.seed.hex())
     size = ("--count", 2, "--micro-batch", 2, "--clusters", 1, "--cluster-by", "pixels")
     said(
@@ -233,9 +233,9 @@ def test_only_the_photograph_fails_among_portraits_generated_together(node, caps
     assert [row["regenerated"] for row in found] == [index != 11 for index in range(20)]
 
 
-def test_withdrawn_and_erased_images_may_be_absent(keeper, capsys):
-    batch = register(keeper, BATCH)
-    put(keeper, Retract(target=batch.parts[0], record=0, reason="bad"))
+def test_withdrawn_and_erased_images_may_be_absent(image_node, capsys):
+    batch = register(image_node, BATCH)
+    put(image_node, Retract(target=batch.parts[0], record=0, reason="bad"))
     assert "withdrawn images/00000000.png" in said(capsys, "audit", BATCH, code=7)
     batch.files[0].unlink()
     batch.files[1].rename("gone.png")
@@ -295,7 +295,7 @@ def test_stranger_verifies_a_folder_offline(node, capsys, monkeypatch, silent):
     assert [row["result"] for row in lines(capsys, *verify, code=1)] == ["verified", "not-found"]
 
 
-def test_produced_folder_of_another_generator_is_reproduced_but_not_proven(keeper, capsys):
+def test_produced_folder_of_another_generator_is_reproduced_but_not_proven(image_node, capsys):
     generator = ("--generator", write_generator(Path("g.onnx")))
     said(capsys, "produce", *generator, "--count", 5, "--micro-batch", 2, "--out", BATCH, "--no-submit")
     shutil.copytree(BATCH, "unnamed")

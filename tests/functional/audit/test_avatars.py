@@ -17,21 +17,21 @@ from support.portrait_batches import encoded, portrait, put, register
 
 
 @pytest.fixture
-def faces(keeper, tmp_path):
+def faces(image_node, tmp_path):
     """Register three portraits. The node lacks the file of the last, and cannot regenerate it."""
-    files = register(keeper, tmp_path / "batch", model=b"\1" * 32).files
+    files = register(image_node, tmp_path / "batch", model=b"\1" * 32).files
     write_objects(tmp_path / "objects", [describe(portrait(index)) for index in range(2)])
     return [Image.open(file).convert("RGB") for file in files]
 
 
 @pytest.fixture
-def detect(keeper, tmp_path, capsys):
+def detect(image_node, tmp_path, capsys):
     def answer(image):
         image.save(path := tmp_path / "image.png")
         capsys.readouterr()
         run(["detect", str(path), "--json"])
         found = json.loads(capsys.readouterr().out)
-        by_node = json.loads(request(f"{keeper.url}/v1/detect", path.read_bytes(), "image/png"))
+        by_node = json.loads(request(f"{image_node.url}/v1/detect", path.read_bytes(), "image/png"))
         check_answer("POST", "/v1/detect", by_node)
         assert (by_node["headline"], by_node["match"]) == (found["headline"], found["match"])
         assert found["regenerated"] is None
@@ -42,9 +42,9 @@ def detect(keeper, tmp_path, capsys):
     return answer
 
 
-def test_round_avatar_is_a_copy_of_the_oldest_registration(keeper, faces, detect, tmp_path):
+def test_round_avatar_is_a_copy_of_the_oldest_registration(image_node, faces, detect, tmp_path):
     later = [describe(encoded(rounded(faces[0], colour="white")))]
-    put(keeper, *picture_batch(later), key=PRODUCER)
+    put(image_node, *picture_batch(later), key=PRODUCER)
     write_objects(tmp_path / "objects", later)
     found = detect(rounded(faces[0], side=80))
     assert found["headline"].startswith("This is a copy of an AI-generated image")
@@ -52,9 +52,9 @@ def test_round_avatar_is_a_copy_of_the_oldest_registration(keeper, faces, detect
     assert found["match"]["pixel_hash"] == describe(portrait(0)).pixel_hash.hex()
 
 
-def test_audit_gives_no_false_match_rate_beyond_the_measured_distance(keeper, faces, tmp_path, capsys):
+def test_audit_gives_no_false_match_rate_beyond_the_measured_distance(image_node, faces, tmp_path, capsys):
     small = faces[2].reduce(4)
-    put(keeper, *picture_batch(files := [describe(encoded(small))]), key=PRODUCER)
+    put(image_node, *picture_batch(files := [describe(encoded(small))]), key=PRODUCER)
     write_objects(tmp_path / "objects", files)
     rounded(small, side=64).save(path := tmp_path / "image.png")
     run(["audit", str(path)])

@@ -32,11 +32,11 @@ def no_node(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_headers_are_kept_continued_and_hold_proofs(
-    keeper: ApiThread, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: Capture
+    image_node: ApiThread, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: Capture
 ) -> None:
     path, chain, proof = images(tmp_path / "images"), tmp_path / "x.fcheaders", tmp_path / "x.fcproof"
-    network = keeper.genesis.network_id.hex()
-    keeper.seal(3)
+    network = image_node.genesis.network_id.hex()
+    image_node.seal(3)
     first = output(capsys, "headers", "sync", "--out", str(chain), "--network", network)
     assert (first["height"], first["network"]) == (3, network)
     output(capsys, *submit(path))
@@ -44,9 +44,9 @@ def test_headers_are_kept_continued_and_hold_proofs(
     output(capsys, "audit", picture, "--proof", str(proof))
     newer = output(capsys, "verify", picture, str(proof), "--headers", str(chain), code=8)
     assert newer["reasons"][0]["text"].endswith("your headers end at block 3, the proof's tip is block 4")
-    keeper.seal(2)
+    image_node.seal(2)
     second = output(capsys, "headers", "sync", "--out", str(chain))
-    assert (second["height"], second["tip"]) == (6, keeper.block_hash(6).hex())
+    assert (second["height"], second["tip"]) == (6, image_node.block_hash(6).hex())
     again = output(capsys, "headers", "sync", "--out", str(chain))
     assert again == second
     no_node(monkeypatch)
@@ -59,9 +59,9 @@ def test_headers_are_kept_continued_and_hold_proofs(
 
 
 def test_a_role_is_proven_and_verified_without_a_node(
-    keeper: ApiThread, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: Capture
+    image_node: ApiThread, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: Capture
 ) -> None:
-    keeper.seal(4)
+    image_node.seal(4)
     chain, held, absent = tmp_path / "x.fcheaders", tmp_path / "held.fcrole", tmp_path / "absent.fcrole"
     output(capsys, "headers", "sync", "--out", str(chain))
     made = output(capsys, "role", "prove", PRODUCER.public.hex(), "producer", "--out", str(held))
@@ -73,7 +73,7 @@ def test_a_role_is_proven_and_verified_without_a_node(
     assert (good["result"], good["confirmations"], good["network_trusted"]) == ("held", 1, True)
     never = output(capsys, "verify", str(absent), "--headers", str(chain), code=1)
     assert (never["result"], never["intervals"]) == ("not-held", [])
-    network = keeper.genesis.network_id.hex()
+    network = image_node.genesis.network_id.hex()
     assert output(capsys, "verify", str(held), "--network", network)["result"] == "held"
     monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "elsewhere"))
     assert output(capsys, "verify", str(held), "--network", network, code=8)["says"] == "held"
@@ -94,15 +94,15 @@ def test_a_role_is_proven_and_verified_without_a_node(
 
 
 def test_what_a_stranger_forges_is_refused_with_headers(
-    keeper: ApiThread, tmp_path: Path, capsys: Capture
+    image_node: ApiThread, tmp_path: Path, capsys: Capture
 ) -> None:
-    builder = ChainBuilder(keeper.genesis)
+    builder = ChainBuilder(image_node.genesis)
     forged = forged_state(builder, builder.tip, STRANGER)
     block = strangers_line(builder, builder.tip, 1)[0]
     role = RoleProof.make(forged, block.sealed, Role.PRODUCER, STRANGER.public)
     file, chain = tmp_path / "forged.fcrole", tmp_path / "x.fcheaders"
-    file.write_bytes(RoleFile(genesis=keeper.genesis.encode(), proof=role).encode())
-    keeper.seal(2)
+    file.write_bytes(RoleFile(genesis=image_node.genesis.encode(), proof=role).encode())
+    image_node.seal(2)
     output(capsys, "headers", "sync", "--out", str(chain))
     assert run(["verify", str(file)]) == 8
     assert "pass --headers" in report(capsys)
@@ -110,8 +110,10 @@ def test_what_a_stranger_forges_is_refused_with_headers(
     assert (code, "role proof: block 1: expected" in err) == (2, True)
 
 
-def test_bad_files_and_options_are_one_clear_line(keeper: ApiThread, tmp_path: Path, capsys: Capture) -> None:
-    keeper.seal(2)
+def test_bad_files_and_options_are_one_clear_line(
+    image_node: ApiThread, tmp_path: Path, capsys: Capture
+) -> None:
+    image_node.seal(2)
     chain, role, other = tmp_path / "x.fcheaders", tmp_path / "x.fcrole", tmp_path / "other"
     output(capsys, "headers", "sync", "--out", str(chain))
     output(capsys, "role", "prove", PRODUCER.public.hex(), "producer", "--out", str(role))

@@ -24,7 +24,7 @@ OWN = ("--regenerate", "--generator", "own.onnx")
 
 
 @pytest.fixture
-def produce(keeper, tmp_path, monkeypatch, capsys):
+def produce(image_node, tmp_path, monkeypatch, capsys):
     """Return a function that publishes three images from a machine that rounds differently, and returns their link."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
@@ -42,7 +42,7 @@ def produce(keeper, tmp_path, monkeypatch, capsys):
             patch.setattr(Renderer, "render_micro_batch", elsewhere)
             words = f"produce --count 3 --micro-batch 3 --key sam --wait 1 --seed {out} --out {out}".split()
             assert run([*words, "--generator", generator, *options]) == 0
-        checkpoint(keeper)
+        checkpoint(image_node)
         return capsys.readouterr().out.split()[-1]
 
     return publish

@@ -18,11 +18,11 @@ from support.chain import ADMIN, PRODUCER
 from support.commands import Capture, failure, output, report
 from support.submitting import SEED, batch_of, faces_of, images, produced, rendered, submit
 
-pytestmark = pytest.mark.usefixtures("keeper")
+pytestmark = pytest.mark.usefixtures("image_node")
 
 
 @pytest.fixture
-def keys(keeper: ApiThread, data_dir: Path) -> None:
+def keys(image_node: ApiThread, data_dir: Path) -> None:
     """The administrator's and another key."""
     keystore = Keystore(data_dir / "keys")
     keystore.add("admin", ADMIN, None)
@@ -50,7 +50,7 @@ def image(batch: dict[str, Any], number: int) -> str:
     return str(batch["images"] / f"{number:08d}.png")
 
 
-def story(capsys: Capture, subject: str, *, code: int = 0) -> Any:
+def provenance_of(capsys: Capture, subject: str, *, code: int = 0) -> Any:
     return output(capsys, "audit", subject, code=code)["claims"][0]["story"]
 
 
@@ -79,22 +79,22 @@ def test_a_command_that_waits_for_a_block_says_so_on_a_terminal(
 def test_one_image_is_withdrawn_and_the_others_stand(batch: dict[str, Any], capsys: Capture) -> None:
     receipt = output(capsys, *retract("sam", batch["id"], "--record", "2"))
     assert receipt["receipt"] in {"sealed", "confirmed"}
-    (reason,) = story(capsys, image(batch, 2), code=7)["record_retractions"]
+    (reason,) = provenance_of(capsys, image(batch, 2), code=7)["record_retractions"]
     assert reason["reason"] == "shows a person"
-    assert story(capsys, image(batch, 1))["record_retractions"] == []
+    assert provenance_of(capsys, image(batch, 1))["record_retractions"] == []
     assert run(["audit", image(batch, 2)]) == 7
     assert report(capsys).startswith(
         "WITHDRAWN: registered as AI-generated, but the image was withdrawn by its author: shows a person\n"
     )
 
 
-def test_images_count_from_1_and_records_from_0(batch, keeper, capsys):
+def test_images_count_from_1_and_records_from_0(batch, image_node, capsys):
     assert run(["audit", image(batch, 2), "--verbose"]) == 0
     shown = report(capsys)
     assert "image 3 of 4 in batch" in shown
     assert "record 2 of 4, counted from 0" in shown
     digest = sha256(Path(image(batch, 2)).read_bytes()).hexdigest()
-    with urlopen(f"{keeper.url}/image/{digest}") as page:
+    with urlopen(f"{image_node.url}/image/{digest}") as page:
         assert b"image 3 of 4 (record 2) in batch" in page.read()
 
 
@@ -103,7 +103,7 @@ def test_a_batch_is_withdrawn_by_an_administrator(
 ) -> None:
     receipt = output(capsys, *retract("admin", batch["id"]))
     for number in range(4):
-        assert story(capsys, image(batch, number), code=7)["retracted_height"] == receipt["height"]
+        assert provenance_of(capsys, image(batch, number), code=7)["retracted_height"] == receipt["height"]
     proof = str(tmp_path / "proof")
     assert run(["audit", image(batch, 0), "--proof", proof]) == 7
     capsys.readouterr()
@@ -119,7 +119,7 @@ def test_an_attestation_is_named_by_every_audit(faces: dict[str, Any], capsys: C
     found = output(capsys, "audit", image(faces, 1))
     assert "reproduced by an attesting auditor" in found["headline"]
     assert found["claims"][0]["story"]["attested_by"] == [PRODUCER.public.hex()]
-    assert story(capsys, image(faces, 0))["attested_by"] == []
+    assert provenance_of(capsys, image(faces, 0))["attested_by"] == []
 
 
 def test_an_audit_renders_the_image_again(faces: dict[str, Any], capsys: Capture) -> None:
@@ -202,7 +202,7 @@ def test_what_cannot_be_withdrawn_is_refused(batch: dict[str, Any], capsys: Capt
         assert text in refused(capsys, code, *retract(*arguments)), arguments
     long = refused(capsys, 3, "retract", batch["id"], "--key", "sam", "--reason", "x" * 513)
     assert "--reason must be" in long
-    assert story(capsys, image(batch, 2))["record_retractions"] == []
+    assert provenance_of(capsys, image(batch, 2))["record_retractions"] == []
 
 
 def test_only_the_registered_pixels_are_attested(

@@ -21,7 +21,7 @@ AS_OF = ("The proof is as of 20", "later withdrawals")
 
 
 @pytest.fixture(autouse=True)
-def _in_a_folder(tmp_path, monkeypatch, keeper):
+def _in_a_folder(tmp_path, monkeypatch, image_node):
     monkeypatch.chdir(tmp_path)
 
 
@@ -163,18 +163,18 @@ def test_the_receipt_says_that_the_node_stores_no_images(answer, monkeypatch):
         thread.__exit__(None, None, None)
 
 
-def test_no_step_leads_to_the_node_of_a_link(capsys, keeper, monkeypatch, silent):
+def test_no_step_leads_to_the_node_of_a_link(capsys, image_node, monkeypatch, silent):
     foreign = f"{silent}/statement/{'cd' * 32}?network={'ab' * 32}"
     for command in (["audit", foreign], ["erase", foreign, "--key", "sam"]):
         assert "--api http" not in failure(capsys, *command)[1]
-    link = f"{keeper.url}/statement/{'cd' * 32}"
+    link = f"{image_node.url}/statement/{'cd' * 32}"
     monkeypatch.setenv("FACECHAIN_API", silent)
     for command in (["retract", link, "--reason", "x"], ["erase", link], ["view", "grant", link, "sam"]):
         code, error = failure(capsys, *command, "--key", "sam")
-        assert (code, keeper.url in error) == (4, False), error
+        assert (code, image_node.url in error) == (4, False), error
 
 
-def test_the_printed_commands_resume_and_fetch_from_the_named_node(capsys, keeper, monkeypatch, silent):
+def test_the_printed_commands_resume_and_fetch_from_the_named_node(capsys, image_node, monkeypatch, silent):
     monkeypatch.setenv("FACECHAIN_API", silent)
     folder = images(Path("faces"), 1)
     for command in (
@@ -185,9 +185,9 @@ def test_the_printed_commands_resume_and_fetch_from_the_named_node(capsys, keepe
         assert capsys.readouterr().err.endswith(
             f", and then run `facechain submit --resume --api {silent}`\n"
         )
-    output(capsys, "submit", "--resume", "--api", keeper.url, "--wait", "1")
+    output(capsys, "submit", "--resume", "--api", image_node.url, "--wait", "1")
     for more in ([], ["--data-dir", "stranger"]):
-        assert run(["list", "--api", keeper.url, *more]) == 0
+        assert run(["list", "--api", image_node.url, *more]) == 0
         err = capsys.readouterr().err
         assert "is not checked" in err
         assert run(shlex.split(err.partition("check one: facechain")[2])) == 0

@@ -52,12 +52,12 @@ def stored():
     "status, path",
     [(502, "/v1/statements"), (504, "/v1/objects"), (503, "/attachments"), (502, "/withdrawals")],
 )
-async def test_submit_and_fetch_outlast_a_restart_behind_a_proxy(keeper, capsys, pauses, status, path):
+async def test_submit_and_fetch_outlast_a_restart_behind_a_proxy(image_node, capsys, pauses, status, path):
     def restart(asked, body):
         is_down = sum(pauses) < RESTART_SECONDS and (pauses or path in asked)
         return web.Response(status=status, text="Bad Gateway") if is_down else body
 
-    async with relay(keeper.url, restart) as url:
+    async with relay(image_node.url, restart) as url:
         command = submit(write_tree("ours", SET), "--publish-folder", "--wait", "1", "--api", url)
         receipt = await asyncio.to_thread(output, capsys, *command)
         assert sum(pauses) >= RESTART_SECONDS
@@ -94,8 +94,8 @@ async def test_refused_connection_is_repeated_only_once_the_node_has_answered(pa
         await second.close()
 
 
-async def test_bad_gateway_fails_at_once_if_the_node_has_never_answered(keeper, pauses):
-    async with relay(keeper.url, lambda *_: web.Response(status=502)) as url, NodeApi(url) as client:
+async def test_bad_gateway_fails_at_once_if_the_node_has_never_answered(image_node, pauses):
+    async with relay(image_node.url, lambda *_: web.Response(status=502)) as url, NodeApi(url) as client:
         with pytest.raises(UnreachableError) as failed:
             await client.persistent().status()
     assert (failed.value.code, pauses) == ("bad-gateway", [])
@@ -104,7 +104,7 @@ async def test_bad_gateway_fails_at_once_if_the_node_has_never_answered(keeper, 
 @pytest.mark.parametrize(
     "name, options", [("job.log", ["--publish-folder"]), ("0.png", ["--publish-folder"]), ("0.png", [])]
 )
-def test_changed_file_fails_the_command_and_stops_no_other(keeper, capsys, monkeypatch, name, options):
+def test_changed_file_fails_the_command_and_stops_no_other(image_node, capsys, monkeypatch, name, options):
     upload = BatchUpload.run
 
     def change_first(self):
@@ -126,7 +126,7 @@ def test_changed_file_fails_the_command_and_stops_no_other(keeper, capsys, monke
 
 @pytest.mark.parametrize("status, cause, code", [(503, "storage-unavailable", 4), (507, "object-folder", 5)])
 def test_node_that_stores_no_image_fails_the_command_and_gets_the_attachments(
-    keeper, capsys, monkeypatch, *, status, cause, code
+    image_node, capsys, monkeypatch, *, status, cause, code
 ):
     def fail(*_):
         raise ApiProblem(status, cause, "no place for images")
@@ -138,7 +138,7 @@ def test_node_that_stores_no_image_fails_the_command_and_gets_the_attachments(
     assert set(SET.values()) - stored() == set(FACES.values())
 
 
-def test_image_that_another_batch_keeps_private_stops_no_other(keeper, capsys, data_dir):
+def test_image_that_another_batch_keeps_private_stops_no_other(image_node, capsys, data_dir):
     Keystore(data_dir / "keys").add("other", PRODUCER, None)
     first = write_tree("theirs", {"0.png": FACES["0.png"]})
     output(capsys, "submit", "--batch", str(first), "--unpublished", "--key", "other", "--wait", "1")
@@ -171,11 +171,11 @@ def test_receipt_of_an_earlier_release_is_read_by_its_sentences(labels, state, i
     }
 
 
-async def test_subclass_may_use_the_names_that_were_added_later(keeper):
+async def test_subclass_may_use_the_names_that_were_added_later(image_node):
     class Patient(NodeApi):
         retries, upload_size, persistent_for = 3, property(lambda _: 100), None
 
-    async with Patient(keeper.url, token=keeper.token) as client:
+    async with Patient(image_node.url, token=image_node.token) as client:
         folder = load_batch(write_tree("ours", SET), lambda *_: None, skip_damaged=False, publish_folder=True)
         delivery = {"timeout_seconds": 60, "on_progress": lambda *_: None}
         receipt = await submit_batch(

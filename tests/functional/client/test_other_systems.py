@@ -66,7 +66,7 @@ def run_on(system, *commands, code=0):
     return out, err
 
 
-def test_windows_marks_reads_detects_audits_and_verifies(keeper, data_dir, tmp_path, capsys) -> None:
+def test_windows_marks_reads_detects_audits_and_verifies(image_node, data_dir, tmp_path, capsys) -> None:
     marked, proof = tmp_path / "marked", tmp_path / "a.fcproof"
     with zipfile.ZipFile(tmp_path / "images.zip", "w") as archive:
         archive.writestr("C:猫.png", portrait_file(1))
@@ -97,12 +97,12 @@ def test_windows_marks_reads_detects_audits_and_verifies(keeper, data_dir, tmp_p
     assert "Łódź Lab" in out
 
 
-def test_windows_fetches_proves_and_generates_portraits(keeper, data_dir, tmp_path, monkeypatch) -> None:
+def test_windows_fetches_proves_and_generates_portraits(image_node, data_dir, tmp_path, monkeypatch) -> None:
     monkeypatch.chdir(tmp_path)
-    batch = register(keeper, Path("batch"), 2)
-    checkpoint(keeper)
+    batch = register(image_node, Path("batch"), 2)
+    checkpoint(image_node)
     monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "recipient"))
-    link = f"{keeper.url}/statement/{batch.group.hex()}?network={keeper.genesis.network_id.hex()}"
+    link = f"{image_node.url}/statement/{batch.group.hex()}?network={image_node.genesis.network_id.hex()}"
     _, err = run_on(
         "windows",
         ["list"],
@@ -116,13 +116,13 @@ def test_windows_fetches_proves_and_generates_portraits(keeper, data_dir, tmp_pa
     assert 'facechain audit "my faces" --regenerate' in err
 
 
-def test_windows_fetches_the_names_that_it_allows_and_lists_the_others(keeper, tmp_path, capsys) -> None:
+def test_windows_fetches_the_names_that_it_allows_and_lists_the_others(image_node, tmp_path, capsys) -> None:
     allowed = {"Zoë/猫 & 100%.png": image_file(1), "README.md": b"\r\n\n\x1a", "large": bytes(5 * 2**20)}
     others = {"why?/1.png": image_file(2), "nul.png": image_file(3), "x" * 250 + "/1.png": image_file(4)}
     others |= dict.fromkeys(("README.md:stream", "README.md.", "CONOUT$"), b"text")
     ours, theirs = write_tree(tmp_path / "ours", allowed | others), tmp_path / "theirs"
     link = output(capsys, *submit(ours, "--publish-folder", "--wait", "1"))["link"]
-    checkpoint(keeper)
+    checkpoint(image_node)
     fetch = ["fetch", link, "--out", theirs]
     out, _ = run_on("windows", [*fetch, "--json"], fetch, ["verify", theirs], code=1)
     assert json.JSONDecoder().raw_decode(out)[0]["unsupported_paths"].keys() == others.keys()

@@ -51,10 +51,12 @@ def start():
 
 
 @pytest.fixture
-def secure(keeper, start, tmp_path, monkeypatch):
+def secure(image_node, start, tmp_path, monkeypatch):
     """The address of a node behind nginx, whose certificate is trusted."""
     (port,) = free_ports(1)
-    site = CONFIG.replace(":7441", f":{keeper.server.port}").replace("listen 443", f"listen 127.0.0.1:{port}")
+    site = CONFIG.replace(":7441", f":{image_node.server.port}").replace(
+        "listen 443", f"listen 127.0.0.1:{port}"
+    )
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "fullchain.pem"))
     return f"https://127.0.0.1:{start(nginx_command(tmp_path, site, 'IP:127.0.0.1'), port)}"
 
@@ -108,7 +110,7 @@ def test_client_connects_directly_if_the_proxy_refuses(secure, proxy, monkeypatc
         ("socks5://ann:s3cret@{proxy}", "", "not the URL of an HTTP proxy"),
     ],
 )
-@pytest.mark.usefixtures("keeper")
+@pytest.mark.usefixtures("image_node")
 def test_proxy_failure_has_its_cause_and_no_password(
     proxy, silent, monkeypatch, capsys, *, value, settings, expected
 ):

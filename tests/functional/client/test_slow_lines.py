@@ -68,35 +68,35 @@ def pieces():
 
 
 @pytest.mark.parametrize("count,side", [(1, 800), (100, 80)])
-def test_images_arrive_although_the_line_never_lasts_for_a_fifth_of_them(keeper, capsys, count, side):
-    with SlowLine(keeper.server.port, mean_bytes_between_drops=250_000) as line:
+def test_images_arrive_although_the_line_never_lasts_for_a_fifth_of_them(image_node, capsys, count, side):
+    with SlowLine(image_node.server.port, mean_bytes_between_drops=250_000) as line:
         there_and_back(capsys, line, noise(count, side))
     assert pieces() == []
 
 
-def test_attachments_arrive_despite_drops(keeper, capsys):
+def test_attachments_arrive_despite_drops(image_node, capsys):
     folder = noise(1, 8)
     for number, size in enumerate((1_500_000, *[30_000] * 40)):
         (folder / f"{number}.bin").write_bytes(random.Random(number).randbytes(size))
-    with SlowLine(keeper.server.port, mean_bytes_between_drops=500_000) as line:
+    with SlowLine(image_node.server.port, mean_bytes_between_drops=500_000) as line:
         there_and_back(capsys, line, folder, "--publish-folder")
 
 
-def test_encrypted_image_travels_in_pieces(keeper, capsys):
-    with SlowLine(keeper.server.port, mean_bytes_between_drops=250_000) as line:
+def test_encrypted_image_travels_in_pieces(image_node, capsys):
+    with SlowLine(image_node.server.port, mean_bytes_between_drops=250_000) as line:
         assert output(capsys, *submit(noise(1, 500), "--api", line.url, "--encrypt"))["objects"] == {
             "sent": 1
         }
 
 
 @pytest.mark.usefixtures("short_stalls")
-def test_transfer_continues_after_the_line_falls_silent(keeper, capsys):
-    with SlowLine(keeper.server.port, mean_bytes_between_drops=500_000, silent=True) as line:
+def test_transfer_continues_after_the_line_falls_silent(image_node, capsys):
+    with SlowLine(image_node.server.port, mean_bytes_between_drops=500_000, silent=True) as line:
         there_and_back(capsys, line, noise(1, 520))
 
 
-def test_statement_arrives_although_the_line_never_lasts_for_all_of_it(keeper, capsys):
-    with SlowLine(keeper.server.port, mean_bytes_between_drops=40_000, bytes_per_second=400_000) as line:
+def test_statement_arrives_although_the_line_never_lasts_for_all_of_it(image_node, capsys):
+    with SlowLine(image_node.server.port, mean_bytes_between_drops=40_000, bytes_per_second=400_000) as line:
         receipt = output(capsys, *submit(noise(800, 8), "--api", line.url, "--no-objects"))
         name = bytes.fromhex(receipt["parts"][0]["id"])
 
@@ -108,50 +108,50 @@ def test_statement_arrives_although_the_line_never_lasts_for_all_of_it(keeper, c
 
 
 @pytest.mark.parametrize("part", ["everything", "payload", "signature"])
-def test_statement_is_sent_again_if_the_node_has_wrong_pieces(keeper, capsys, monkeypatch, part):
+def test_statement_is_sent_again_if_the_node_has_wrong_pieces(image_node, capsys, monkeypatch, part):
     finish, spoiled = NodeApi.submit_uploaded, []
 
     async def spoil_once(client, statement):
         if not spoiled:
             data = statement.encode()
             right = getattr(statement, part, data)
-            async with NodeApi(keeper.url, token=keeper.token) as direct:
+            async with NodeApi(image_node.url, token=image_node.token) as direct:
                 spoiled.append(
                     await direct.put_statement_piece(statement.id, 0, data.replace(right, right[::-1]))
                 )
         return await finish(client, statement)
 
     monkeypatch.setattr(NodeApi, "submit_uploaded", spoil_once)
-    with SlowLine(keeper.server.port, mean_bytes_between_drops=40_000, bytes_per_second=400_000) as line:
+    with SlowLine(image_node.server.port, mean_bytes_between_drops=40_000, bytes_per_second=400_000) as line:
         assert output(capsys, *submit(noise(800, 8), "--api", line.url, "--no-objects"))["complete"]
     assert spoiled
 
 
-def test_thumbnails_arrive_despite_drops(keeper, capsys):
-    with SlowLine(keeper.server.port, mean_bytes_between_drops=60_000) as line:
+def test_thumbnails_arrive_despite_drops(image_node, capsys):
+    with SlowLine(image_node.server.port, mean_bytes_between_drops=60_000) as line:
         receipt = output(capsys, *submit(noise(20, 128), "--api", line.url, "--unpublished"))
     assert line.drops
     assert "transfer_error" not in receipt["objects"]
 
 
-def test_statement_is_sent_again_after_a_drop(keeper, capsys, monkeypatch):
-    accept = keeper.node.submit
+def test_statement_is_sent_again_after_a_drop(image_node, capsys, monkeypatch):
+    accept = image_node.node.submit
 
     async def lose_the_answer(statements):
         answers = await accept(statements)
         line.drop()
         return answers
 
-    monkeypatch.setattr(keeper.node, "submit", lose_the_answer)
-    with SlowLine(keeper.server.port) as line:
+    monkeypatch.setattr(image_node.node, "submit", lose_the_answer)
+    with SlowLine(image_node.server.port) as line:
         receipt = output(capsys, *submit(noise(2, 8), "--api", line.url))
     assert (receipt["complete"], line.drops) == (True, len(receipt["stages"]) + 1)
 
 
 @pytest.mark.parametrize("then", ["resumed", "damaged"])
-def test_failed_upload_is_reported_first_and_its_pieces_are_kept(keeper, capsys, monkeypatch, then):
+def test_failed_upload_is_reported_first_and_its_pieces_are_kept(image_node, capsys, monkeypatch, then):
     folder = noise(1, 400)
-    with SlowLine(keeper.server.port, outage_seconds=1e9) as line, monkeypatch.context() as patch:
+    with SlowLine(image_node.server.port, outage_seconds=1e9) as line, monkeypatch.context() as patch:
         die_after(patch, line, "put_object_piece", 1)
         assert run(submit(folder, "--api", line.url, "--wait", "0")) == UnreachableError.exit_code
     out, err = capsys.readouterr()
@@ -160,7 +160,7 @@ def test_failed_upload_is_reported_first_and_its_pieces_are_kept(keeper, capsys,
     assert pieces() == [node_requests.FIRST_UPLOAD_BYTES]
     if then == "damaged":
         next(Path("objects").rglob("*.part")).write_bytes(bytes(node_requests.FIRST_UPLOAD_BYTES))
-    with SlowLine(keeper.server.port) as line:
+    with SlowLine(image_node.server.port) as line:
         assert output(capsys, "submit", "--resume", "--api", line.url)["receipts"][0]["objects"] == {
             "sent": 1
         }
@@ -172,23 +172,23 @@ def test_failed_upload_is_reported_first_and_its_pieces_are_kept(keeper, capsys,
     "method,options",
     [("put_objects", ()), ("put_references", ("--unpublished",)), ("put_attachments", ("--publish-folder",))],
 )
-def test_submit_and_resume_fail_until_the_files_get_through(keeper, capsys, monkeypatch, method, options):
+def test_submit_and_resume_fail_until_the_files_get_through(image_node, capsys, monkeypatch, method, options):
     for command in (submit(noise(2, 32), "--wait", "1", *options), ["submit", "--resume"]):
-        with SlowLine(keeper.server.port, outage_seconds=1e9) as line, monkeypatch.context() as patch:
+        with SlowLine(image_node.server.port, outage_seconds=1e9) as line, monkeypatch.context() as patch:
             die_after(patch, line, method, 0)
             assert run([*command, "--api", line.url]) == UnreachableError.exit_code
         assert capsys.readouterr().out.startswith("UPLOAD FAILED: ")
     assert "transfer_error" not in output(capsys, "submit", "--resume")["receipts"][0]["objects"]
 
 
-def test_node_without_pieces_and_ranges_gets_and_sends_whole_files(keeper, capsys, monkeypatch):
+def test_node_without_pieces_and_ranges_gets_and_sends_whole_files(image_node, capsys, monkeypatch):
     def without_query(request):
         return write_handlers.put_object(request.clone(rel_url=request.path))
 
     monkeypatch.setattr(write_handlers, "put_image_piece", without_query)
     monkeypatch.setattr(middleware, "with_range", lambda *_: None)
     link = output(capsys, *submit(folder := noise(1, 400), "--wait", "1"))["link"]
-    with SlowLine(keeper.server.port, mean_bytes_between_drops=500_000, seed=1) as line:
+    with SlowLine(image_node.server.port, mean_bytes_between_drops=500_000, seed=1) as line:
         output(capsys, "fetch", link, "--api", line.url, "--out", "copy")
     assert (line.drops, contents(Path("copy/images"))) == (1, contents(folder))
 
@@ -208,10 +208,10 @@ def test_pieces_count_against_the_quota_and_go_with_their_image(tmp_path):
 
 
 @pytest.mark.parametrize("option,code", [("--private", "not-registered"), ("--unpublished", "not-published")])
-async def test_node_takes_no_piece_of_an_image_that_is_not_published(keeper, capsys, option, code):
+async def test_node_takes_no_piece_of_an_image_that_is_not_published(image_node, capsys, option, code):
     await asyncio.to_thread(output, capsys, *submit(folder := noise(1, 32), option))
     (data,) = contents(folder)
-    async with NodeApi(keeper.url, token=keeper.token) as client:
+    async with NodeApi(image_node.url, token=image_node.token) as client:
         with pytest.raises(node_requests.NodeRefused, match=code):
             await client.put_object_piece(RecordedFile.of(data), 0, data[:100])
 

@@ -40,7 +40,7 @@ def test_workers_take_over_after_the_first_calls_and_a_dead_one_loses_no_result(
         assert calls.call(os.readlink, "/proc/self") == str(os.getpid())
 
 
-@pytest.mark.usefixtures("keeper")
+@pytest.mark.usefixtures("image_node")
 @pytest.mark.parametrize("options", [(), ("--publish-folder",)])
 def test_workers_fetch_a_batch_and_find_its_changed_files(started, options, tmp_path, capsys, monkeypatch):
     ours, theirs = tmp_path / "ours", tmp_path / "theirs"

@@ -55,7 +55,7 @@ def _in_a_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
 
-def test_loaders_read_what_produced_and_fetched_folders_describe(keeper, tmp_path):
+def test_loaders_read_what_produced_and_fetched_folders_describe(image_node, tmp_path):
     people = (
         "--generator",
         "portraits",
@@ -79,7 +79,7 @@ def test_loaders_read_what_produced_and_fetched_folders_describe(keeper, tmp_pat
             None,
         )
         client.fetch(found.batch.id, Path("faces"))
-    with urlopen(f"{keeper.url}/statement/{found.batch.id.hex()}") as answer:
+    with urlopen(f"{image_node.url}/statement/{found.batch.id.hex()}") as answer:
         embedded = re.search(rb'ld\+json">(.*?)</script>', answer.read())[1]
     Path("page").mkdir()
     Path("page/croissant.json").write_bytes(embedded)

@@ -318,7 +318,7 @@ def test_labels_of_a_later_registration_do_not_count_if_its_seed_gives_another_i
 
 
 def test_authors_own_labels_are_compared_where_their_hashes_are_at_hand(
-    keeper, tmp_path, monkeypatch, capsys
+    image_node, tmp_path, monkeypatch, capsys
 ):
     monkeypatch.chdir(tmp_path)
     written(

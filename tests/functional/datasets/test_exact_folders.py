@@ -21,7 +21,7 @@ FACES, PROOF = Path("faces"), Path("faces/batch.fcproof")
 
 
 @pytest.fixture(autouse=True)
-def _in_a_folder(keeper, tmp_path, monkeypatch):
+def _in_a_folder(image_node, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
 
@@ -53,59 +53,59 @@ def publish(node, capsys, title="People", change=lambda text: text):
     assert run(["fetch", link, "--out", str(FACES)]) == 0
 
 
-def test_folder_that_was_fetched_early_stays_exact_after_more_reports(keeper):
-    batch = register(keeper, Path("batch"), 1)
+def test_folder_that_was_fetched_early_stays_exact_after_more_reports(image_node):
+    batch = register(image_node, Path("batch"), 1)
     for number in range(MEASUREMENTS_EACH + 1):
-        add_report(keeper, batch, f"report {number}")
+        add_report(image_node, batch, f"report {number}")
     fetch(batch.group)
-    add_report(keeper, batch, "the newest")
-    checkpoint(keeper)
+    add_report(image_node, batch, "the newest")
+    checkpoint(image_node)
     fetch(batch.group, "later")
     displaced = f"report {MEASUREMENTS_EACH}".encode()
     assert [displaced in path.read_bytes() for path in (PROOF, Path("later/batch.fcproof"))] == [True, False]
-    assert not verified(keeper).is_exact
-    assert verified(keeper, Path("later/batch.fcproof")).is_exact
+    assert not verified(image_node).is_exact
+    assert verified(image_node, Path("later/batch.fcproof")).is_exact
 
 
-def test_unanchored_proof_with_an_unconfirmed_statement_is_not_exact(keeper):
-    batch = register(keeper, Path("batch"), 1)
-    final = len(keeper.node.chain.tree.active) - 1
-    add_report(keeper, batch, "on no trusted block")
+def test_unanchored_proof_with_an_unconfirmed_statement_is_not_exact(image_node):
+    batch = register(image_node, Path("batch"), 1)
+    final = len(image_node.node.chain.tree.active) - 1
+    add_report(image_node, batch, "on no trusted block")
     fetch(batch.group)
-    checkpoint(keeper, final)
+    checkpoint(image_node, final)
     fetch(batch.group, "final")
-    assert "leads to no trust anchor" in verified(keeper, Path("final/batch.fcproof")).why_not_exact
+    assert "leads to no trust anchor" in verified(image_node, Path("final/batch.fcproof")).why_not_exact
 
 
-def test_folder_with_an_image_in_its_signed_terms_is_not_exact(keeper, capsys):
+def test_folder_with_an_image_in_its_signed_terms_is_not_exact(image_node, capsys):
     address = f"data:image/png;base64,{base64.b64encode(photograph()[:300]).decode()}"
-    publish(keeper, capsys, change=lambda text: text.replace("CC BY 4.0", address))
-    assert verified(keeper).why_not_exact.startswith("these files were not checked: README.md")
+    publish(image_node, capsys, change=lambda text: text.replace("CC BY 4.0", address))
+    assert verified(image_node).why_not_exact.startswith("these files were not checked: README.md")
 
 
-def test_writer_2_is_exact_as_any_python_wrote_it_and_writer_3_keeps_new_characters(keeper, capsys):
+def test_writer_2_is_exact_as_any_python_wrote_it_and_writer_3_keeps_new_characters(image_node, capsys):
     title = "People \U0001fa77\u2ffc\U0001fae9"
-    publish(keeper, capsys, title)
+    publish(image_node, capsys, title)
     assert f"# {title}\n" in (FACES / "README.md").read_text()
-    batch, cards = verified(keeper).batch, set()
+    batch, cards = verified(image_node).batch, set()
     writer = FolderWriter(batch, json.loads((FACES / "registration.json").read_text())["link"], None)
     writer.add_image(next(batch.images()), "00000000.png")
     for version in reversed(VERSIONS):
         for name, data in writer.descriptions("facechain-fetched-folder-2", version).items():
             (FACES / name).write_bytes(data)
         cards.add((FACES / "README.md").read_text())
-        assert verified(keeper).is_exact
+        assert verified(image_node).is_exact
     assert len(cards) == 4
-    assert restore_batch(PROOF, FACES, network=keeper.genesis.network_id.hex()).warnings == ()
+    assert restore_batch(PROOF, FACES, network=image_node.genesis.network_id.hex()).warnings == ()
 
 
-def test_short_answer_names_added_files_and_a_step_that_works(keeper, capsys):
+def test_short_answer_names_added_files_and_a_step_that_works(image_node, capsys):
     def answer(path, *options):
         capsys.readouterr()
         assert run(["verify", str(path), *options]) == 0
         return capsys.readouterr().out
 
-    publish(keeper, capsys)
+    publish(image_node, capsys)
     assert "unpack the archive" in answer(shutil.make_archive("packed", "zip", FACES))
     for name in (".DS_Store", "images/.DS_Store"):
         (FACES / name).write_bytes(b"\0\0\0\1Bud1")

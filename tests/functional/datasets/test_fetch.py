@@ -31,7 +31,7 @@ from support.pictures import make_picture
 from support.relay import as_release_0_5, refusal, relay
 from support.submitting import images
 
-pytestmark = pytest.mark.usefixtures("keeper")
+pytestmark = pytest.mark.usefixtures("image_node")
 
 STEMS = [f"{number:08d}" for number in range(4)]
 
@@ -135,14 +135,14 @@ def test_fetch_suggests_the_audit_that_proves_every_portrait(register, capsys):
     assert "Next: facechain audit faces --regenerate\n" in capsys.readouterr().err
 
 
-def test_both_cards_name_registration_licence_and_credit(register, capsys, keeper, produced):
+def test_both_cards_name_registration_licence_and_credit(register, capsys, image_node, produced):
     batch = register()
     fetch(capsys, batch)
     assert FAIRFACE_CREDIT in " ".join((ASSETS / "portraits/MODEL_CARD.md").read_text().split())
     for folder in map(Path, ("batch", "faces")):
         _, header, text = (folder / "README.md").read_text().split("---\n")
         assert yaml.safe_load(header)["license"] == "cc-by-4.0"
-        for fact in (batch, keeper.genesis.network_id.hex(), SUBMITTER.public.hex()):
+        for fact in (batch, image_node.genesis.network_id.hex(), SUBMITTER.public.hex()):
             assert fact in text
             assert fact in (folder / "registration.json").read_text()
         assert FAIRFACE_CREDIT in text
@@ -150,9 +150,9 @@ def test_both_cards_name_registration_licence_and_credit(register, capsys, keepe
         assert not [path for path in folder.rglob("*.*") if bytes(produced.parent) in path.read_bytes()]
 
 
-def test_commands_of_the_card_work_for_a_stranger(register, keeper, tmp_path, monkeypatch):
+def test_commands_of_the_card_work_for_a_stranger(register, image_node, tmp_path, monkeypatch):
     register()
-    card = Path("batch/README.md").read_text().replace("URL_OF_A_NODE", keeper.url)
+    card = Path("batch/README.md").read_text().replace("URL_OF_A_NODE", image_node.url)
     monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "stranger"))
     monkeypatch.delenv("FACECHAIN_API_TOKEN")
     monkeypatch.chdir("batch")
@@ -299,10 +299,10 @@ def test_refusals_write_nothing(register, capsys, tmp_path):
         assert (found, text in said, Path("faces").exists()) == (code, True, False), said
 
 
-def test_pruned_node_gets_the_advice_to_ask_another(register, capsys, keeper):
+def test_pruned_node_gets_the_advice_to_ask_another(register, capsys, image_node):
     batch = register("declared")
-    keeper.seal(KEEP_MIN + 1)
-    prune_store(keeper.node.chain.store, KEEP_MIN)
+    image_node.seal(KEEP_MIN + 1)
+    prune_store(image_node.node.chain.store, KEEP_MIN)
     code, said = failure(capsys, "fetch", batch, "--out", "faces")
     assert (code, "pruned" in said, "ask another node" in said) == (5, True, True)
 

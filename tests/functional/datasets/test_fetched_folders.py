@@ -31,46 +31,48 @@ BATCH, FACES = Path("batch"), Path("faces")
 
 
 @pytest.fixture
-def client(keeper, tmp_path, monkeypatch):
+def client(image_node, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     with NodeClient() as opened:
         yield opened
 
 
-def test_fetched_part_is_audited_as_that_part(keeper, client):
-    batch = register(keeper, BATCH, 2, parts=2)
-    checkpoint(keeper)
+def test_fetched_part_is_audited_as_that_part(image_node, client):
+    batch = register(image_node, BATCH, 2, parts=2)
+    checkpoint(image_node)
     assert client.fetch(batch.parts[1], FACES).is_complete
     found = client.audit_batch(FACES)
     assert (found.is_proven, found.registered, found.is_misnamed) == (True, 1, False)
-    network = keeper.genesis.network_id.hex()
+    network = image_node.genesis.network_id.hex()
     assert verify_batch_proof(FACES, client.proof(found).content, network=network).is_proven
     (FACES / "batch.json").write_text("{}")  # a produced folder must hold all parts
     assert client.audit_batch(FACES).exit_code == 1
 
 
-def test_withdrawal_deletes_only_the_registered_image(keeper, client):
-    batch = register(keeper, BATCH, 3)
+def test_withdrawal_deletes_only_the_registered_image(image_node, client):
+    batch = register(image_node, BATCH, 3)
     client.fetch(batch.group, FACES)
     own = {"00000000.jpg": photograph("JPEG"), "00000001.png": photograph()}
     for name, data in own.items():
         (FACES / "images" / name).write_bytes(data)
     for record in (0, 1):
-        put(keeper, Retract(target=batch.parts[0], record=record, reason="blurred"))
+        put(image_node, Retract(target=batch.parts[0], record=record, reason="blurred"))
     assert client.fetch(batch.group, FACES).warnings[-1].endswith("not deleted: 00000000.jpg, 00000001.png")
     left = {path.name: path.read_bytes() for path in (FACES / "images").iterdir() if path.stem != "00000002"}
     assert left == own
 
 
-def test_withdrawal_of_a_strangers_registration_deletes_nothing(keeper, client):
-    (batch,) = register(keeper, BATCH, 2).parts
-    (copy,) = register(keeper, Path("copy"), 2, key=PRODUCER).parts
-    put(keeper, Retract(target=copy, record=1, reason="not mine"), key=PRODUCER)
+def test_withdrawal_of_a_strangers_registration_deletes_nothing(image_node, client):
+    (batch,) = register(image_node, BATCH, 2).parts
+    (copy,) = register(image_node, Path("copy"), 2, key=PRODUCER).parts
+    put(image_node, Retract(target=copy, record=1, reason="not mine"), key=PRODUCER)
     client.fetch(batch, FACES)
 
     async def fetch_from_a_liar():
         async with (
-            relay(keeper.url, lambda _, body: body.replace(b'"withdrawn": []', b'"withdrawn": [1]')) as url,
+            relay(
+                image_node.url, lambda _, body: body.replace(b'"withdrawn": []', b'"withdrawn": [1]')
+            ) as url,
             AsyncNodeClient(url) as liar,
         ):
             await liar.fetch(batch, FACES)
@@ -80,8 +82,8 @@ def test_withdrawal_of_a_strangers_registration_deletes_nothing(keeper, client):
     assert (FACES / "images/00000001.png").exists()
 
 
-def test_second_fetch_keeps_added_rows_and_notes_and_names_replaced_files(keeper, client):
-    batch, card = register(keeper, BATCH, 1), FACES / "README.md"
+def test_second_fetch_keeps_added_rows_and_notes_and_names_replaced_files(image_node, client):
+    batch, card = register(image_node, BATCH, 1), FACES / "README.md"
     client.fetch(batch.group, FACES)
     write_metadata(FACES, rows := [*read_metadata(FACES), {"file_name": "images/ours.png", "sex": "male"}])
     card.write_bytes(card.read_bytes() + b"\n## Our notes\n")
@@ -102,8 +104,8 @@ def test_second_fetch_keeps_added_rows_and_notes_and_names_replaced_files(keeper
         ("README.md", lambda text: text.replace("| `yaw` |", "| `blur` | my own measurements |\n| `yaw` |")),
     ],
 )
-def test_second_fetch_destroys_no_text_of_the_user(keeper, client, name, edit):
-    batch, file = register(keeper, BATCH, 1), FACES / name
+def test_second_fetch_destroys_no_text_of_the_user(image_node, client, name, edit):
+    batch, file = register(image_node, BATCH, 1), FACES / name
     client.fetch(batch.group, FACES)
     file.write_text(own := edit(file.read_text()))
     (warning,) = client.fetch(batch.group, FACES).warnings
@@ -112,8 +114,8 @@ def test_second_fetch_destroys_no_text_of_the_user(keeper, client, name, edit):
     assert list(contents(FACES).values()).count(own.encode()) == 1
 
 
-def test_second_fetch_renews_its_own_texts_after_a_column_was_removed(keeper, client):
-    batch = register(keeper, BATCH, 4)
+def test_second_fetch_renews_its_own_texts_after_a_column_was_removed(image_node, client):
+    batch = register(image_node, BATCH, 4)
     client.fetch(batch.group, FACES, count=1)
     rows = list(read_metadata(FACES))
     for table in ([row | {"mine": 1} for row in rows], rows):
@@ -122,9 +124,11 @@ def test_second_fetch_renews_its_own_texts_after_a_column_was_removed(keeper, cl
     assert client.audit_batch(FACES).is_exact
 
 
-def test_marked_files_are_not_exact_and_the_suggested_commands_leave_the_marks_out(keeper, client, capsys):
+def test_marked_files_are_not_exact_and_the_suggested_commands_leave_the_marks_out(
+    image_node, client, capsys
+):
     marked = portrait(0)[:33] + png_chunk(b"caBX", b"a manifest") + portrait(0)[33:]
-    batch = register(keeper, BATCH, 1, instead={0: marked})
+    batch = register(image_node, BATCH, 1, instead={0: marked})
     client.ask(lambda api: api.put_objects([marked]))
     client.fetch(batch.group, FACES)
     assert run(["audit", "faces", "--exact"]) == 2
@@ -133,11 +137,11 @@ def test_marked_files_are_not_exact_and_the_suggested_commands_leave_the_marks_o
     assert run(["audit", "faces-exact", "--exact"]) == 0
 
 
-def test_withdrawal_on_a_chain_without_a_trust_anchor_deletes_and_excuses_nothing(keeper, client):
-    batch = register(keeper, BATCH, 2)
+def test_withdrawal_on_a_chain_without_a_trust_anchor_deletes_and_excuses_nothing(image_node, client):
+    batch = register(image_node, BATCH, 2)
     client.fetch(batch.group, FACES)
     digest = batch.records[1].pixel_hash
-    with ApiThread(keeper.genesis) as invented, NodeClient(invented.url) as other:
+    with ApiThread(image_node.genesis) as invented, NodeClient(invented.url) as other:
         put(
             invented,
             Retract(target=register(invented, Path("copy"), 2).parts[0], record=1, reason="invented"),
@@ -155,7 +159,7 @@ def test_withdrawal_on_a_chain_without_a_trust_anchor_deletes_and_excuses_nothin
         )
 
     async def ask(question):
-        async with relay(keeper.url, lie) as url, AsyncNodeClient(url) as liar:
+        async with relay(image_node.url, lie) as url, AsyncNodeClient(url) as liar:
             return await question(liar)
 
     assert (
@@ -167,19 +171,19 @@ def test_withdrawal_on_a_chain_without_a_trust_anchor_deletes_and_excuses_nothin
     assert asyncio.run(ask(lambda liar: liar.audit_batch(FACES))).result is Result.NOT_FOUND
 
 
-def test_folder_with_only_litter_is_accepted(keeper, client):
+def test_folder_with_only_litter_is_accepted(image_node, client):
     (FACES / "lost+found").mkdir(parents=True)
     (FACES / ".DS_Store").write_bytes(b"\0\0\0\1Bud1")
     (FACES / ".env").write_text("mine")
-    batch = register(keeper, BATCH, 1)
+    batch = register(image_node, BATCH, 1)
     with pytest.raises(RefusedError, match=r"since it has \.env"):
         client.fetch(batch.group, FACES)
     (FACES / ".env").unlink()
     assert client.fetch(batch.group, FACES).is_complete
 
 
-def test_first_images_are_whole_people_and_pass_as_a_subset(keeper, client, capsys):
-    batch = register(keeper, BATCH, 6)
+def test_first_images_are_whole_people_and_pass_as_a_subset(image_node, client, capsys):
+    batch = register(image_node, BATCH, 6)
     assert run(["fetch", batch.group.hex(), "--out", "faces", "--count", "3"]) == 0
     out, err = capsys.readouterr()
     assert "FETCHED: 4 of 6" in out
@@ -195,16 +199,18 @@ def test_first_images_are_whole_people_and_pass_as_a_subset(keeper, client, caps
     assert client.audit_batch(FACES).is_exact
 
 
-def test_stranger_restores_a_batch_from_its_proof_without_a_node(keeper, client, capsys, monkeypatch, silent):
-    batch = register(keeper, BATCH, 4, parts=2)
-    checkpoint(keeper)
+def test_stranger_restores_a_batch_from_its_proof_without_a_node(
+    image_node, client, capsys, monkeypatch, silent
+):
+    batch = register(image_node, BATCH, 4, parts=2)
+    checkpoint(image_node)
     client.fetch(batch.group, Path("before"))
-    put(keeper, Retract(target=batch.parts[1], record=1, reason="blurred"))
-    checkpoint(keeper)
+    put(image_node, Retract(target=batch.parts[1], record=1, reason="blurred"))
+    checkpoint(image_node)
     assert not client.fetch(batch.group, FACES).awaits_checkpoint
     monkeypatch.setenv("FACECHAIN_API", silent)
     monkeypatch.setenv("FACECHAIN_DATA_DIR", "stranger")
-    network = keeper.genesis.network_id.hex()
+    network = image_node.genesis.network_id.hex()
     restore = ["fetch", "--from", "faces/batch.fcproof", "--out", "restored"]
     assert (run(restore), Path("restored").exists()) == (8, False)
 
@@ -236,16 +242,16 @@ def test_stranger_restores_a_batch_from_its_proof_without_a_node(keeper, client,
     )
 
 
-def test_older_proof_brings_no_erased_image_back(keeper, client):
-    batch = register(keeper, BATCH, 2)
-    checkpoint(keeper)
+def test_older_proof_brings_no_erased_image_back(image_node, client):
+    batch = register(image_node, BATCH, 2)
+    checkpoint(image_node)
     client.fetch(batch.group, FACES)
     older = Path("older.fcproof")
     older.write_bytes((FACES / "batch.fcproof").read_bytes())
     client.erase(FACES / "images/00000001.png", key=SUBMITTER, wait=1)
-    checkpoint(keeper)
+    checkpoint(image_node)
     client.fetch(batch.group, FACES)
-    restore_batch(older, FACES, network=keeper.genesis.network_id.hex())
+    restore_batch(older, FACES, network=image_node.genesis.network_id.hex())
     assert [path.name for path in (FACES / "images").iterdir()] == ["00000000.png"]
 
 
@@ -256,21 +262,21 @@ def contents(folder):
 @pytest.mark.parametrize(
     "claims,why", [({"model": b"x" * 32}, "not the built-in"), ({"public": False}, "private")]
 )
-def test_only_public_portraits_are_restored(keeper, client, claims, why):
-    batch = register(keeper, BATCH, 1, **claims)
-    checkpoint(keeper)
+def test_only_public_portraits_are_restored(image_node, client, claims, why):
+    batch = register(image_node, BATCH, 1, **claims)
+    checkpoint(image_node)
     proof = client.proof(client.audit_batch(batch.group, regenerate=False)).content
     with pytest.raises(RefusedError, match=why):
-        restore_batch(proof, FACES, network=keeper.genesis.network_id.hex())
+        restore_batch(proof, FACES, network=image_node.genesis.network_id.hex())
     assert not FACES.exists()
 
 
 @pytest.mark.parametrize("record", [1, None])
-def test_older_proof_hides_no_withdrawal(keeper, client, record):
-    batch = register(keeper, BATCH, 2)
+def test_older_proof_hides_no_withdrawal(image_node, client, record):
+    batch = register(image_node, BATCH, 2)
     client.fetch(batch.group, FACES)
     shutil.copy(FACES / "batch.fcproof", "old.fcproof")
-    put(keeper, Retract(target=batch.parts[0], record=record, reason="blurred"))
+    put(image_node, Retract(target=batch.parts[0], record=record, reason="blurred"))
     assert run(["audit", "faces", "--proof", "new.fcproof", "--no-regenerate"]) == 7
     for subject in ("faces", "faces/images"):
         for proofs in permutations(("old.fcproof", "new.fcproof")):
@@ -280,15 +286,15 @@ def test_older_proof_hides_no_withdrawal(keeper, client, record):
         assert run(["verify", "faces", *proofs, "--no-regenerate"]) == 7
 
 
-def test_older_proof_restores_neither_an_erased_image_nor_a_withdrawn_batch(keeper, client):
-    batch = register(keeper, BATCH, 2)
+def test_older_proof_restores_neither_an_erased_image_nor_a_withdrawn_batch(image_node, client):
+    batch = register(image_node, BATCH, 2)
     client.fetch(batch.group, FACES)
     shutil.copy(FACES / "batch.fcproof", "old.fcproof")
     restore = ["fetch", "--from", "old.fcproof", "--out", "faces"]
-    put(keeper, Erasure(batch=batch.parts[0], record=1).payload())
+    put(image_node, Erasure(batch=batch.parts[0], record=1).payload())
     client.fetch(batch.group, FACES)
     assert (run(restore), (FACES / "images/00000001.png").exists()) == (0, False)
-    put(keeper, Retract(target=batch.model, record=None, reason="it leaked"))
+    put(image_node, Retract(target=batch.model, record=None, reason="it leaked"))
     with pytest.raises(RefusedError, match="proof file in faces now shows"):
         client.fetch(batch.group, FACES)
     assert (run(["verify", "faces"]), run(restore)) == (7, 7)

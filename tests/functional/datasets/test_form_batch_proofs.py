@@ -87,14 +87,14 @@ def fetch(node, batch, folder):
     return (folder / "batch.fcproof").read_bytes()
 
 
-def test_batch_proof_alone_and_with_an_image_in_either_field(keeper, tmp_path):
-    batch = register(keeper, tmp_path / "batch", 4, parts=2)
-    proof = fetch(keeper, batch, tmp_path / "set")
-    for page in (send(keeper, image=proof), send(keeper, proof=proof)):
+def test_batch_proof_alone_and_with_an_image_in_either_field(image_node, tmp_path):
+    batch = register(image_node, tmp_path / "batch", 4, parts=2)
+    proof = fetch(image_node, batch, tmp_path / "set")
+    for page in (send(image_node, image=proof), send(image_node, proof=proof)):
         assert found(page, "proof") == ["verified"]
         assert "a batch of 4 images" in page
     copy = encoded(Image.open(io.BytesIO(portrait(3))), "BMP")
-    for page in (send(keeper, image=portrait(3), proof=proof), send(keeper, image=proof, proof=copy)):
+    for page in (send(image_node, image=portrait(3), proof=proof), send(image_node, image=proof, proof=copy)):
         assert (found(page, "proof"), found(page, "regenerated")) == (["verified"], ["same"])
         assert "Your image is number 00000003" in page
     names = {"FOLDER": "set", "PROOF": "set/batch.fcproof", "IMAGE": "set/images/00000003.png"}
@@ -102,70 +102,72 @@ def test_batch_proof_alone_and_with_an_image_in_either_field(keeper, tmp_path):
     for words in commands(page):
         assert "--regenerate" in words
         assert run([str(tmp_path / names[word]) if word in names else word for word in words]) == 0
-    page = send(keeper, image=photograph(), proof=proof)
+    page = send(image_node, image=photograph(), proof=proof)
     assert (found(page, "proof"), found(page, "regenerated")) == (["failed"], [])
     assert "Your image is not in the batch" in page
-    assert "neither file is an image" in send(keeper, image=proof, proof=proof).lower()
+    assert "neither file is an image" in send(image_node, image=proof, proof=proof).lower()
 
-    put(keeper, Retract(target=batch.parts[0], record=1, reason="flawed"))
-    newer = fetch(keeper, batch, tmp_path / "newer")
-    assert found(send(keeper, image=portrait(1), proof=newer), "proof") == ["withdrawn"]
-    assert "It lists 1 image as withdrawn" in send(keeper, image=newer)
-    put(keeper, Retract(target=batch.model, record=None, reason="<b>flawed"))
-    page = send(keeper, image=proof)
+    put(image_node, Retract(target=batch.parts[0], record=1, reason="flawed"))
+    newer = fetch(image_node, batch, tmp_path / "newer")
+    assert found(send(image_node, image=portrait(1), proof=newer), "proof") == ["withdrawn"]
+    assert "It lists 1 image as withdrawn" in send(image_node, image=newer)
+    put(image_node, Retract(target=batch.model, record=None, reason="<b>flawed"))
+    page = send(image_node, image=proof)
     assert "valid, but out of date" in page
     assert "&lt;b&gt;flawed" in page
 
 
-def test_result_for_an_image_is_about_that_image_its_part_and_its_key(keeper, tmp_path):
-    earlier = register(keeper, tmp_path / "earlier", 1, first=2)
-    batch = register(keeper, tmp_path / "batch", 6, parts=2, later_key=PRODUCER)
-    proof = fetch(keeper, batch, tmp_path / "set")
-    page = send(keeper, image=portrait(3), proof=proof)
+def test_result_for_an_image_is_about_that_image_its_part_and_its_key(image_node, tmp_path):
+    earlier = register(image_node, tmp_path / "earlier", 1, first=2)
+    batch = register(image_node, tmp_path / "batch", 6, parts=2, later_key=PRODUCER)
+    proof = fetch(image_node, batch, tmp_path / "set")
+    page = send(image_node, image=portrait(3), proof=proof)
     verdict = re.search(r'id="proof-verdict">.*?What to do', page, re.DOTALL)[0]
     keys = [SUBMITTER.public.hex(), PRODUCER.public.hex(), PRODUCER.public.hex()]
     assert re.findall("account/([0-9a-f]{64})", verdict) == keys
     assert text_of(verdict).count("registered 3 of them") == 2
 
-    put(keeper, Retract(target=batch.parts[1], record=None, reason="bad part"), key=PRODUCER)
-    put(keeper, Retract(target=batch.parts[0], record=1, reason="bad image"))
-    put(keeper, Retract(target=earlier.parts[0], record=0, reason="bad original"))
-    page = send(keeper, image=portrait(0), proof=proof)
+    put(image_node, Retract(target=batch.parts[1], record=None, reason="bad part"), key=PRODUCER)
+    put(image_node, Retract(target=batch.parts[0], record=1, reason="bad image"))
+    put(image_node, Retract(target=earlier.parts[0], record=0, reason="bad original"))
+    page = send(image_node, image=portrait(0), proof=proof)
     assert "Keep the proof" in page
     assert not re.search("Do not use|bad part", page)
     for index, reason in {1: "bad image", 2: "bad original", 3: "bad part"}.items():
-        page = send(keeper, image=portrait(index), proof=proof)
+        page = send(image_node, image=portrait(index), proof=proof)
         assert re.search(f"valid, but out of date.*{reason}.*Do not use your image", text_of(page))
         assert "Keep the proof" not in page
 
 
 @pytest.mark.parametrize("kind, verdict, is_member", [("PNG", "failed", False), ("JPEG", "verified", True)])
 def test_file_hash_alone_makes_only_a_lossy_file_an_image_of_the_batch(
-    keeper, tmp_path, kind, verdict, is_member
+    image_node, tmp_path, kind, verdict, is_member
 ):
-    batch = register(keeper, tmp_path / "batch", 1, instead={0: photograph(kind)}, keep_pixel_hash=True)
-    checkpoint(keeper)
-    proof = get(keeper, f"/v1/batches/{batch.parts[0].hex()}/batch.fcproof")
-    assert found(send(keeper, image=photograph(kind), proof=proof), "proof") == [verdict]
+    batch = register(image_node, tmp_path / "batch", 1, instead={0: photograph(kind)}, keep_pixel_hash=True)
+    checkpoint(image_node)
+    proof = get(image_node, f"/v1/batches/{batch.parts[0].hex()}/batch.fcproof")
+    assert found(send(image_node, image=photograph(kind), proof=proof), "proof") == [verdict]
     (tmp_path / "proof").write_bytes(proof)
     assert (
         run(["verify", str(batch.files[0]), str(tmp_path / "proof"), "--no-regenerate"]) == 0
     ) == is_member
 
 
-def test_parts_are_verified_outside_the_threads_of_pages_and_only_if_in_order(keeper, tmp_path, monkeypatch):
-    proof = fetch(keeper, register(keeper, tmp_path / "batch", 2, parts=2), tmp_path / "set")
+def test_parts_are_verified_outside_the_threads_of_pages_and_only_if_in_order(
+    image_node, tmp_path, monkeypatch
+):
+    proof = fetch(image_node, register(image_node, tmp_path / "batch", 2, parts=2), tmp_path / "set")
     first, second = BatchEvidence.decode(proof).parts
     threads = threads_of(monkeypatch, batch_proof_check, "verify_batch")
     for parts in ((first, first), (second, first), (first, second) * 5):
-        assert found(send(keeper, image=BatchEvidence(parts=parts).encode()), "proof") == ["failed"]
+        assert found(send(image_node, image=BatchEvidence(parts=parts).encode()), "proof") == ["failed"]
     assert threads == []
-    assert found(send(keeper, image=proof), "proof") == ["verified"]
+    assert found(send(image_node, image=proof), "proof") == ["verified"]
     assert threads == ["api-read-uploaded-proofs_0"]
 
 
-def test_unusable_files_are_explained_in_words(keeper, tmp_path):
-    proof = fetch(keeper, register(keeper, tmp_path / "batch", 2), tmp_path / "set")
+def test_unusable_files_are_explained_in_words(image_node, tmp_path):
+    proof = fetch(image_node, register(image_node, tmp_path / "batch", 2), tmp_path / "set")
     (part,) = BatchEvidence.decode(proof).parts
     for data, verdict in (
         (proof[:-9], "no-proof"),
@@ -175,7 +177,7 @@ def test_unusable_files_are_explained_in_words(keeper, tmp_path):
         (BatchEvidence(parts=(replace(part, seed=bytes(32)),)).encode(), "failed"),
         (BatchEvidence(parts=(part, part)).encode(), "failed"),
     ):
-        assert found(send(keeper, image=data), "proof") == [verdict]
+        assert found(send(image_node, image=data), "proof") == [verdict]
     for data in (
         b"text",
         portrait(0)[:60],
@@ -184,20 +186,22 @@ def test_unusable_files_are_explained_in_words(keeper, tmp_path):
         b"GIF89a",
         b"II*\0ab",
     ):
-        assert "cannot be read as an image" in send(keeper, image=data)
+        assert "cannot be read as an image" in send(image_node, image=data)
     with ApiThread(make_genesis(name="other")) as other:
         for data in (proof, part.evidence.encode()):
             assert "The proof is not for this network" in send(other, image=data)
 
 
-def test_proof_of_blocks_that_the_node_lacks_needs_a_checkpoint(keeper, tmp_path):
-    (part,) = BatchEvidence.decode(fetch(keeper, register(keeper, tmp_path / "a", 1), tmp_path / "b")).parts
+def test_proof_of_blocks_that_the_node_lacks_needs_a_checkpoint(image_node, tmp_path):
+    (part,) = BatchEvidence.decode(
+        fetch(image_node, register(image_node, tmp_path / "a", 1), tmp_path / "b")
+    ).parts
     final, pending = (
         BatchEvidence(parts=(replace(part, evidence=replace(part.evidence, links=links)),)).encode()
         for links in (part.evidence.links, ())
     )
-    assert found(send(keeper, image=pending), "proof") == ["verified"]
-    with ApiThread(keeper.genesis) as behind:
+    assert found(send(image_node, image=pending), "proof") == ["verified"]
+    with ApiThread(image_node.genesis) as behind:
         assert [found(send(behind, image=data), "proof") for data in (final, pending)] == [
             ["verified"],
             ["unvouched"],
@@ -205,42 +209,44 @@ def test_proof_of_blocks_that_the_node_lacks_needs_a_checkpoint(keeper, tmp_path
 
 
 @pytest.mark.parametrize("has_files", [True, False])
-def test_image_page_offers_the_image_that_its_proof_is_about(keeper, tmp_path, has_files):
-    batch = register(keeper, tmp_path / "batch", 1)
+def test_image_page_offers_the_image_that_its_proof_is_about(image_node, tmp_path, has_files):
+    batch = register(image_node, tmp_path / "batch", 1)
     if has_files:
         write_objects(tmp_path / "objects", (describe(portrait(0)),))
-    checkpoint(keeper)
+    checkpoint(image_node)
     path = f"/image/{batch.records[0].pixel_hash.hex()}"
-    page = get(keeper, path).decode()
+    page = get(image_node, path).decode()
     assert found(page, "regenerated") == ["same" if has_files else "pixels-only"]
     assert "claim alone" not in page
     for name, link in zip(("image", "proof"), re.findall(r'href="\.\.([^"]+)" download', page), strict=True):
-        (tmp_path / name).write_bytes(get(keeper, html.unescape(link)))
+        (tmp_path / name).write_bytes(get(image_node, html.unescape(link)))
     assert run(["verify", str(tmp_path / "image"), str(tmp_path / "proof")]) == 0
     assert (tmp_path / "image").read_bytes() == portrait(0)
-    put(keeper, Retract(target=batch.parts[0], record=0, reason="flawed"))
-    for page in (get(keeper, path).decode(), send(keeper, image=portrait(0))):
+    put(image_node, Retract(target=batch.parts[0], record=0, reason="flawed"))
+    for page in (get(image_node, path).decode(), send(image_node, image=portrait(0))):
         assert not re.search("Download image|data-regenerated", page)
-    assert b"object-not-available" in get(keeper, f"/regenerated/{batch.records[0].file_hash.hex()}")
+    assert b"object-not-available" in get(image_node, f"/regenerated/{batch.records[0].file_hash.hex()}")
 
 
 @pytest.mark.parametrize("keep_pixel_hash", [True, False])
-def test_photograph_that_is_registered_as_a_portrait_is_never_confirmed(keeper, tmp_path, keep_pixel_hash):
+def test_photograph_that_is_registered_as_a_portrait_is_never_confirmed(
+    image_node, tmp_path, keep_pixel_hash
+):
     batch = register(
-        keeper, tmp_path / "batch", 1, instead={0: photograph()}, keep_pixel_hash=keep_pixel_hash
+        image_node, tmp_path / "batch", 1, instead={0: photograph()}, keep_pixel_hash=keep_pixel_hash
     )
     write_objects(tmp_path / "objects", (describe(photograph()),))
     for _ in range(2):
-        assert found(get(keeper, f"/image/{batch.records[0].file_hash.hex()}").decode(), "regenerated") == [
-            "other"
-        ]
-    assert "same" not in found(send(keeper, image=photograph()), "regenerated")
+        assert found(
+            get(image_node, f"/image/{batch.records[0].file_hash.hex()}").decode(), "regenerated"
+        ) == ["other"]
+    assert "same" not in found(send(image_node, image=photograph()), "regenerated")
 
 
-def test_registered_file_is_vouched_for_only_once_the_node_has_checked_it(keeper, tmp_path, monkeypatch):
-    batch = register(keeper, tmp_path / "batch", 1, instead={0: photograph()}, keep_pixel_hash=True)
+def test_registered_file_is_vouched_for_only_once_the_node_has_checked_it(image_node, tmp_path, monkeypatch):
+    batch = register(image_node, tmp_path / "batch", 1, instead={0: photograph()}, keep_pixel_hash=True)
     path = f"/image/{batch.records[0].file_hash.hex()}"
-    page = get(keeper, path).decode()
+    page = get(image_node, path).decode()
     assert found(page, "regenerated") == ["pixels-only"]
     assert "image is no photograph" not in page
     write_objects(tmp_path / "objects", (describe(photograph()),))
@@ -250,16 +256,16 @@ def test_registered_file_is_vouched_for_only_once_the_node_has_checked_it(keeper
 
     with monkeypatch.context() as patch:
         patch.setattr(UploadDecoder, "alone_if_large", refuse)
-        assert found(get(keeper, path).decode(), "regenerated") == ["pixels-only"]
+        assert found(get(image_node, path).decode(), "regenerated") == ["pixels-only"]
     decoded = threads_of(monkeypatch, portrait_check, "decode_image")
-    assert [found(get(keeper, path).decode(), "regenerated") for _ in range(2)] == [["other"]] * 2
+    assert [found(get(image_node, path).decode(), "regenerated") for _ in range(2)] == [["other"]] * 2
     assert len(decoded) == 1
 
 
 def test_page_does_not_wait_for_a_slow_check_and_a_false_record_is_regenerated_once(
-    keeper, tmp_path, monkeypatch
+    image_node, tmp_path, monkeypatch
 ):
-    batch = register(keeper, tmp_path / "batch", 1, instead={0: photograph()})
+    batch = register(image_node, tmp_path / "batch", 1, instead={0: photograph()})
     path = f"/image/{batch.records[0].pixel_hash.hex()}"
     regenerate, turn = thumbnails.Thumbnails.regenerate, asyncio.Event()
 
@@ -274,31 +280,31 @@ def test_page_does_not_wait_for_a_slow_check_and_a_false_record_is_regenerated_o
     drawn = threads_of(monkeypatch, RegeneratedPortraits, "pixels")
     with monkeypatch.context() as patch:
         patch.setattr(portrait_check, "WAIT_SECONDS", 0)
-        assert [found(get(keeper, path).decode(), "regenerated") for _ in range(2)] == [["not-tried"]] * 2
-    keeper._call(release())
-    assert [found(get(keeper, path).decode(), "regenerated") for _ in range(2)] == [["other"]] * 2
+        assert [found(get(image_node, path).decode(), "regenerated") for _ in range(2)] == [["not-tried"]] * 2
+    image_node._call(release())
+    assert [found(get(image_node, path).decode(), "regenerated") for _ in range(2)] == [["other"]] * 2
     assert len(drawn) == 1
 
 
-def test_file_with_further_data_is_not_called_no_photograph(keeper, tmp_path):
+def test_file_with_further_data_is_not_called_no_photograph(image_node, tmp_path):
     data = portrait(0) + photograph()
-    batch = register(keeper, tmp_path / "batch", 1, instead={0: data})
+    batch = register(image_node, tmp_path / "batch", 1, instead={0: data})
     write_objects(tmp_path / "objects", (describe(data),))
     for page in (
-        send(keeper, image=data),
-        get(keeper, f"/image/{batch.records[0].pixel_hash.hex()}").decode(),
+        send(image_node, image=data),
+        get(image_node, f"/image/{batch.records[0].pixel_hash.hex()}").decode(),
     ):
         assert found(page, "regenerated") == ["same-with-more"]
 
 
-def test_busy_node_still_gives_the_command(keeper, tmp_path, monkeypatch):
-    register(keeper, tmp_path / "batch", 1)
+def test_busy_node_still_gives_the_command(image_node, tmp_path, monkeypatch):
+    register(image_node, tmp_path / "batch", 1)
     monkeypatch.setattr(thumbnails, "PORTRAITS_WAITING_MAX", 0)
-    page = send(keeper, image=portrait(0))
+    page = send(image_node, image=portrait(0))
     assert (found(page, "regenerated"), commands(page)[0][0]) == (["not-tried"], "audit")
 
 
-def test_images_of_other_models_are_not_said_to_be_regenerated(keeper, tmp_path):
-    register(keeper, tmp_path / "batch", 1, model=b"\1" * 32)
-    page = send(keeper, image=portrait(0))
+def test_images_of_other_models_are_not_said_to_be_regenerated(image_node, tmp_path):
+    register(image_node, tmp_path / "batch", 1, model=b"\1" * 32)
+    page = send(image_node, image=portrait(0))
     assert (found(page, "verdict"), found(page, "regenerated"), commands(page)) == (["verified"], [], [])

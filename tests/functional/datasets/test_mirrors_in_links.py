@@ -67,11 +67,11 @@ def lose(folder, files):
 
 
 @pytest.fixture
-def lab(keeper, capsys, tmp_path, monkeypatch, silent):
+def lab(image_node, capsys, tmp_path, monkeypatch, silent):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("FACECHAIN_API", silent)
     with ExitStack() as stack:
-        yield Lab(keeper, capsys, stack, tmp_path)
+        yield Lab(image_node, capsys, stack, tmp_path)
 
 
 @pytest.fixture

@@ -17,7 +17,7 @@ from support.commands import output
 from support.folder_trees import image, read_tree, write_tree
 from support.mounts import fuse_mount
 
-pytestmark = pytest.mark.usefixtures("keeper")
+pytestmark = pytest.mark.usefixtures("image_node")
 
 SET = {"José/1.png": image(1), "José/2.png": image(2), "bob/1.png": image(3), "âges.csv": b"30\n"}
 LARGE = b"large" * (PIECE_BYTES // 4)
@@ -78,10 +78,10 @@ def test_fetch_continues_verifies_and_deletes_on_a_real_mount(capsys, tmp_path, 
         assert read_tree(share / "theirs").keys() == SET.keys() - {"bob/1.png"} | {"large"}
 
 
-def as_release_0_9(keeper):
+def as_release_0_9(image_node):
     """Leave no record, and give the file the time by which that release marked it."""
     shutil.rmtree("data/fetched")
-    block_s = keeper.node.chain.tree.tip.time_ms // 1000
+    block_s = image_node.node.chain.tree.tip.time_ms // 1000
     seconds = (block_s - 1 - Path("theirs").stat().st_ino * 2 % 86_400) | 1
     os.utime("theirs/bob/1.png", (seconds, seconds))
 
@@ -103,9 +103,11 @@ def put_a_copy_in_its_place():
         (lambda _: Path(shutil.copy2("ours/bob/1.png", "mine")).replace("theirs/bob/1.png"), "theirs", False),
     ],
 )
-def test_withdrawn_image_is_deleted_only_if_fetch_wrote_it_there(capsys, keeper, change, folder, is_deleted):
+def test_withdrawn_image_is_deleted_only_if_fetch_wrote_it_there(
+    capsys, image_node, change, folder, is_deleted
+):
     fetch(capsys, link := publish(capsys))
-    change(keeper)
+    change(image_node)
     withdraw_bob(capsys)
     fetch(capsys, link, folder)
     assert Path(folder, "bob/1.png").exists() != is_deleted

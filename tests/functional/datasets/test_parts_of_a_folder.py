@@ -15,7 +15,7 @@ SET = FACES | {f"ann/{number}.txt": b"%d" % number for number in range(8)} | {"t
 
 
 @pytest.fixture
-def publish(keeper, capsys, tmp_path, monkeypatch):
+def publish(image_node, capsys, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     write_tree("ours", SET)
     return lambda *options: output(

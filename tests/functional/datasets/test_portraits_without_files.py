@@ -59,16 +59,16 @@ def matches(node, capsys, folder, image):
     return by_command["match"], by_node["match"]
 
 
-def test_only_the_registered_pixels_are_drawn(keeper, tmp_path):
-    batch = register(keeper, tmp_path / "batch", instead={1: photograph()})
-    assert drawn(keeper, batch) == [True, False, True]
-    assert thumbnail(keeper, batch.records[0])[1] == thumbnails.make_thumbnail(portrait(0)).data
-    assert ask(keeper, f"/v1/objects/{batch.records[0].file_hash.hex()}")[0] == 404
+def test_only_the_registered_pixels_are_drawn(image_node, tmp_path):
+    batch = register(image_node, tmp_path / "batch", instead={1: photograph()})
+    assert drawn(image_node, batch) == [True, False, True]
+    assert thumbnail(image_node, batch.records[0])[1] == thumbnails.make_thumbnail(portrait(0)).data
+    assert ask(image_node, f"/v1/objects/{batch.records[0].file_hash.hex()}")[0] == 404
 
 
 @pytest.mark.parametrize("claims", [{"public": False}, {"model": b"\1" * 32}, {"options": {"sampling": "9"}}])
-def test_other_batches_are_not_drawn(keeper, tmp_path, claims):
-    assert drawn(keeper, register(keeper, tmp_path / "batch", 1, **claims)) == [False]
+def test_other_batches_are_not_drawn(image_node, tmp_path, claims):
+    assert drawn(image_node, register(image_node, tmp_path / "batch", 1, **claims)) == [False]
 
 
 def test_withdrawn_erased_and_hidden_faces_are_not_drawn_from_the_cache_or_under_another_hash(node, tmp_path):
@@ -86,10 +86,12 @@ def test_withdrawn_erased_and_hidden_faces_are_not_drawn_from_the_cache_or_under
         assert not any(drawn(served, batch))
 
 
-def test_another_key_cannot_put_a_face_under_the_hash_of_a_file(keeper, tmp_path):
-    first = register(keeper, tmp_path / "first", 1, instead={0: photograph()}, model=b"\1" * 32)
-    register(keeper, tmp_path / "second", 1, instead={0: photograph()}, keep_pixel_hash=True, key=PRODUCER)
-    assert drawn(keeper, first) == [False]
+def test_another_key_cannot_put_a_face_under_the_hash_of_a_file(image_node, tmp_path):
+    first = register(image_node, tmp_path / "first", 1, instead={0: photograph()}, model=b"\1" * 32)
+    register(
+        image_node, tmp_path / "second", 1, instead={0: photograph()}, keep_pixel_hash=True, key=PRODUCER
+    )
+    assert drawn(image_node, first) == [False]
 
 
 def test_above_the_rate_limit_requests_wait_and_only_cached_faces_are_served(node, tmp_path, monkeypatch):
@@ -107,34 +109,34 @@ def test_above_the_rate_limit_requests_wait_and_only_cached_faces_are_served(nod
         assert [thumbnail(served, record)[0] for record in records] == [503, 200]
 
 
-def test_copies_and_round_avatars_are_confirmed_until_the_face_is_erased(keeper, tmp_path, capsys):
-    batch = register(keeper, tmp_path / "batch", 2)
+def test_copies_and_round_avatars_are_confirmed_until_the_face_is_erased(image_node, tmp_path, capsys):
+    batch = register(image_node, tmp_path / "batch", 2)
     circle = Image.new("L", (128, 128))
     ImageDraw.Draw(circle).ellipse((0, 0, 127, 127), fill=255)
     for copy in (face().resize((200, 200)), Image.composite(face(), Image.new("RGB", (128, 128)), circle)):
-        for match in matches(keeper, capsys, tmp_path, copy):
+        for match in matches(image_node, capsys, tmp_path, copy):
             assert (match["confirmed"], match["pixel_hash"]) == (True, batch.records[0].pixel_hash.hex())
-    put(keeper, Erasure(batch=batch.parts[0], record=0).payload())
-    assert not any(match["comparison"] for match in matches(keeper, capsys, tmp_path, face()))
+    put(image_node, Erasure(batch=batch.parts[0], record=0).payload())
+    assert not any(match["comparison"] for match in matches(image_node, capsys, tmp_path, face()))
 
 
-def test_a_file_hash_is_proven_only_if_the_regenerated_file_has_it(keeper, tmp_path):
-    batch = register(keeper, tmp_path / "batch", 2, instead={1: photograph()}, keep_pixel_hash=True)
+def test_a_file_hash_is_proven_only_if_the_regenerated_file_has_it(image_node, tmp_path):
+    batch = register(image_node, tmp_path / "batch", 2, instead={1: photograph()}, keep_pixel_hash=True)
     assert [run(["audit", record.file_hash.hex(), "--regenerate"]) for record in batch.records] == [0, 8]
 
 
-def test_a_false_seed_confirms_nothing(keeper, tmp_path, capsys):
-    register(keeper, tmp_path / "batch", 1, instead={0: portrait(2)})
-    assert not any(match["comparison"] for match in matches(keeper, capsys, tmp_path, face(2)))
+def test_a_false_seed_confirms_nothing(image_node, tmp_path, capsys):
+    register(image_node, tmp_path / "batch", 1, instead={0: portrait(2)})
+    assert not any(match["comparison"] for match in matches(image_node, capsys, tmp_path, face(2)))
 
 
 def test_without_onnx_runtime_pages_and_checks_work_without_the_faces(
-    keeper, tmp_path, capsys, monkeypatch, caplog
+    image_node, tmp_path, capsys, monkeypatch, caplog
 ):
-    batch = register(keeper, tmp_path / "batch", 2)
+    batch = register(image_node, tmp_path / "batch", 2)
     load_portraits.cache_clear()
     monkeypatch.setattr("facechain.media.onnx_network._SESSIONS", {})
     monkeypatch.setitem(sys.modules, "onnxruntime", None)
-    assert not any(drawn(keeper, batch))
+    assert not any(drawn(image_node, batch))
     assert caplog.text.count("ONNX Runtime is not installed") == 1
-    assert not any(match["comparison"] for match in matches(keeper, capsys, tmp_path, face()))
+    assert not any(match["comparison"] for match in matches(image_node, capsys, tmp_path, face()))

@@ -24,7 +24,7 @@ from support.smuggling import as_parquet
 from support.statements import revoke
 from support.submitting import images, serve
 
-pytestmark = pytest.mark.usefixtures("keeper")
+pytestmark = pytest.mark.usefixtures("image_node")
 
 FILE = "published-labels.json"
 MARKUP = "<b>[a](b)"
@@ -282,8 +282,8 @@ def test_submit_to_an_older_node_registers_the_images_and_warns(batch, monkeypat
     assert "this node takes no labels" in receipt.warnings[-1]
 
 
-def test_resume_uploads_labels_that_the_quota_kept_out(batch, keeper, monkeypatch):
-    store = keeper.server._context.objects
+def test_resume_uploads_labels_that_the_quota_kept_out(batch, image_node, monkeypatch):
+    store = image_node.server._context.objects
     with monkeypatch.context() as patch:
         patch.setattr(store, "_quota_bytes", sum(path.stat().st_size for path in batch.glob("images/*")))
         assert "no space for labels" in submit(batch).warnings[-1]
@@ -301,16 +301,18 @@ def test_resume_sends_labels_that_the_node_has_lost(batch, tmp_path):
     assert len(list(tmp_path.glob("objects/labels/*/*"))) == 1
 
 
-def rotate(capsys, keeper):
+def rotate(capsys, image_node):
     output(capsys, "key", "new", "next", "--no-passphrase")
     output(capsys, "key", "rotate", "next", "--key", "sam", "--wait", "1")
-    keeper.seal(2)
+    image_node.seal(2)
 
 
 @pytest.mark.parametrize("has_outbox", [True, False])
-def test_rotated_key_sends_lost_labels_to_the_first_registration(batch, keeper, capsys, data_dir, has_outbox):
+def test_rotated_key_sends_lost_labels_to_the_first_registration(
+    batch, image_node, capsys, data_dir, has_outbox
+):
     first, named = submit(batch), (batch / "registration.json").read_text()
-    rotate(capsys, keeper)
+    rotate(capsys, image_node)
     shutil.rmtree("objects/labels")
     if not has_outbox:
         shutil.rmtree(data_dir / "outbox")
@@ -320,10 +322,10 @@ def test_rotated_key_sends_lost_labels_to_the_first_registration(batch, keeper, 
     assert "person" in fetch(capsys, first)["labels"]
 
 
-def test_rotated_key_sends_lost_attachments_to_the_first_registration(keeper, capsys):
+def test_rotated_key_sends_lost_attachments_to_the_first_registration(image_node, capsys):
     (images(Path("ours")) / "README.md").write_text("Ours")
     first = submit("ours", publish_folder=True)
-    rotate(capsys, keeper)
+    rotate(capsys, image_node)
     shutil.rmtree("objects/labels")
     output(capsys, "submit", "--batch", "ours", "--publish-folder", "--key", "next")
     assert fetch(capsys, first)["attachments"] == 1
@@ -336,14 +338,14 @@ def test_erase_says_that_it_takes_the_labels_along(batch, capsys):
 
 
 @pytest.mark.parametrize("fate", ["withdrawn", "disputed"])
-def test_rotated_key_registers_a_batch_anew_that_no_longer_counts(batch, keeper, capsys, fate):
+def test_rotated_key_registers_a_batch_anew_that_no_longer_counts(batch, image_node, capsys, fate):
     first = submit(batch)
     if fate == "withdrawn":
         output(capsys, "retract", first.batch.hex(), "--key", "sam", "--reason", "a slip", "--wait", "1")
-    rotate(capsys, keeper)
+    rotate(capsys, image_node)
     if fate == "disputed":
-        put(keeper, revoke(Role.SUBMITTER, SUBMITTER, suspect_since=1), key=ADMIN)
-        keeper.seal(2)
+        put(image_node, revoke(Role.SUBMITTER, SUBMITTER, suspect_since=1), key=ADMIN)
+        image_node.seal(2)
     again = output(capsys, "submit", "--batch", "batch", "--key", "next")
     assert (again["resubmission"], again["objects"]["labels"]) == (False, "held")
 

@@ -34,7 +34,7 @@ from support.folder_trees import download_zip
 from support.onnx_generators import write_generator
 from support.portrait_batches import checkpoint, put
 
-pytestmark = pytest.mark.usefixtures("keeper")
+pytestmark = pytest.mark.usefixtures("image_node")
 
 SIGNED = "--key sam --wait 1"
 PRODUCE = f"produce --count 2 --micro-batch 2 --seed lab {SIGNED}"
@@ -86,7 +86,9 @@ def write_photographs(folder, numbers):
         Image.fromarray(pixels).save(f"{folder}/{number}.jpg")
 
 
-def test_stranger_with_only_the_link_regenerates_a_trained_model_offline(said, keeper, silent, monkeypatch):
+def test_stranger_with_only_the_link_regenerates_a_trained_model_offline(
+    said, image_node, silent, monkeypatch
+):
     write_photographs("photos", range(210))
     write_photographs("others", range(300, 510))
     said("train --data photos --out run --preset tiny --images 64")
@@ -105,7 +107,7 @@ def test_stranger_with_only_the_link_regenerates_a_trained_model_offline(said, k
         said(f"{PRODUCE} --generator bare.safetensors --first 20 --publish-model --terms CC0 --out bare")
     )
     assert 'download="generator.safetensors"' in page(bare)
-    checkpoint(keeper)
+    checkpoint(image_node)
 
     Path("stranger").mkdir()
     monkeypatch.chdir("stranger")
@@ -210,7 +212,7 @@ def write_records(name, facts, *reports):
     )
 
 
-def test_card_and_page_show_epsilon_and_the_authors_reports(said, keeper, capsys):
+def test_card_and_page_show_epsilon_and_the_authors_reports(said, image_node, capsys):
     attack = {"mia_image_distance_auc": "0.71", "mia_image_distance_auc_interval": "0.66 to 0.76"}
     report = make_record(StageType.PRIVACY, "<i>ours", attack, source="training")
     write_records("lab", {"dp_epsilon": "9.5", "dp_delta": "1e-05", "dp_unit": "image"}, report)
@@ -223,7 +225,7 @@ def test_card_and_page_show_epsilon_and_the_authors_reports(said, keeper, capsys
         name="graffiti",
         details=(),
     )
-    put(keeper, other, key=PRODUCER)
+    put(image_node, other, key=PRODUCER)
     said(f"fetch {link} --out got")
     cards = [Path(name, "README.md").read_text() for name in ("batch", "got")]
     for text in (*cards, download_zip(id_in(link))["README.md"].decode(), page(link)):

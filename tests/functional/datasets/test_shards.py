@@ -57,10 +57,10 @@ def said(capsys, *arguments, code=0):
     return text
 
 
-def host(capsys, keeper, files, *options):
+def host(capsys, image_node, files, *options):
     write_tree("ours", files)
     receipt = output(capsys, *SUBMIT, "--no-objects", *options)
-    checkpoint(keeper)
+    checkpoint(image_node)
     output(capsys, "fetch", receipt["link"], "--out", "ours")
     return receipt
 
@@ -70,8 +70,8 @@ def read(files, **options):
     return read_published_folder(write_tree("ours", files), (), lambda *_: None, **options)
 
 
-def test_hosted_folder_its_archive_and_one_shard_verify(keeper, capsys):
-    receipt = host(capsys, keeper, SET)
+def test_hosted_folder_its_archive_and_one_shard_verify(image_node, capsys):
+    receipt = host(capsys, image_node, SET)
     assert (read_tree("ours"), receipt["folder"]["shards"]) == (SET, 4)
     assert any("not looked into" in text and "train.rec" in text for text in receipt["warnings"])
     assert output(capsys, *SUBMIT, "--no-objects")["link"] == receipt["link"]
@@ -95,8 +95,8 @@ def test_hosted_folder_its_archive_and_one_shard_verify(keeper, capsys):
     assert "VERIFIED" in said(capsys, "audit", "taken.jpg")
 
 
-def test_every_difference_is_named(keeper, capsys):
-    host(capsys, keeper, SET)
+def test_every_difference_is_named(image_node, capsys):
+    host(capsys, image_node, SET)
     for at, (name, pack) in enumerate(PACKERS.items()):
         write_tree("ours", SET | {name: pack([image(7), FACES[2 * at + 1]])})
         inside = "image/1.png" if "parquet" in name else "0.png"
@@ -120,8 +120,8 @@ def test_every_difference_is_named(keeper, capsys):
     assert "3 shards" in said(capsys, "verify", "ours", "--subset")
 
 
-def test_nothing_brings_a_shard_to_a_node_or_from_one(keeper, capsys):
-    receipt = host(capsys, keeper, SET)
+def test_nothing_brings_a_shard_to_a_node_or_from_one(image_node, capsys):
+    receipt = host(capsys, image_node, SET)
     assert "add --no-objects" in said(capsys, *SUBMIT, code=3)
     assert "nodes keep no shards" in said(capsys, "submit", "--batch", "ours", "--upload-only")
     stored = set(read_tree("objects").values())
@@ -143,7 +143,7 @@ def test_nothing_brings_a_shard_to_a_node_or_from_one(keeper, capsys):
         assert "README.md" in page.read().decode()
 
 
-def test_column_of_masks_is_shown_and_can_be_left_unregistered(keeper, capsys):
+def test_column_of_masks_is_shown_and_can_be_left_unregistered(image_node, capsys):
     rows = [{"image": FACES[at], "mask": image(20 + at)} for at in (0, 2)]
     write_tree("ours", {"a.parquet": as_parquet(rows)})
     plan = output(capsys, *SUBMIT, "--no-objects", "--dry-run")
@@ -152,11 +152,11 @@ def test_column_of_masks_is_shown_and_can_be_left_unregistered(keeper, capsys):
         "a.parquet/mask/*.png",
     ]
     assert plan["likely_mistakes"]
-    assert host(capsys, keeper, {}, "--register", "image")["images"] == 2
+    assert host(capsys, image_node, {}, "--register", "image")["images"] == 2
     assert "Not registered: 2 images" in said(capsys, "verify", "ours")
 
 
-def test_signed_shard_must_hold_its_listed_images(keeper, capsys, monkeypatch):
+def test_signed_shard_must_hold_its_listed_images(image_node, capsys, monkeypatch):
     other = zipped(samples(FACES[:1]))
 
     def with_other_shard(files):
@@ -166,7 +166,7 @@ def test_signed_shard_must_hold_its_listed_images(keeper, capsys, monkeypatch):
         return encode_list(lie if file.is_shard else file for file in files)
 
     monkeypatch.setattr(published_folder, "encode_list", with_other_shard)
-    host(capsys, keeper, {"a.zip": SET["a.zip"]})
+    host(capsys, image_node, {"a.zip": SET["a.zip"]})
     assert "lacks images" in said(capsys, "verify", "ours/a.zip", code=2)
 
 
@@ -206,8 +206,10 @@ def test_many_shards_give_the_records_of_loose_files_in_worker_processes(monkeyp
     assert FileList.of(packed.file_list).summary().shards == len(faces)
 
 
-def test_fetch_misses_a_shard_without_registered_images_and_names_one_with_a_withdrawn_image(keeper, capsys):
-    link = host(capsys, keeper, {"a.zip": zipped(samples(FACES)), "train.rec": b"records"})["link"]
+def test_fetch_misses_a_shard_without_registered_images_and_names_one_with_a_withdrawn_image(
+    image_node, capsys
+):
+    link = host(capsys, image_node, {"a.zip": zipped(samples(FACES)), "train.rec": b"records"})["link"]
     Path("ours/train.rec").unlink()
     assert "train.rec" in said(capsys, "fetch", link, "--out", "ours", code=1)
     write_tree("ours", {"train.rec": b"records"})
@@ -216,8 +218,8 @@ def test_fetch_misses_a_shard_without_registered_images_and_names_one_with_a_wit
     assert Path("ours/a.zip").read_bytes() == zipped(samples(FACES))
 
 
-def test_fetch_of_a_sample_needs_only_the_shard_that_holds_it(keeper, capsys):
-    link = host(capsys, keeper, {name: SET[name] for name in ("a.zip", "b.tar")})["link"]
+def test_fetch_of_a_sample_needs_only_the_shard_that_holds_it(image_node, capsys):
+    link = host(capsys, image_node, {name: SET[name] for name in ("a.zip", "b.tar")})["link"]
     outcomes = set()
     for name in ("a.zip", "b.tar"):
         write_tree(f"with-{name}", {name: SET[name]})

@@ -27,11 +27,11 @@ def publish(capsys, folder, files, *options):
 
 
 @pytest.fixture
-def link(keeper, capsys, tmp_path, monkeypatch):
+def link(image_node, capsys, tmp_path, monkeypatch):
     """The link of a published folder, which is fetched into `set`."""
     monkeypatch.chdir(tmp_path)
     found = publish(capsys, "ours", SET, "--key", "sam")
-    checkpoint(keeper)
+    checkpoint(image_node)
     output(capsys, "fetch", found, "--out", "set")
     return found
 
@@ -118,7 +118,7 @@ def test_short_answer_names_the_kinds_of_file_that_it_did_not_compare(link, caps
     assert "Not compared: 4 .cls files" in said(capsys, "verify", "shard.tar", "set/facechain.fcproof")
 
 
-def test_listed_file_whose_record_has_other_pixels_does_not_verify(keeper, capsys, tmp_path, monkeypatch):
+def test_listed_file_whose_record_has_other_pixels_does_not_verify(image_node, capsys, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     with monkeypatch.context() as dishonest:
         dishonest.setattr(

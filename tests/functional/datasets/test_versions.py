@@ -29,7 +29,7 @@ RETRACT, ERASE = ("retract", "--reason", "outdated"), ("erase",)
 
 
 @pytest.fixture(autouse=True)
-def _in_a_folder(tmp_path, monkeypatch, keeper):
+def _in_a_folder(tmp_path, monkeypatch, image_node):
     monkeypatch.chdir(tmp_path)
 
 
@@ -62,12 +62,12 @@ def later(node, receipt):
 
 
 @pytest.mark.parametrize("numbers", [(1, 2), (1, 2, 10)], ids=["one-part", "two-parts"])
-def test_identical_images_get_a_link_for_each_version(publish, keeper, capsys, data_dir, numbers):
+def test_identical_images_get_a_link_for_each_version(publish, image_node, capsys, data_dir, numbers):
     folder = faces(*numbers)
     first = publish(folder, "One")
     second = publish(folder, "Two", first)
     third = publish(folder, "Three", second)
-    checkpoint(keeper)
+    checkpoint(image_node)
     for number, receipt in enumerate((first, second, third), 1):
         assert (receipt["batch"] in receipt["link"], receipt["warnings"]) == (True, [])
         fetched = output(capsys, "fetch", receipt["batch"][:12])
@@ -77,7 +77,7 @@ def test_identical_images_get_a_link_for_each_version(publish, keeper, capsys, d
         assert (described["url"], described["version"]) == (receipt["link"], f"{number}.0.0")
         assert receipt["link"] in described["citeAs"]
         with zipfile.ZipFile(
-            io.BytesIO(get(f"{keeper.url}/v1/batches/{receipt['batch']}/dataset.zip"))
+            io.BytesIO(get(f"{image_node.url}/v1/batches/{receipt['batch']}/dataset.zip"))
         ) as zipped:
             assert zipped.read("croissant.json") == saved
     listed = output(capsys, "list")["data_sets"]
@@ -92,9 +92,9 @@ def test_identical_images_get_a_link_for_each_version(publish, keeper, capsys, d
         shutil.rmtree(data_dir / "outbox")
 
 
-def test_stranger_with_the_link_verifies_a_version_of_several_parts(publish, keeper, capsys, monkeypatch):
+def test_stranger_with_the_link_verifies_a_version_of_several_parts(publish, image_node, capsys, monkeypatch):
     second = publish(faces(1, 10), "Two", publish(faces(1, 10), "One"))
-    checkpoint(keeper)
+    checkpoint(image_node)
     monkeypatch.setenv("FACECHAIN_DATA_DIR", "stranger")
     output(capsys, "fetch", second["link"])
     for command in ("verify", "audit"):
@@ -102,10 +102,10 @@ def test_stranger_with_the_link_verifies_a_version_of_several_parts(publish, kee
         assert "Caution" not in report(capsys)
 
 
-def test_old_link_names_the_newer_version_with_unchanged_exit_codes(publish, keeper, capsys):
+def test_old_link_names_the_newer_version_with_unchanged_exit_codes(publish, image_node, capsys):
     first = publish(faces(1, 2), "One")
     second = publish(faces(2, 3), "<b>Two", first)
-    stage = json.loads(get(f"{keeper.url}/v1/statements/{second['stages'][-1]['id']}"))["payload"]
+    stage = json.loads(get(f"{image_node.url}/v1/statements/{second['stages'][-1]['id']}"))["payload"]
     assert (stage["details"]["replaces"], stage["inputs"]) == (first["batch"], [])
     for command in (["fetch", first["link"]], ["audit", first["link"]], ["audit", "one", "--verbose"]):
         assert run(command) == 0
@@ -126,48 +126,48 @@ def test_batch_that_shares_a_whole_part_with_another_is_complete(publish, capsys
 
 
 def test_claim_counts_from_a_successor_until_it_is_disputed_and_never_from_another_key(
-    publish, keeper, data_dir
+    publish, image_node, data_dir
 ):
     Keystore(data_dir / "keys").add("other", PRODUCER, None)
     first = publish(faces(1), "One")
     (warning,) = publish(faces(2), "Foreign", first, "--key", "other")["warnings"]
-    assert ("another key" in warning, later(keeper, first)) == (True, [])
-    rotated = rotation(SUBMITTER, STRANGER, keeper.genesis.network_id)
-    keeper._call(keeper.node.submit([keeper.node.sign(SUBMITTER, rotated, sequence=2)]))
+    assert ("another key" in warning, later(image_node, first)) == (True, [])
+    rotated = rotation(SUBMITTER, STRANGER, image_node.genesis.network_id)
+    image_node._call(image_node.node.submit([image_node.node.sign(SUBMITTER, rotated, sequence=2)]))
     second = publish(faces(3), "Two", first, "--key", "stranger", "--wait", "1")
-    assert (second["warnings"], later(keeper, first)) == ([], ["Two"])
-    put(keeper, revoke(Role.SUBMITTER, STRANGER, suspect_since=second["parts"][0]["height"]), key=ADMIN)
-    assert later(keeper, first) == []
+    assert (second["warnings"], later(image_node, first)) == ([], ["Two"])
+    put(image_node, revoke(Role.SUBMITTER, STRANGER, suspect_since=second["parts"][0]["height"]), key=ADMIN)
+    assert later(image_node, first) == []
 
 
-def test_old_link_does_not_lead_to_a_version_after_a_thiefs_rotation(publish, keeper):
+def test_old_link_does_not_lead_to_a_version_after_a_thiefs_rotation(publish, image_node):
     first = publish(faces(1), "One")
-    stolen_at = len(keeper.node.chain.tree.active)
-    rotated = rotation(SUBMITTER, STRANGER, keeper.genesis.network_id)
-    keeper._call(keeper.node.submit([keeper.node.sign(SUBMITTER, rotated, sequence=2)]))
+    stolen_at = len(image_node.node.chain.tree.active)
+    rotated = rotation(SUBMITTER, STRANGER, image_node.genesis.network_id)
+    image_node._call(image_node.node.submit([image_node.node.sign(SUBMITTER, rotated, sequence=2)]))
     publish(faces(3), "Thief", first, "--key", "stranger", "--wait", "1")
-    assert later(keeper, first) == ["Thief"]
-    put(keeper, revoke(Role.SUBMITTER, SUBMITTER, suspect_since=stolen_at), key=ADMIN)
-    assert later(keeper, first) == []
+    assert later(image_node, first) == ["Thief"]
+    put(image_node, revoke(Role.SUBMITTER, SUBMITTER, suspect_since=stolen_at), key=ADMIN)
+    assert later(image_node, first) == []
 
 
-def test_withdrawn_version_does_not_count_but_leads_on(publish, keeper, capsys):
+def test_withdrawn_version_does_not_count_but_leads_on(publish, image_node, capsys):
     folder = faces(1, 10)
     first = publish(folder, "One")
     second = publish(folder, "Two", first)
     publish(folder, "Three", second)
     # The first version decides for these images, so nothing is lost and nothing is refused.
     assert len(output(capsys, *RETRACT, second["batch"], *AS_AUTHOR)["statements"]) == 2
-    assert later(keeper, first) == ["Three"]
+    assert later(image_node, first) == ["Three"]
 
 
 @pytest.mark.parametrize("is_mined", [True, False])
 @pytest.mark.parametrize("command", [RETRACT, ERASE])
-def test_replaced_version_is_not_removed_without_force(publish, keeper, capsys, command, is_mined):
+def test_replaced_version_is_not_removed_without_force(publish, image_node, capsys, command, is_mined):
     first = publish(faces(1, 2, 10), "One")
-    keeper.node.blocks_after_submit = int(is_mined)
+    image_node.node.blocks_after_submit = int(is_mined)
     second = publish(faces(1, 2, 10), "Two", first)
-    keeper.node.blocks_after_submit, loss = 1, f'{second["batch"]} ("Two") would lose 3 images'
+    image_node.node.blocks_after_submit, loss = 1, f'{second["batch"]} ("Two") would lose 3 images'
     code, said = failure(capsys, *command, first["link"], *AS_AUTHOR)
     assert (code, loss in said, "--force" in said) == (5, True, True)
     assert run([*command, first["link"], *AS_AUTHOR, "--force"]) == 0
@@ -192,9 +192,9 @@ def test_one_image_and_a_batch_that_was_not_replaced_go_with_a_warning(publish, 
 
 @pytest.mark.parametrize("blocks", [0, 1])
 @pytest.mark.parametrize("command, state", [(RETRACT, "withdrawn"), (ERASE, "erased")])
-def test_submit_counts_the_images_that_are_gone(publish, keeper, capsys, *, command, state, blocks):
+def test_submit_counts_the_images_that_are_gone(publish, image_node, capsys, *, command, state, blocks):
     output(capsys, *command, publish(faces(1, 2), "One")["link"], *AS_AUTHOR)
-    keeper.node.blocks_after_submit = blocks
+    image_node.node.blocks_after_submit = blocks
     receipt = publish(faces(1, 2, 3), "Some")
     assert (receipt[state], "failed" in receipt["objects"]) == (2, False)
     assert run(submit(faces(2), "--wait", str(blocks))) == 0
@@ -206,32 +206,32 @@ def test_submit_counts_the_images_that_are_gone(publish, keeper, capsys, *, comm
     )
 
 
-def test_submit_counts_a_withdrawal_that_is_mined_while_it_waits(publish, keeper, capsys, monkeypatch):
+def test_submit_counts_a_withdrawal_that_is_mined_while_it_waits(publish, image_node, capsys, monkeypatch):
     first = publish(faces(1, 2), "One")
 
     async def mine(_seconds):
-        keeper.seal(1)
+        image_node.seal(1)
 
-    keeper.node.blocks_after_submit = 0
+    image_node.node.blocks_after_submit = 0
     output(capsys, *RETRACT, first["link"], "--key", "sam")
     monkeypatch.setattr("facechain.node.client.submitting.delivery.pause", mine)
     assert publish(faces(2), "Two", None, "--wait", "1")["withdrawn"] == 1
 
 
-def test_losses_are_computed_again_only_after_a_change(publish, keeper, monkeypatch):
+def test_losses_are_computed_again_only_after_a_change(publish, image_node, monkeypatch):
     opened, open_batch = [], shared_images.open_batch
     monkeypatch.setattr(
         shared_images, "open_batch", lambda *given: opened.append(given[1]) or open_batch(*given)
     )
-    url = f"{keeper.url}/v1/batches/{publish(faces(1, 2), 'One')['batch']}/losses"
+    url = f"{image_node.url}/v1/batches/{publish(faces(1, 2), 'One')['batch']}/losses"
     assert ([json.loads(get(url))["batches"] for _ in range(2)], len(opened)) == ([[], []], 1)
-    keeper.node.blocks_after_submit = 0
+    image_node.node.blocks_after_submit = 0
     publish(faces(2), "Two")
     assert [loss["title"] for loss in json.loads(get(url))["batches"]] == ["Two"]
 
 
-def test_wrong_predecessor_is_refused_before_anything_is_signed(publish, keeper, capsys):
-    first, network = publish(faces(1), "One"), keeper.genesis.network_id.hex()
+def test_wrong_predecessor_is_refused_before_anything_is_signed(publish, image_node, capsys):
+    first, network = publish(faces(1), "One"), image_node.genesis.network_id.hex()
     for wrong, cause in (
         (first["link"].replace(network, "0" * 64), "is for network"),
         ("0" * 64, "has no batch"),
@@ -242,34 +242,34 @@ def test_wrong_predecessor_is_refused_before_anything_is_signed(publish, keeper,
     assert output(capsys, "list")["total"] == 1
 
 
-def test_version_waits_in_the_outbox_while_the_node_is_down(publish, keeper, capsys, silent):
+def test_version_waits_in_the_outbox_while_the_node_is_down(publish, image_node, capsys, silent):
     first = publish(faces(1, 10), "One")
     failure(capsys, *submit(faces(1, 10), "--title", "Two", "--replaces", first["link"], "--api", silent))
     resumed = output(capsys, "submit", "--resume")["receipts"][-1]
-    assert later(keeper, first) == ["Two"]
+    assert later(image_node, first) == ["Two"]
     assert publish(faces(1, 10), "Two", first)["link"] == resumed["link"]
 
 
-def test_produced_folder_remembers_its_predecessor(publish, keeper, capsys, monkeypatch):
+def test_produced_folder_remembers_its_predecessor(publish, image_node, capsys, monkeypatch):
     monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
     first = publish(faces(1), "One")
     making = ("produce", "--count", "2", "--cluster-by", "pixels", "--key", "sam", "--title", "Two")
     assert failure(capsys, *making, "--replaces", first["link"], "--batches", "2")[0] == 3
     link = output(capsys, *making, "--replaces", first["link"])["link"]
     assert output(capsys, *submit(Path("two")))["link"] == link
-    assert (later(keeper, first), run(["audit", "two"])) == (["Two"], 0)
+    assert (later(image_node, first), run(["audit", "two"])) == (["Two"], 0)
 
 
-def test_python_client_replaces_and_guards_also_a_pruned_batch(keeper):
-    with NodeClient(keeper.url) as client:
+def test_python_client_replaces_and_guards_also_a_pruned_batch(image_node):
+    with NodeClient(image_node.url) as client:
         first = client.submit(faces(1, 2), key=SUBMITTER)
         assert client.dry_run(faces(2), replaces=first.link).replaces == first.batch.hex()
         second = client.submit(faces(2), key=SUBMITTER, replaces=first.link)
         assert client.fetch(first.batch).newer_version.link == second.link
         with pytest.raises(RefusedError, match="would lose 1 image"):
             client.erase(first.batch, key=SUBMITTER)
-        keeper.seal(3)
-        prune.prune_store(keeper.node.chain.store, 1)
+        image_node.seal(3)
+        prune.prune_store(image_node.node.chain.store, 1)
         third = client.submit(faces(3), key=SUBMITTER, replaces=second.batch)
         assert [(item.version, item.replaced_by) for item in client.data_sets().data_sets] == [
             (3, None),
@@ -303,15 +303,17 @@ def test_page_shows_the_readme_and_the_paths_as_text_until_they_are_erased(publi
         assert [text for text in texts if text in get(link).decode()] == left
 
 
-def test_version_whose_parts_are_not_all_mined_is_not_withdrawn_in_part(publish, keeper, capsys, monkeypatch):
-    first, accept = publish(faces(1), "One"), keeper.node.submit
+def test_version_whose_parts_are_not_all_mined_is_not_withdrawn_in_part(
+    publish, image_node, capsys, monkeypatch
+):
+    first, accept = publish(faces(1), "One"), image_node.node.submit
 
     async def mine_all_but_the_second_part(statements):
         header = statements[0].header.batch
-        keeper.node.blocks_after_submit = int(header is None or header.part_index == 0)
+        image_node.node.blocks_after_submit = int(header is None or header.part_index == 0)
         return await accept(statements)
 
-    monkeypatch.setattr(keeper.node, "submit", mine_all_but_the_second_part)
+    monkeypatch.setattr(image_node.node, "submit", mine_all_but_the_second_part)
     link = publish(faces(2, 10), "Two", first)["link"]
     for command in (RETRACT, ERASE):
         assert "not all parts" in failure(capsys, *command, link, *AS_AUTHOR)[1]

@@ -17,7 +17,7 @@ from facechain.media.dataset.attachments import ATTACHMENTS_RECORD
 from facechain.media.dataset.file_list import ListedFile, encode_list
 from facechain.node.image_store import upkeep
 from facechain.node.image_store.operator_hidden import hide, hide_statement
-from facechain.node.image_store.sets import keeping, mirror, serving
+from facechain.node.image_store.sets import mirror, serving, set_writer
 from facechain.node.maintenance.doctor_set_checks import set_rows
 from facechain.node.maintenance.doctor_status_checks import examine_status
 from facechain.node.settings.value_types import PeerPattern
@@ -266,7 +266,7 @@ async def test_full_mirror_stops_warns_and_deletes_nothing(lab, authors, start, 
         before, usage = kept(library), shutil.disk_usage(".")
         with monkeypatch.context() as patch:
             patch.setattr(
-                shutil, "disk_usage", lambda _path: usage._replace(free=keeping.FREE_DISK_BYTES - 1)
+                shutil, "disk_usage", lambda _path: usage._replace(free=set_writer.FREE_DISK_BYTES - 1)
             )
             late = await publish(lab, authors, PICTURES[2:4], b"late")
             await library.until(lambda: "no-room" in str(library.node.status().data_sets))

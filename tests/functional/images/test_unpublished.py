@@ -105,7 +105,7 @@ def submit(capsys, path, *options):
     return output(capsys, "submit", "--batch", str(path), "--key", "sam", *options)
 
 
-def test_submit_warns_before_it_publishes_prompts_and_positions(tmp_path, keeper, capsys):
+def test_submit_warns_before_it_publishes_prompts_and_positions(tmp_path, image_node, capsys):
     folder, text, exif = tmp_path / "images", PngInfo(), Image.Exif()
     folder.mkdir()
     text.add_text("parameters", "a cat\nSteps: 20, Sampler: Euler a, CFG scale: 7, Seed: 1")
@@ -140,7 +140,9 @@ def test_submit_warns_before_it_publishes_prompts_and_positions(tmp_path, keeper
 
 
 @pytest.mark.parametrize("choice", ["--unpublished", "--private", "--encrypt"])
-def test_numbers_in_names_stay_private_and_what_is_public_already_is_named(tmp_path, keeper, capsys, choice):
+def test_numbers_in_names_stay_private_and_what_is_public_already_is_named(
+    tmp_path, image_node, capsys, choice
+):
     folder = tmp_path / "patients"
     folder.mkdir()
     for name, picture in (("19840312", SECRET), ("47110815", OTHER)):
@@ -158,7 +160,9 @@ def test_numbers_in_names_stay_private_and_what_is_public_already_is_named(tmp_p
     assert "late.png" in warning
 
 
-def test_a_produced_batch_cannot_be_unpublished_because_its_seed_would_be_public(tmp_path, keeper, capsys):
+def test_a_produced_batch_cannot_be_unpublished_because_its_seed_would_be_public(
+    tmp_path, image_node, capsys
+):
     batch = str(produced(tmp_path / "batch"))
     _, error = failure(capsys, "submit", "--batch", batch, "--key", "sam", "--unpublished")
     assert "whose seed would be public" in error
@@ -166,7 +170,7 @@ def test_a_produced_batch_cannot_be_unpublished_because_its_seed_would_be_public
 
 @pytest.mark.parametrize("options", [("--unpublished", "--no-objects"), ("--private",)])
 def test_submit_without_objects_audit_and_detect_send_no_pixels(
-    options, tmp_path, keeper, capsys, monkeypatch
+    options, tmp_path, image_node, capsys, monkeypatch
 ):
     requests, send = [], NodeSession._send
 

@@ -21,7 +21,7 @@ SECRET = seed("content key")
 
 
 @pytest.fixture
-def keeper(monkeypatch: pytest.MonkeyPatch, data_dir: Path) -> Iterator[ApiThread]:
+def image_node(monkeypatch: pytest.MonkeyPatch, data_dir: Path) -> Iterator[ApiThread]:
     """A node that seals a block after each submission, under protocol version 2."""
     thread = serve(monkeypatch, version=2)
     write_document(data_dir / "genesis.json", GenesisDocument.of(thread.genesis))
@@ -31,7 +31,7 @@ def keeper(monkeypatch: pytest.MonkeyPatch, data_dir: Path) -> Iterator[ApiThrea
 
 
 @pytest.fixture
-def ready(keeper: ApiThread, data_dir: Path, tmp_path: Path, capsys: Capture) -> dict[str, Any]:
+def ready(image_node: ApiThread, data_dir: Path, tmp_path: Path, capsys: Capture) -> dict[str, Any]:
     """A batch by Sam, its content key in a file, and Vera, who holds role viewer with a view key."""
     keystore = Keystore(data_dir / "keys")
     for name, key in (("admin", ADMIN), ("carol", PRODUCER), ("vera", VIEWER)):
@@ -84,14 +84,14 @@ def test_a_viewer_takes_the_content_key_out_of_a_grant(ready: dict[str, Any], ca
 
 
 def test_a_grant_opens_up_to_its_last_block(
-    ready: dict[str, Any], keeper: ApiThread, capsys: Capture
+    ready: dict[str, Any], image_node: ApiThread, capsys: Capture
 ) -> None:
     refused(capsys, 5, "state-conflict", *grant(ready), "--until", "1")
-    last = len(keeper.node.chain.tree.active)
+    last = len(image_node.node.chain.tree.active)
     receipt = output(capsys, *grant(ready), "--until", str(last))
     assert receipt["height"] == last
     output(capsys, *opened(ready, receipt["id"]))
-    keeper.seal()
+    image_node.seal()
     ended = f"ended with block {last}, so it is not valid at block {last + 1}"
     refused(capsys, 5, ended, *opened(ready, receipt["id"], out="late.key"))
     assert not (ready["folder"] / "late.key").exists()

@@ -24,7 +24,7 @@ from support.submitting import images, serve, submit
 
 
 @pytest.fixture
-def keeper(monkeypatch: pytest.MonkeyPatch, data_dir: Path, tmp_path: Path) -> Iterator[ApiThread]:
+def image_node(monkeypatch: pytest.MonkeyPatch, data_dir: Path, tmp_path: Path) -> Iterator[ApiThread]:
     """A node that holds files and seals a block after each submission, under protocol version 2."""
     thread = serve(monkeypatch, tmp_path / "objects", version=2)
     write_document(data_dir / "genesis.json", GenesisDocument.of(thread.genesis))
@@ -53,7 +53,7 @@ class Private:
 
 
 @pytest.fixture
-def private(keeper: ApiThread, data_dir: Path, tmp_path: Path, capsys: Capture) -> Private:
+def private(image_node: ApiThread, data_dir: Path, tmp_path: Path, capsys: Capture) -> Private:
     for name, key in (("admin", ADMIN), ("vera", VIEWER)):
         Keystore(data_dir / "keys").add(name, key, None)
     view_key = tmp_path / "vera.pem"
@@ -118,13 +118,13 @@ def test_one_image_is_found_by_its_hash_and_by_its_file(private: Private, capsys
     assert contents(private.out) == [file.read_bytes()]
 
 
-def test_who_has_no_grant_sees_nothing(private: Private, keeper: ApiThread, capsys: Capture) -> None:
+def test_who_has_no_grant_sees_nothing(private: Private, image_node: ApiThread, capsys: Capture) -> None:
     code, error = failure(capsys, *private.shown())
     assert (code, "this view key has no grant for batch" in error) == (1, True)
-    last = len(keeper.node.chain.tree.active)
+    last = len(image_node.node.chain.tree.active)
     grant(capsys, private, "--until", str(last))
     assert output(capsys, *private.shown())["images"] == 3
-    keeper.seal()
+    image_node.seal()
     code, error = failure(capsys, *private.shown(out="late"))
     assert (code, f"ended with block {last}, so it is not valid" in error) == (5, True)
     assert not private.out.with_name("late").exists()
@@ -175,7 +175,7 @@ def test_a_private_batch_that_is_not_encrypted_stays_at_home(
     assert len(private.files()) == 3
 
 
-def test_programs_submit_encrypted_images(keeper: ApiThread, data_dir: Path, tmp_path: Path) -> None:
+def test_programs_submit_encrypted_images(image_node: ApiThread, data_dir: Path, tmp_path: Path) -> None:
     with NodeClient() as client:
         receipt = client.submit([make_picture(7).data], key=SUBMITTER, encrypt=True)
     assert receipt.objects == {"sent": 1}

@@ -16,17 +16,17 @@ PROPOSE = ("role", "propose", "--key", "admin", "--wait", "1")
 
 
 @pytest.fixture
-def named(keeper: ApiThread, data_dir: Path, capsys: Capture) -> ApiThread:
+def named(image_node: ApiThread, data_dir: Path, capsys: Capture) -> ApiThread:
     """The key `stranger` is a submitter called Example Lab."""
     Keystore(data_dir / "keys").add("admin", ADMIN, None)
     output(
         capsys, *PROPOSE, "submitter", "stranger", "--grant", "--name", "Example Lab", "--note", "as decided"
     )
-    return keeper
+    return image_node
 
 
-def page(keeper: ApiThread, path: str) -> str:
-    with urllib.request.urlopen(f"{keeper.url}{path}") as answer:
+def page(image_node: ApiThread, path: str) -> str:
+    with urllib.request.urlopen(f"{image_node.url}{path}") as answer:
         return str(answer.read().decode())
 
 

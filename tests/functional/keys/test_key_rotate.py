@@ -11,7 +11,7 @@ from support.submitting import images, submit
 (SUCCESSOR,) = keys(1, start=810)
 
 
-def test_a_new_key_takes_over(keeper: ApiThread, data_dir: Path, tmp_path: Path, capsys: Capture) -> None:
+def test_a_new_key_takes_over(image_node: ApiThread, data_dir: Path, tmp_path: Path, capsys: Capture) -> None:
     Keystore(data_dir / "keys").add("sam-2", SUCCESSOR, None)
     rotated = output(capsys, "key", "rotate", "sam-2", "--key", "sam", "--wait", "1")
     assert rotated["height"] == 1

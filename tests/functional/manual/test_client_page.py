@@ -18,7 +18,7 @@ PICTURES = {f"{number}.png": make_picture(number) for number in range(1, 4)}
 
 
 def test_every_example_runs_and_prints_what_it_should(
-    keeper: ApiThread, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    image_node: ApiThread, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """They run in the order of the page, each as a program of its own."""
     monkeypatch.chdir(tmp_path)
@@ -26,8 +26,8 @@ def test_every_example_runs_and_prints_what_it_should(
     Path("faces").mkdir()
     for name, picture in PICTURES.items():
         Path("faces", name).write_bytes(picture.data)
-    write_document(Path("genesis.json"), GenesisDocument.of(keeper.genesis))
-    keeper.seal()
+    write_document(Path("genesis.json"), GenesisDocument.of(image_node.genesis))
+    image_node.seal()
     printed = []
     for example in EXAMPLES:
         exec(compile(example, "docs/client.md", "exec"), {"__name__": "__main__"})

@@ -21,7 +21,7 @@ DOCS = Path(__file__).parents[3] / "docs"
 
 
 @pytest.fixture
-def detect(keeper, data_dir, tmp_path, monkeypatch):
+def detect(image_node, data_dir, tmp_path, monkeypatch):
     """Prepare what the examples ask for; return a function that gives the verdict on a file."""
     (data_dir / "certificate").mkdir()
     write_key_file(data_dir / "keys/submitter.pem", SUBMITTER, None)
@@ -30,17 +30,17 @@ def detect(keeper, data_dir, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
     def verdict(path):
-        with NodeClient(keeper.url, network=keeper.genesis.network_id.hex()) as node:
+        with NodeClient(image_node.url, network=image_node.genesis.network_id.hex()) as node:
             return node.audit(path).result
 
     return verdict
 
 
-def test_the_first_example_of_the_page(detect, keeper, capsys):
+def test_the_first_example_of_the_page(detect, image_node, capsys):
     (example,) = re.findall(
         r"^```python\n(.*?)^```$", (DOCS / "marks.md").read_text("utf-8"), re.MULTILINE | re.DOTALL
     )
-    example = example.replace("http://127.0.0.1:7441", keeper.url)
+    example = example.replace("http://127.0.0.1:7441", image_node.url)
     exec(compile(example, "docs/marks.md", "exec"), {"image": picture_of(make_portrait(256))})
     assert capsys.readouterr().out == "sealed\n"
     assert detect(Path("cat.png")) == "verified"

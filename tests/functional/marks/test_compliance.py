@@ -38,7 +38,9 @@ def states(capsys: Capture, *arguments: object) -> tuple[int, dict[str, str]]:
     return code, {row["number"]: row["state"] for row in content["measures"]}
 
 
-def test_each_measure_is_told_with_what_shows_it(tmp_path: Path, keeper: ApiThread, capsys: Capture) -> None:
+def test_each_measure_is_told_with_what_shows_it(
+    tmp_path: Path, image_node: ApiThread, capsys: Capture
+) -> None:
     folder, root = tmp_path / "marked", tmp_path / "root.pem"
     folder.mkdir()
     root.write_bytes(chain().root)
@@ -50,13 +52,13 @@ def test_each_measure_is_told_with_what_shows_it(tmp_path: Path, keeper: ApiThre
     assert (code, found["1.1.1"], found["1.1.2"], found["1.1.3"]) == (2, "done", "not done", "done")
     assert (found["3.1"], found["3.3"]) == ("done", "done")
     assert states(capsys, batch)[1]["3.1"] == "not done", "nobody trusts a certificate for trials"
-    link = f"{keeper.url}/statement/{batch}?network={keeper.genesis.network_id.hex()}"
+    link = f"{image_node.url}/statement/{batch}?network={image_node.genesis.network_id.hex()}"
     assert run(["compliance", link]) == 2
     assert "images of 64 pixels are too small" in capsys.readouterr().out
 
 
 def test_the_detector_is_done_only_if_the_node_signs_its_results(
-    tmp_path: Path, keeper: ApiThread, capsys: Capture, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, image_node: ApiThread, capsys: Capture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     batch = batch_of(images(tmp_path / "plain"), capsys)
     found = states(capsys, batch, "--look-at", 1)[1]
@@ -104,7 +106,7 @@ def marked_folder(folder: Path, side: int = 300) -> Path:
 
 @pytest.mark.parametrize("option", ["--private", "--encrypt", "--unpublished"])
 def test_a_batch_without_published_files_passes_when_a_copy_leads_back(
-    tmp_path, keeper, capsys, monkeypatch, option
+    tmp_path, image_node, capsys, monkeypatch, option
 ):
     monkeypatch.delattr(NodeApi, "manifests_of")  # it would send the copy to the node
     folder = marked_folder(tmp_path / "marked")
@@ -114,12 +116,12 @@ def test_a_batch_without_published_files_passes_when_a_copy_leads_back(
     assert states(capsys, batch, *trust)[1]["3.3"] == "not looked at"
 
 
-def test_a_private_batch_without_watermarks_is_not_robust(tmp_path, keeper, capsys):
+def test_a_private_batch_without_watermarks_is_not_robust(tmp_path, image_node, capsys):
     folder = images(tmp_path / "plain", 1)
     assert states(capsys, batch_of(folder, capsys, "--private"), "--images", folder)[1]["3.3"] == "not done"
 
 
-def test_the_report_starts_with_a_verdict_and_names_what_is_a_trial(tmp_path, keeper, capsys):
+def test_the_report_starts_with_a_verdict_and_names_what_is_a_trial(tmp_path, image_node, capsys):
     arguments = [
         "compliance",
         batch_of(marked_folder(tmp_path / "marked"), capsys),
@@ -138,7 +140,7 @@ def test_the_report_starts_with_a_verdict_and_names_what_is_a_trial(tmp_path, ke
     assert capsys.readouterr().out.startswith("Incomplete. Not met: 3.1.")
 
 
-def test_earlier_manifests_are_checked(tmp_path, keeper, capsys):
+def test_earlier_manifests_are_checked(tmp_path, image_node, capsys):
     originals, marked = tmp_path / "originals", tmp_path / "marked"
     for folder in (originals, marked):
         folder.mkdir()

@@ -17,7 +17,7 @@ from support.submitting import submit
 
 
 @pytest.fixture
-def found(tmp_path: Path, keeper: ApiThread, capsys: Capture) -> Path:
+def found(tmp_path: Path, image_node: ApiThread, capsys: Capture) -> Path:
     """Pictures that came from somewhere: a marked and registered one, copies of it, and a stranger."""
     batch, folder = tmp_path / "batch", tmp_path / "found"
     batch.mkdir()

@@ -77,7 +77,9 @@ def test_an_edit_gets_a_new_watermark_and_names_its_source_without_a_node(connec
         assert code_in(as_file(cropped)) == edit.watermark != source.watermark
 
 
-def test_only_the_same_key_or_its_successor_replaces_a_watermark(keeper, connect, capsys, data_dir, tmp_path):
+def test_only_the_same_key_or_its_successor_replaces_a_watermark(
+    image_node, connect, capsys, data_dir, tmp_path
+):
     with connect() as client:
         edit = inpainted(client.mark(portrait(), "m").data)
     with connect(key=PRODUCER) as other, pytest.raises(UsageError, match="already has a watermark"):
@@ -110,13 +112,13 @@ def test_the_command_replaces_its_own_watermarks_only(capsys, data_dir, tmp_path
     assert (tmp_path / "third/a.png").read_bytes() == first
 
 
-def test_a_marked_file_that_is_sent_again_is_registered_once(keeper, connect, silent, tmp_path):
+def test_a_marked_file_that_is_sent_again_is_registered_once(image_node, connect, silent, tmp_path):
     with connect() as client:
         first = client.mark(portrait(), "m")
         again = [client.mark(first.data, "m", watermark=wanted) for wanted in (True, False)]
         assert client.backlog() == 1
         client.flush()
-        keeper.seal(6)
+        image_node.seal(6)
         client.flush(wait=6)
     with connect(silent) as client:
         again.append(client.mark(first.data, "m"))
@@ -127,17 +129,17 @@ def test_a_marked_file_that_is_sent_again_is_registered_once(keeper, connect, si
         client.flush()
         again.append(client.mark(first.data, "m"))
         client.flush()
-        assert (client.backlog(), claims(keeper, first)) == (0, 1)
+        assert (client.backlog(), claims(image_node, first)) == (0, 1)
         client.mark(first.data, "m", publish=True)
     assert {item.data for item in again} == {first.data}
     assert again[0].watermark == first.watermark
-    assert any(keeper.config.objects.rglob(first.handle)), "asking to publish it is a new registration"
+    assert any(image_node.config.objects.rglob(first.handle)), "asking to publish it is a new registration"
 
 
 @pytest.mark.parametrize("first_is", ["sent", "in the old key's queue"])
 @pytest.mark.parametrize("publish", [False, True])
 def test_a_file_that_is_sent_again_under_a_successor_is_registered_once(
-    *, first_is, publish, keeper, connect, silent, capsys, data_dir, monkeypatch
+    *, first_is, publish, image_node, connect, silent, capsys, data_dir, monkeypatch
 ):
     Keystore(data_dir / "keys").add("next", NEXT, None)
     with connect(None if first_is == "sent" else silent) as client:
@@ -150,16 +152,16 @@ def test_a_file_that_is_sent_again_under_a_successor_is_registered_once(
         with connect(key=NEXT) as successor:
             assert successor.mark(first.data, "m").data == first.data
             successor.flush()
-            keeper.seal(6)
+            image_node.seal(6)
             successor.flush(wait=6)
-            assert (successor.backlog(), claims(keeper, first)) == (0, 1)
+            assert (successor.backlog(), claims(image_node, first)) == (0, 1)
 
 
 @pytest.mark.parametrize("key", [SUBMITTER, NEXT])
 def test_a_file_whose_registration_is_in_the_mempool_is_not_registered_again(
-    key, keeper, connect, capsys, data_dir
+    key, image_node, connect, capsys, data_dir
 ):
-    keeper.node.blocks_after_submit = 0
+    image_node.node.blocks_after_submit = 0
     with connect() as client:
         first = client.mark(portrait(), "m")
     if key is NEXT:
@@ -171,22 +173,22 @@ def test_a_file_whose_registration_is_in_the_mempool_is_not_registered_again(
         ):  # it is a successor only once the rotation, and all that came before it, is in a block
             with pytest.raises(UsageError, match="already has a watermark"):
                 again.mark(first.data, "m")
-            keeper.seal(1)
+            image_node.seal(1)
         assert again.mark(first.data, "m").data == first.data
         again.flush()
-        keeper.seal(6)
+        image_node.seal(6)
         again.flush(wait=6)
-    assert claims(keeper, first) == 1
+    assert claims(image_node, first) == 1
 
 
 def test_a_marked_file_that_was_never_registered_is_registered_under_its_watermark(
-    keeper, connect, silent, data_dir
+    image_node, connect, silent, data_dir
 ):
     with connect(silent) as client:
         first = client.mark(portrait(), "m")
     for file in data_dir.glob("outbox/marking/*/queue.sqlite*"):
         file.unlink()
-    with connect() as client, NodeClient(keeper.url) as node:
+    with connect() as client, NodeClient(image_node.url) as node:
         assert client.mark(first.data, "m").data == first.data
         client.flush()
         assert [item.file_hash for item in node.ask(lambda api: api.watermarked(first.watermark))] == [

@@ -29,7 +29,7 @@ from support.submitting import submit
 
 
 @pytest.fixture
-def connect(keeper, data_dir, tmp_path, monkeypatch):
+def connect(image_node, data_dir, tmp_path, monkeypatch):
     """Return a function that makes a marking client, which leaves references of its images on the node."""
     monkeypatch.setattr(ApiContext, "references", References(tmp_path / "references", quota_bytes=2**24))
     usual = {"key": SUBMITTER, "data_dir": data_dir, "keep_references": True, **signer_files(tmp_path)}
@@ -49,8 +49,8 @@ def jpeg(image):
     return file.getvalue()
 
 
-def ask(keeper, data):
-    answer = json.loads(request(f"{keeper.url}/v1/detect", data))
+def ask(image_node, data):
+    answer = json.loads(request(f"{image_node.url}/v1/detect", data))
     check_answer("POST", "/v1/detect", answer)
     return answer
 
@@ -62,7 +62,7 @@ def sources_of(data):
 
 
 def test_a_photograph_that_contains_a_registered_image_is_not_called_its_copy(
-    keeper, connect, tmp_path, capsys
+    image_node, connect, tmp_path, capsys
 ):
     with connect() as client:
         marked = client.mark(portrait(), "m")
@@ -71,7 +71,7 @@ def test_a_photograph_that_contains_a_registered_image_is_not_called_its_copy(
     photograph.paste(opened(marked), (440, 30))
     (path := tmp_path / "photograph.jpg").write_bytes(jpeg(photograph))
 
-    found = ask(keeper, path.read_bytes())
+    found = ask(image_node, path.read_bytes())
     assert found["headline"].startswith("This image contains an AI-generated image, according to")
     assert re.search(
         r"about 2[12]% of this image, at the top right\. Nothing is known about the rest\.$",
@@ -88,7 +88,7 @@ def test_a_photograph_that_contains_a_registered_image_is_not_called_its_copy(
     with pytest.raises(InvalidResultError, match="differs from the signed one"):
         verify_result(json.dumps(found | {"part": None}).encode())
 
-    page = page_of(keeper, path.read_bytes())
+    page = page_of(image_node, path.read_bytes())
     assert re.search(rf'data-part>\s*<rect x="{found["part"]["box"]["left"]}" ', page)
     assert "One part confirmed" in page
     assert "A part of this image matches the registered image" in page
@@ -101,7 +101,7 @@ def test_a_photograph_that_contains_a_registered_image_is_not_called_its_copy(
 
 
 def test_the_command_sends_an_image_only_on_request_and_small_references_are_mentioned(
-    keeper, connect, monkeypatch
+    image_node, connect, monkeypatch
 ):
     with connect() as client:
         marked = client.mark(portrait(), "m")
@@ -109,7 +109,7 @@ def test_the_command_sends_an_image_only_on_request_and_small_references_are_men
     sent, send = [], NodeApi.detection_answer
     monkeypatch.setattr(NodeApi, "detection_answer", lambda api, data: sent.append(data) or send(api, data))
     copy = jpeg(opened(marked))
-    with NodeClient(keeper.url) as node:
+    with NodeClient(image_node.url) as node:
         found = node.detect(copy).found
         assert (found.confirmed, sent) == (False, [])
         assert "facechain detect --upload" in found.notes[-1]
@@ -118,23 +118,23 @@ def test_the_command_sends_an_image_only_on_request_and_small_references_are_men
     assert re.match("This is a copy of .* so small edits may be missed", found.headline)
 
     monkeypatch.setattr(NodeApi, "detection_answer", lambda api, _: send(api, b"refused by the node"))
-    with NodeClient(keeper.url) as node:
+    with NodeClient(image_node.url) as node:
         found = node.detect(copy, upload=True).found
     assert (found.finding, found.confirmed) == ("altered", False)
     assert found.not_checked[-1].startswith("The node did not compare the image")
 
 
-def test_an_answer_leaves_open_what_surrounds_a_copy_and_what_was_pasted_into_it(keeper, connect):
+def test_an_answer_leaves_open_what_surrounds_a_copy_and_what_was_pasted_into_it(image_node, connect):
     with connect() as client:
         copy = opened(client.mark(ImageOps.autocontrast(scene(4, (320, 320))), "m"))
         client.flush(wait=1)
     copy.paste(portrait().resize((80, 80)), (120, 120))
-    headline = ask(keeper, jpeg(ImageOps.expand(copy, 50)))["headline"]
+    headline = ask(image_node, jpeg(ImageOps.expand(copy, 50)))["headline"]
     assert headline.endswith("nothing is known about the rest. Nothing is known about the areas that differ.")
 
 
 def test_a_watermark_outweighs_a_registration_as_a_photograph_with_covered_faces(
-    keeper, connect, tmp_path, capsys
+    image_node, connect, tmp_path, capsys
 ):
     with connect() as client:
         covered = opened(client.mark(ImageOps.autocontrast(scene(5, (320, 320))), "m"))
@@ -144,12 +144,12 @@ def test_a_watermark_outweighs_a_registration_as_a_photograph_with_covered_faces
         data = mark.for_covered_faces()(file_of(covered))
     (tmp_path / "covered.png").write_bytes(data)
     output(capsys, *submit(tmp_path / "covered.png", "--private"))
-    found = ask(keeper, data)
+    found = ask(image_node, data)
     assert (found["result"], found["confirmed"]) == ("altered", True)
     assert "covered faces, but carries the watermark of an image that" in found["headline"]
 
 
-def test_a_crop_of_two_joined_images_leads_to_the_joined_one(keeper, connect):
+def test_a_crop_of_two_joined_images_leads_to_the_joined_one(image_node, connect):
     with connect() as client:
         sources = [client.mark(scene(seed, (420, 420)), "source") for seed in (1, 2)]
         joined = Image.new("RGB", (840, 420))
@@ -158,10 +158,10 @@ def test_a_crop_of_two_joined_images_leads_to_the_joined_one(keeper, connect):
         marked = client.mark(joined, "joining")
         client.flush(wait=1)
     assert sources_of(marked.data) == {source.watermark for source in sources}
-    found = ask(keeper, jpeg(opened(marked).crop((80, 40, 740, 390))))
+    found = ask(image_node, jpeg(opened(marked).crop((80, 40, 740, 390))))
     assert (found["confirmed"], found["part"], found["registration"]["model"]) == (True, None, "joining")
 
-    found = ask(keeper, jpeg(ImageChops.offset(joined, 420, 0)))  # the two have changed places
+    found = ask(image_node, jpeg(ImageChops.offset(joined, 420, 0)))  # the two have changed places
     (other,) = found["other_watermarks"]
     assert sorted(part["box"]["left"] for part in (found["part"], other["part"])) == pytest.approx(
         [0, 420], abs=4
@@ -169,7 +169,7 @@ def test_a_crop_of_two_joined_images_leads_to_the_joined_one(keeper, connect):
     assert "Other registered images were found in it too" in found["headline"]
 
 
-def test_an_edit_of_a_composite_is_a_composite(keeper, connect, silent, tmp_path):
+def test_an_edit_of_a_composite_is_a_composite(image_node, connect, silent, tmp_path):
     with connect() as client:
         source = client.mark(portrait(), "m", options=MarkOptions(source_type=SourceType.COMPOSITE))
         client.flush(wait=1)
@@ -181,7 +181,7 @@ def test_an_edit_of_a_composite_is_a_composite(keeper, connect, silent, tmp_path
         again = client.mark(file_of(opened(edit).crop((20, 0, 400, 400))), "m")
     assert [read_manifest_facts(item.data).origin for item in (edit, again)] == ["composite"] * 2
     assert "partly AI-generated" in again.notes[-1]
-    with NodeClient(keeper.url) as node:
+    with NodeClient(image_node.url) as node:
         assert node.audit(edit.data).judgement.primary.story.is_composite
 
 
@@ -202,7 +202,7 @@ def test_the_command_remembers_its_composites_without_a_node(capsys, data_dir, t
 
 
 @pytest.mark.parametrize("is_upright", [False, True])
-def test_another_providers_watermark_stays_and_is_named(is_upright, keeper, connect, tmp_path, capsys):
+def test_another_providers_watermark_stays_and_is_named(is_upright, image_node, connect, tmp_path, capsys):
     with connect() as client:
         first = client.mark(ImageOps.autocontrast(scene(3, (400, 400))), "first-model")
         client.flush(wait=1)
@@ -217,7 +217,7 @@ def test_another_providers_watermark_stays_and_is_named(is_upright, keeper, conn
         other.flush(wait=1)
     assert sources_of(second.data) == {first.watermark}
     assert first.watermark.hex() in second.notes[0]
-    found = ask(keeper, second.data if is_upright else jpeg(opened(second)))
+    found = ask(image_node, second.data if is_upright else jpeg(opened(second)))
     assert "second-model" in found["headline"]
     assert re.search(
         r"also carries the watermark .*first-model\)\. A comparison confirms", found["notes"][-1]

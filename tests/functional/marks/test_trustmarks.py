@@ -36,7 +36,7 @@ def model(tmp_path):
     return folder
 
 
-def test_a_copy_without_metadata_leads_to_the_registration(model, keeper, tmp_path, monkeypatch, capsys):
+def test_a_copy_without_metadata_leads_to_the_registration(model, image_node, tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("FACECHAIN_TRUSTMARK_MODELS", str(write_models(tmp_path / "models", monkeypatch)))
     assert run(["certificate", "new", "Example GmbH"]) == 0
     capsys.readouterr()

@@ -70,7 +70,7 @@ def claims(node, seed, number):
 
 
 def test_files_of_several_seeds_and_sizes_become_parts_of_one_submission(
-    keeper, tmp_path, capsys, monkeypatch
+    image_node, tmp_path, capsys, monkeypatch
 ):
     files = {(ONE, 5): marked(ONE, 5), (OTHER, 5): marked(OTHER, 5), (ONE, 2): marked(ONE, 2)}
     files[ONE, 3] = marked(ONE, 3, side=320)
@@ -80,33 +80,33 @@ def test_files_of_several_seeds_and_sizes_become_parts_of_one_submission(
     assert ([part["images"] for part in receipt["parts"]], receipt["warnings"]) == ([2, 1, 1, 1], [])
     assert receipt["objects"] == {"sent": 5}
     for (seed, number), data in files.items():
-        assert claims(keeper, seed, number) == [sha256(data).hexdigest()]
-    assert claims(keeper, ONE, 6) == [], "the image without a watermark takes no number of a seed"
+        assert claims(image_node, seed, number) == [sha256(data).hexdigest()]
+    assert claims(image_node, ONE, 6) == [], "the image without a watermark takes no number of a seed"
     assert output(capsys, *submit(folder))["resubmission"] is True
 
 
-def test_a_private_submission_commits_to_the_seeds_and_opens_none(keeper, tmp_path, capsys):
+def test_a_private_submission_commits_to_the_seeds_and_opens_none(image_node, tmp_path, capsys):
     folder = folder_of(tmp_path / "in", a=marked(ONE, 5), b=marked(OTHER, 5))
     receipt = output(capsys, *submit(folder, "--private", "--wait", "1"))
-    assert [len(claims(keeper, seed, 5)) for seed in (ONE, OTHER)] == [1, 1]
+    assert [len(claims(image_node, seed, 5)) for seed in (ONE, OTHER)] == [1, 1]
     for batch in map(bytes.fromhex, receipt["batches"]):
-        statement = ask(keeper, lambda api, batch=batch: api.statement_bytes(batch))
+        statement = ask(image_node, lambda api, batch=batch: api.statement_bytes(batch))
         assert ONE not in statement
         assert OTHER not in statement
 
 
-def test_a_missing_seed_is_reported_and_the_sidecar_mends_it(keeper, tmp_path, capsys):
+def test_a_missing_seed_is_reported_and_the_sidecar_mends_it(image_node, tmp_path, capsys):
     folder = folder_of(tmp_path / "in", renamed=marked(ONE, 0, has_seed=False))
     assert run([*submit(folder, "--wait", "1"), "--json"]) == 0
     printed = capsys.readouterr()
     (warning,) = json.loads(printed.out)["warnings"]
     assert f"seed is missing: {folder / 'renamed.png'}" in warning
     assert f"warning: {warning}" in printed.err
-    assert claims(keeper, ONE, 0) == []
+    assert claims(image_node, ONE, 0) == []
     (folder / NUMBERING_FILE).write_bytes(Numbering(seed=ONE, numbers={"a.png": 0}).encode())
     receipt = output(capsys, *submit(folder, "--wait", "1"))
     assert (receipt["warnings"], receipt["resubmission"]) == ([], False)
-    assert len(claims(keeper, ONE, 0)) == 1
+    assert len(claims(image_node, ONE, 0)) == 1
     assert output(capsys, *submit(folder))["resubmission"] is True
 
 

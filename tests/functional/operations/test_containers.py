@@ -196,9 +196,9 @@ def test_systemd_starts_a_witness_with_the_defaults():
     assert (options["key"], options["every"], options["depth"]) == ("admin", 64, 6)
 
 
-def test_alerts_and_dashboard_name_metrics_that_a_node_has(keeper: ApiThread) -> None:
+def test_alerts_and_dashboard_name_metrics_that_a_node_has(image_node: ApiThread) -> None:
     for _ in range(2):  # the first answer is counted in the second
-        with urlopen(f"{keeper.url}/metrics") as answer:
+        with urlopen(f"{image_node.url}/metrics") as answer:
             known = set(re.findall(r"^(?:# TYPE )?(facechain_\w+)", answer.read().decode(), re.MULTILINE))
     folder = DOCKER / "monitoring"
     rules = yaml.safe_load((folder / "alerts.yaml").read_text())["groups"][0]["rules"]

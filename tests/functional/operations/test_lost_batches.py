@@ -26,7 +26,7 @@ FIRST = make_picture(0).file_hash.hex()
 
 
 @pytest.fixture
-def folder(keeper, tmp_path, capsys):
+def folder(image_node, tmp_path, capsys):
     """Three images that are confirmed and uploaded."""
     path = images(tmp_path / "images")
     assert output(capsys, *submit(path, "--wait", "1"))["objects"] == {"sent": 3}
@@ -137,22 +137,22 @@ def lose_chain(served):
 @pytest.mark.parametrize("key", [SUBMITTER, ADMIN], ids=["author", "administrator"])
 @pytest.mark.parametrize("command", ["erase", "retract --reason person"])
 def test_a_lost_batch_that_was_taken_back_from_elsewhere_is_not_sent(
-    folder, keeper, tmp_path, capsys, *, command, key
+    folder, image_node, tmp_path, capsys, *, command, key
 ):
     Keystore(tmp_path / "desk/keys").add("desk", key, None)
     output(capsys, *command.split(), FIRST, "--key", "desk", "--data-dir", str(tmp_path / "desk"))
-    lose_chain(keeper)
+    lose_chain(image_node)
     for again in (["submit", "--resume"], submit(folder)):
         assert run(again) != 0
         assert "undo a withdrawal" in " ".join(capsys.readouterr().err.split())
     assert output(capsys, "audit", FIRST, code=1)["result"] == "not-found"
 
 
-def test_own_and_unentitled_erasures_do_not_hold_a_lost_batch_back(folder, keeper, capsys):
+def test_own_and_unentitled_erasures_do_not_hold_a_lost_batch_back(folder, image_node, capsys):
     batch = bytes.fromhex(output(capsys, *submit(folder))["batches"][0])
     output(capsys, "erase", FIRST, "--key", "sam")
-    keeper._call(keeper.node.put(PRODUCER, Erasure(batch=batch).payload()))
-    lose_chain(keeper)
+    image_node._call(image_node.node.put(PRODUCER, Erasure(batch=batch).payload()))
+    lose_chain(image_node)
     assert resumed(capsys)[0]["objects"] == {"sent": 2}
 
 
@@ -165,7 +165,7 @@ def test_a_file_that_was_erased_from_elsewhere_is_not_sent(folder, data_dir, tmp
     assert output(capsys, *submit(folder))["objects"] == {"sent": 2}
 
 
-def test_a_batch_is_checked_until_a_checkpoint_covers_it(folder, keeper, data_dir, capsys, silent):
+def test_a_batch_is_checked_until_a_checkpoint_covers_it(folder, image_node, data_dir, capsys, silent):
     assert run(["submit", "--resume", "--api", silent]) == 0
     assert "could not check" in capsys.readouterr().err
     Keystore(data_dir / "keys").add("admin", ADMIN, None)
@@ -197,7 +197,7 @@ def test_an_erasure_is_not_repeated_on_another_network(folder, other_branch, dat
 
 @pytest.mark.parametrize("situation", ["killed", "unpublished", "rate-limited"])
 def test_a_resumed_upload_leaves_out_what_was_erased_from_elsewhere(
-    keeper, data_dir, tmp_path, capsys, *, monkeypatch, situation
+    image_node, data_dir, tmp_path, capsys, *, monkeypatch, situation
 ):
     options = ["--unpublished"] if situation == "unpublished" else []
     output(capsys, *submit(images(tmp_path / "images"), "--wait", "1", *options))

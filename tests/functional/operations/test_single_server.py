@@ -182,18 +182,18 @@ def test_the_node_goes_on_while_its_witness_cannot_record_votes(lab, capsys, mon
         wait_until(lambda: node.status().content["checkpoint"], seconds=SECONDS, what="a checkpoint")
 
 
-async def test_visitors_cannot_take_the_event_stream_of_a_witness(keeper, monkeypatch):
+async def test_visitors_cannot_take_the_event_stream_of_a_witness(image_node, monkeypatch):
     monkeypatch.setattr(events, "LISTENERS_MAX", 1)
     async with AsyncExitStack() as stack:
 
         async def first_event(token):
-            client = await stack.enter_async_context(NodeApi(keeper.url, token=token))
+            client = await stack.enter_async_context(NodeApi(image_node.url, token=token))
             return await anext(await stack.enter_async_context(aclosing(client.events())))
 
         await first_event(None)
         with pytest.raises(ClientError, match="too many open event streams"):
             await first_event(None)
-        assert (await first_event(keeper.token))[0] == "tip"
+        assert (await first_event(image_node.token))[0] == "tip"
 
 
 def test_a_detect_only_node_refuses_a_witness(lab, capsys):

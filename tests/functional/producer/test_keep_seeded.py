@@ -68,8 +68,8 @@ class Made:
 class World:
     """A producer's disk and a node's, and the faults that befall them."""
 
-    def __init__(self, keeper, data_dir):
-        self.keeper, self.data_dir, self.draw = keeper, data_dir, random.Random(0)
+    def __init__(self, image_node, data_dir):
+        self.image_node, self.data_dir, self.draw = image_node, data_dir, random.Random(0)
         self.made: dict[bytes, Made] = {}
         self.steps_left = None
         self.is_full = False
@@ -124,14 +124,14 @@ class World:
                 routes = tuple(route for route in http_server.ROUTES if not route.path.endswith("/labels"))
                 patch.setattr(http_server, "ROUTES", routes)
             config = replace(
-                self.keeper.config, objects=None if kind == "takes no files" else OBJECTS.absolute()
+                self.image_node.config, objects=None if kind == "takes no files" else OBJECTS.absolute()
             )
-            server, stack = http_server.ApiServer(self.keeper.node, config), AsyncExitStack()
-            self.keeper._call(stack.enter_async_context(server))
+            server, stack = http_server.ApiServer(self.image_node.node, config), AsyncExitStack()
+            self.image_node._call(stack.enter_async_context(server))
             try:
                 yield server.url
             finally:
-                self.keeper._call(stack.aclose())
+                self.image_node._call(stack.aclose())
 
     def produce(self, options, node, *, steps=None):
         self.steps_left = steps
@@ -147,7 +147,7 @@ class World:
 
     def registered(self):
         """Yield each registered batch's statement, what its folder had, and its file of labels on the node."""
-        chain = self.keeper.node.chain
+        chain = self.image_node.node.chain
         with chain.snapshot() as reader:
             found = [item for at in range(1, chain.tree.tip.height + 1) for item in reader.statements_at(at)]
         by_id = {item.id: item for item in found}
@@ -189,7 +189,7 @@ def on_node(batch):
 
 
 @pytest.fixture
-def world(keeper, data_dir, tmp_path, monkeypatch, capsys):
+def world(image_node, data_dir, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     OUT.parent.mkdir()
     write_portraits(Path("other.onnx"), side=40)
@@ -200,7 +200,7 @@ def world(keeper, data_dir, tmp_path, monkeypatch, capsys):
         "facechain.gan.batch.produce.write_clustering", lambda *_: None
     )  # charts take a second
     output(capsys, "certificate", "new", "Lab")
-    world = World(keeper, data_dir)
+    world = World(image_node, data_dir)
     monkeypatch.setattr(rounds, "ProducerNode", partial(rounds.ProducerNode, sleep=world.pause))
 
     def counted(function, *arguments, **options):

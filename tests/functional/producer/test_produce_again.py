@@ -15,7 +15,7 @@ FACES = ("--generator", "p.onnx", "--count", "4")
 
 
 @pytest.fixture(autouse=True)
-def _in_a_folder_with_a_generator(tmp_path, monkeypatch, keeper):
+def _in_a_folder_with_a_generator(tmp_path, monkeypatch, image_node):
     monkeypatch.chdir(tmp_path)
     skip_charts(monkeypatch)
     write_portraits(Path("p.onnx"))

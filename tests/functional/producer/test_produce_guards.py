@@ -13,7 +13,7 @@ from support.cluster_charts import skip_charts
 from support.commands import output
 from support.onnx_generators import write_generator
 
-pytestmark = pytest.mark.usefixtures("keeper")
+pytestmark = pytest.mark.usefixtures("image_node")
 
 SEND = ("--key", "sam", "--wait", "1")
 PRODUCE = ("produce", "--count", "2", "--micro-batch", "2", *SEND)
@@ -27,7 +27,7 @@ def _in_a_folder_with_a_generator(tmp_path, monkeypatch):
     write_generator(Path("g.onnx"), side=16)
 
 
-def story(capsys, batch):
+def provenance_of(capsys, batch):
     return output(capsys, "audit", f"{batch}/images/00000000.png")["claims"][0]["story"]
 
 
@@ -99,9 +99,9 @@ def test_submit_warns_of_a_typed_seed_in_a_private_batch(capsys):
 
 def test_celeba_faces_do_not_get_the_terms_of_another_model(monkeypatch, capsys):
     output(capsys, *OWN, "--terms", "CC0", "--out", "own")
-    statement = ("--model-statement", story(capsys, "own")["model"]["id"])
+    statement = ("--model-statement", provenance_of(capsys, "own")["model"]["id"])
     output(capsys, *OWN, *statement, "--out", "same")
-    assert story(capsys, "same")["terms"] == "CC0"
+    assert provenance_of(capsys, "same")["terms"] == "CC0"
     assert "another generator made" in refusal(capsys, *PRODUCE, *statement, "--out", "celeba")
     assert "lacks the terms" in refusal(capsys, *PRODUCE, *statement, "--images", "celeba", "--out", "copy")
 
@@ -110,7 +110,7 @@ def test_celeba_faces_do_not_get_the_terms_of_another_model(monkeypatch, capsys)
 
     monkeypatch.setattr(produced_batch_checks, "_check_model", unchecked_as_in_0_5_0)
     output(capsys, "submit", "--batch", "celeba", *SEND)
-    assert story(capsys, "celeba")["terms"] == f"{CELEBA_TERMS}; the author also states: CC0"
+    assert provenance_of(capsys, "celeba")["terms"] == f"{CELEBA_TERMS}; the author also states: CC0"
 
 
 @pytest.mark.parametrize("images", ["work/faces", "work", "faces.zip"])
@@ -118,5 +118,5 @@ def test_stated_terms_are_added_to_those_of_a_folder(images, capsys):
     output(capsys, "generate", "--count", "2", "--micro-batch", "2", "--out", "work/faces")
     shutil.make_archive("faces", "zip", "work")
     output(capsys, *PRODUCE, "--images", images, "--model", "mine", "--terms", "CC0", "--out", "batch")
-    assert story(capsys, "batch")["terms"] == f"{CELEBA_TERMS}; the author also states: CC0"
+    assert provenance_of(capsys, "batch")["terms"] == f"{CELEBA_TERMS}; the author also states: CC0"
     assert CELEBA_TERMS in Path("batch/README.md").read_text()

@@ -22,7 +22,7 @@ from support.commands import failure, output, report
 from support.onnx_generators import write_generator, write_portraits
 from support.submitting import SEED, batch_of, submit
 
-pytestmark = pytest.mark.usefixtures("keeper")
+pytestmark = pytest.mark.usefixtures("image_node")
 
 
 @pytest.fixture(autouse=True)
@@ -82,9 +82,9 @@ def test_the_built_in_portraits_need_only_the_image_and_the_chain(capsys):
     assert run(produce("--generator", "portraits", *options)) == 0
     assert "non-commercial" not in capsys.readouterr().err
     found = output(capsys, "audit", "batch/images/00000001.png", "--regenerate")
-    story = found["claims"][0]["story"]
-    assert (found["exact"], story["width"], story["model"]["name"]) == (True, 128, "portraits")
-    assert "FairFace" in story["terms"]
+    provenance = found["claims"][0]["story"]
+    assert (found["exact"], provenance["width"], provenance["model"]["name"]) == (True, 128, "portraits")
+    assert "FairFace" in provenance["terms"]
     code, said = failure(capsys, *produce("--generator", "portraits", "--terms", "mine", out="other"))
     assert (code, "this generator is built in" in said) == (3, True)
 
@@ -103,7 +103,7 @@ def test_studio_is_proven_and_its_submitted_copies_accuse_nobody(capsys):
     assert "the image's registration names no seed" in said
 
 
-def test_a_batch_of_an_onnx_file_is_a_data_set_whose_terms_reach_audit_and_explorer(keeper, capsys):
+def test_a_batch_of_an_onnx_file_is_a_data_set_whose_terms_reach_audit_and_explorer(image_node, capsys):
     write_generator(Path("style.onnx"), side=256)
     terms = "research only, see <b>[x](y)</b>"
     assert (
@@ -125,11 +125,11 @@ def test_a_batch_of_an_onnx_file_is_a_data_set_whose_terms_reach_audit_and_explo
 
     image = "batch/images/00000001.png"
     found = output(capsys, "audit", image, "--regenerate", "--checkpoint", "style.onnx")
-    story = found["claims"][0]["story"]
-    assert (found["exact"], story["terms"], story["model"]["name"]) == (True, terms, "style")
-    assert story["cluster"] == table()[1]["cluster"]
-    for page in (f"image/{story['pixel_hash']}", "models"):
-        with urlopen(f"{keeper.url}/{page}") as answer:
+    provenance = found["claims"][0]["story"]
+    assert (found["exact"], provenance["terms"], provenance["model"]["name"]) == (True, terms, "style")
+    assert provenance["cluster"] == table()[1]["cluster"]
+    for page in (f"image/{provenance['pixel_hash']}", "models"):
+        with urlopen(f"{image_node.url}/{page}") as answer:
             assert "research only, see &lt;b&gt;" in answer.read().decode()
     code, said = failure(capsys, "audit", image, "--regenerate")
     assert code == 3

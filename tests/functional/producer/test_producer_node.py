@@ -51,7 +51,7 @@ class Clock:
 
 
 @pytest.fixture(autouse=True)
-def clock(tmp_path, monkeypatch, keeper):
+def clock(tmp_path, monkeypatch, image_node):
     monkeypatch.chdir(tmp_path)
     write_portraits(Path("p.onnx"))
     monkeypatch.setattr(
@@ -99,29 +99,29 @@ def registered(node):
     )
 
 
-def test_the_line_of_a_round_ends_with_its_link(clock, keeper, capsys):
+def test_the_line_of_a_round_ends_with_its_link(clock, image_node, capsys):
     assert run([*COMMAND, "--batches", "1"]) == 0
     (line,) = capsys.readouterr().out.splitlines()
     assert run(["fetch", line.split()[-1], "--out", "fetched"]) == 0
-    assert line.endswith(f"?network={keeper.genesis.network_id.hex()}")
+    assert line.endswith(f"?network={image_node.genesis.network_id.hex()}")
 
 
-def test_rounds_keep_their_pace_and_their_limits_over_restarts(produce, clock, keeper, data_dir):
+def test_rounds_keep_their_pace_and_their_limits_over_restarts(produce, clock, image_node, data_dir):
     clock.actions = [nothing]
     made, log = produce("--every", "10m", "--verbose")
     assert ([line["round"] for line in made], clock.pauses) == ([1, 2], [600, 600])
     assert log.count("using --clusters") == 1
-    assert registered(keeper) == written()
+    assert registered(image_node) == written()
     Path("out/notes").mkdir()
     made, _ = produce("--batches", "3", "--keep", "1")
     assert [(line["round"], line["images"], line["receipt"]["confirmations"]) for line in made] == [(3, 4, 1)]
     assert folders() == ["batch-000003", "notes"]
     assert sorted(path.name for path in data_dir.glob("images/*/*")) == written()
     assert produce("--batches", "3", "--keep", "0")[0] == produce("--batches", "3")[0] == written() == []
-    assert len(set(registered(keeper))) == len(registered(keeper)) == 12
+    assert len(set(registered(image_node))) == len(registered(image_node)) == 12
 
 
-def test_one_batch_waits_for_an_absent_node_and_is_never_deleted(produce, clock, keeper, silent):
+def test_one_batch_waits_for_an_absent_node_and_is_never_deleted(produce, clock, image_node, silent):
     clock.actions = [nothing] * 6
     made, log = produce("--every", "1s", "--keep", "0", "--api", silent)
     assert (made, folders(), clock.pauses) == ([], ["batch-000001"], [1, 2, 4, 8, 16, 30, 30])
@@ -129,21 +129,21 @@ def test_one_batch_waits_for_an_absent_node_and_is_never_deleted(produce, clock,
     waiting = written()
     assert "grant key" in produce("--batches", "1", "--key", "stranger")[1]
     produce("--batches", "1")
-    assert registered(keeper) == waiting
+    assert registered(image_node) == waiting
 
 
-def test_nothing_is_signed_while_the_node_catches_up(produce, keeper, monkeypatch):
-    syncing = replace(keeper.node.status(), syncing=True)
-    monkeypatch.setattr(keeper.node, "status", lambda: syncing)
+def test_nothing_is_signed_while_the_node_catches_up(produce, image_node, monkeypatch):
+    syncing = replace(image_node.node.status(), syncing=True)
+    monkeypatch.setattr(image_node.node, "status", lambda: syncing)
     assert "still catching up" in produce("--batches", "1")[1]
-    assert keeper.node.chain.tree.tip.height == 0
+    assert image_node.node.chain.tree.tip.height == 0
 
 
 def disk_full(*_, **__):
     raise OSError(errno.ENOSPC, "No space left on device")
 
 
-def test_round_goes_on_after_a_full_disk_and_an_exhausted_quota(produce, clock, keeper):
+def test_round_goes_on_after_a_full_disk_and_an_exhausted_quota(produce, clock, image_node):
     faults = (
         (rounds, "write_file", disk_full),
         (imagestore, "write_file", disk_full),
@@ -157,7 +157,7 @@ def test_round_goes_on_after_a_full_disk_and_an_exhausted_quota(produce, clock, 
         (made,), log = produce("--batches", "1")
     assert (log.count("No space left"), log.count("4 files of out/batch-000001 are not uploaded")) == (2, 1)
     assert made["receipt"]["objects"]["sent"] == 4
-    assert (registered(keeper), folders()) == (written(), ["batch-000001"])
+    assert (registered(image_node), folders()) == (written(), ["batch-000001"])
 
 
 def test_failed_tries_leave_no_marked_images_in_the_store(produce, clock, data_dir, capsys):
@@ -171,22 +171,22 @@ def test_failed_tries_leave_no_marked_images_in_the_store(produce, clock, data_d
 
 @pytest.mark.parametrize("privacy", [(), ("--encrypt",)])
 def test_uncounted_round_is_not_registered_again_after_a_move_and_a_key_rotation(
-    produce, keeper, data_dir, privacy
+    produce, image_node, data_dir, privacy
 ):
     printed = str(produce("--batches", "1", *privacy))
     seeds = re.findall("[0-9a-f]{64}", "".join(path.read_text() for path in data_dir.glob("seeds/*")))
     assert [seed in printed for seed in seeds] == [False] * len(privacy)
-    before = registered(keeper)
+    before = registered(image_node)
     rounds.RoundsFolder(Path("out").rename("moved")).save_delivered(0)
-    handover = rotation(SUBMITTER, STRANGER, keeper.genesis.network_id)
-    keeper._call(
-        keeper.node.submit(
-            [keeper.node.sign(SUBMITTER, handover, sequence=keeper.node.chain.tree.tip.height)]
+    handover = rotation(SUBMITTER, STRANGER, image_node.genesis.network_id)
+    image_node._call(
+        image_node.node.submit(
+            [image_node.node.sign(SUBMITTER, handover, sequence=image_node.node.chain.tree.tip.height)]
         )
     )
-    keeper.seal(2)
+    image_node.seal(2)
     made, log = produce("--batches", "1", "--out", "moved", "--key", "stranger", *privacy)
-    assert registered(keeper) == before
+    assert registered(image_node) == before
     # Only the key that encrypted the files can check their upload.
     assert (len(made), "belongs to key sam" in log) == ((0, True) if privacy else (1, False))
 
@@ -217,16 +217,16 @@ def test_lost_batch_with_a_withdrawal_is_not_sent_again(produce, monkeypatch, tm
         emptied.__exit__(None, None, None)
 
 
-def test_stopped_round_with_other_options_and_damaged_batch_are_made_anew(produce, keeper):
+def test_stopped_round_with_other_options_and_damaged_batch_are_made_anew(produce, image_node):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(imagestore, "write_file", disk_full)
         produce("--batches", "1", "--count", "5")
     made, log = produce("--batches", "1", "--no-submit")
     assert "starting the round again" in log
-    assert (made[0]["images"], made[0]["receipt"], registered(keeper)) == (4, None, [])
+    assert (made[0]["images"], made[0]["receipt"], registered(image_node)) == (4, None, [])
     Path("out/batch-000001/images/00000002.png").write_bytes(b"")
     assert "moved a damaged batch" in produce("--batches", "1")[1]
-    assert (registered(keeper), len(folders())) == (written(), 2)
+    assert (registered(image_node), len(folders())) == (written(), 2)
 
 
 def test_folders_of_others_are_refused(capsys):
@@ -265,22 +265,22 @@ def withdraw_model(node, receipt):
     return stage
 
 
-def test_producer_makes_nothing_while_its_model_is_withdrawn(produce, clock, keeper):
+def test_producer_makes_nothing_while_its_model_is_withdrawn(produce, clock, image_node):
     (first,), _ = produce("--batches", "1", "--model", "m")
-    stage, seen = withdraw_model(keeper, first["receipt"]), []
+    stage, seen = withdraw_model(image_node, first["receipt"]), []
     clock.actions = [lambda: seen.extend(folders()), lambda: run(["outbox", "drop", stage])]
     (second,), log = produce("--batches", "2", "--model", "m")
     assert (seen, log.count(f"(stage {stage}) was withdrawn by")) == (["batch-000001"], 1)
-    assert withdraw_model(keeper, second["receipt"]) != stage
+    assert withdraw_model(image_node, second["receipt"]) != stage
     assert len(produce("--batches", "3", "--model", "m", "--model-version", "2")[0]) == 1
 
 
-def test_batch_that_was_made_before_its_model_was_withdrawn_waits(produce, keeper):
+def test_batch_that_was_made_before_its_model_was_withdrawn_waits(produce, image_node):
     (first,), _ = produce("--batches", "1", "--model", "m")
     produce("--batches", "2", "--model", "m", "--no-submit")
-    stage = withdraw_model(keeper, first["receipt"])
+    stage = withdraw_model(image_node, first["receipt"])
     made, log = produce("--batches", "2", "--model", "other")
-    assert (made, len(registered(keeper))) == ([], 4)
+    assert (made, len(registered(image_node))) == ([], 4)
     assert "another model, delete out/batch-000002" in log
     shutil.rmtree("out/batch-000002")
     assert "with another --model-statement" in produce("--batches", "2", "--model-statement", stage)[1]
@@ -291,7 +291,7 @@ def in_outbox(capsys):
     return [Path(row["path"]).name for row in output(capsys, "outbox", "list")]
 
 
-def test_keep_prunes_only_final_batches_of_its_own_from_the_outbox(produce, keeper, capsys, data_dir):
+def test_keep_prunes_only_final_batches_of_its_own_from_the_outbox(produce, image_node, capsys, data_dir):
     output(capsys, *submit(images(Path("mine"))))
     shutil.rmtree("mine")
     made, _ = produce("--batches", "3", "--keep", "1")

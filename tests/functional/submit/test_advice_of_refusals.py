@@ -17,7 +17,7 @@ PUBLISH = ("submit", "--batch", "ours", "--publish-folder", "--key", "sam", "--w
 DOCUMENT = {"[Content_Types].xml": b"<Types/>", "word/media/logo.png": image(9)}
 
 
-@pytest.mark.usefixtures("keeper")
+@pytest.mark.usefixtures("image_node")
 def test_tree_of_links_gets_a_short_refusal(capsys, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     write_tree("ours", {".store/face": image(0)})
@@ -27,7 +27,7 @@ def test_tree_of_links_gets_a_short_refusal(capsys, tmp_path, monkeypatch):
     assert ("and 95 more" in error, "cp -RL" in error, "--skip-damaged" in error) == (True, True, False)
 
 
-@pytest.mark.usefixtures("keeper")
+@pytest.mark.usefixtures("image_node")
 def test_depth_maps_and_a_document_with_a_logo_are_published_whole(capsys, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     depth = io.BytesIO()

@@ -10,7 +10,7 @@ from support.commands import Capture, failure, output
 from support.submitting import images, submit
 
 
-@pytest.mark.usefixtures("keeper")
+@pytest.mark.usefixtures("image_node")
 def test_batches_are_listed_told_and_dropped(tmp_path: Path, capsys: Capture) -> None:
     assert output(capsys, "outbox", "list") == []
     sent = output(capsys, *submit(images(tmp_path / "images")))

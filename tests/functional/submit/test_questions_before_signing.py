@@ -22,12 +22,12 @@ PUBLISH = (*PLAIN, "--publish-folder")
 
 
 @pytest.fixture
-def typed(keeper, tmp_path, monkeypatch, capsys):
+def typed(image_node, tmp_path, monkeypatch, capsys):
     """Return a function that runs a command at a terminal, with an answer at hand, and returns what was printed."""
     monkeypatch.chdir(tmp_path)
 
     def command(*arguments, answer="", code=0):
-        height, keyboard = len(keeper.node.chain.tree.active), io.StringIO(f"{answer}\n")
+        height, keyboard = len(image_node.node.chain.tree.active), io.StringIO(f"{answer}\n")
         keyboard.isatty = lambda: True
         with monkeypatch.context() as terminal:
             terminal.setattr(sys, "stdin", keyboard)
@@ -36,7 +36,7 @@ def typed(keeper, tmp_path, monkeypatch, capsys):
         text = "".join(reversed(capsys.readouterr()))
         assert found == code, text
         if code:
-            assert (len(keeper.node.chain.tree.active), keeper.waiting()) == (height, [])
+            assert (len(image_node.node.chain.tree.active), image_node.waiting()) == (height, [])
         return text
 
     return command

@@ -25,7 +25,7 @@ CORRECTED = (*PUBLISH, "--attach", "real", "--attach", "logo.png")
 
 
 @pytest.fixture(autouse=True)
-def _in_a_folder(keeper, tmp_path, monkeypatch, data_dir):
+def _in_a_folder(image_node, tmp_path, monkeypatch, data_dir):
     monkeypatch.chdir(tmp_path)
     write_tree("ours", SET)
     Keystore(data_dir / "keys").add("other", PRODUCER, None)
@@ -81,8 +81,8 @@ def test_private_registration_by_another_key_takes_nothing_and_is_told_so(capsys
 
 
 @pytest.mark.parametrize("name", ["staff.csv", "real/a/0.png"])
-def test_operator_hides_one_attachment_and_shows_it_again(keeper, capsys, data_dir, name):
-    keeper.server._context.objects._hidden = HiddenImages(DataDir(root=data_dir).hidden_pictures)
+def test_operator_hides_one_attachment_and_shows_it_again(image_node, capsys, data_dir, name):
+    image_node.server._context.objects._hidden = HiddenImages(DataDir(root=data_dir).hidden_pictures)
     write_tree("ours", {"staff.csv": b"salaries"})
     link = output(capsys, *CORRECTED)["link"]
     assert run(["node", "picture", "hide", f"ours/{name}"]) == 0

@@ -62,7 +62,7 @@ def untidy(request, tmp_path):
     return path
 
 
-@pytest.mark.usefixtures("keeper")
+@pytest.mark.usefixtures("image_node")
 def test_all_five_commands_find_and_leave_out_the_same_files(untidy, tmp_path, capsys):
     def printed(*arguments):
         code = run([*arguments, "--json"])
@@ -98,7 +98,7 @@ def test_all_five_commands_find_and_leave_out_the_same_files(untidy, tmp_path, c
     )
 
 
-@pytest.mark.usefixtures("keeper")
+@pytest.mark.usefixtures("image_node")
 def test_all_commands_refuse_an_archive_beyond_a_limit_and_all_but_mark_a_link(tmp_path: Path, capsys):
     folder = tmp_path / "linked"
     folder.mkdir()

@@ -37,7 +37,7 @@ async def say(client, note, *, key=SUBMITTER, outbox=None):
 
 
 @pytest.fixture
-def publish(capsys, tmp_path, keeper):
+def publish(capsys, tmp_path, image_node):
     return lambda number: output(
         capsys, *submit(images(tmp_path / str(number), 1, start=number), "--wait", "1")
     )
@@ -58,44 +58,52 @@ def resumed(capsys):
     return [item["batch"] for item in output(capsys, "submit", "--resume")["receipts"]]
 
 
-def test_new_command_does_not_believe_one_stale_answer(publish, keeper, monkeypatch):
+def test_new_command_does_not_believe_one_stale_answer(publish, image_node, monkeypatch):
     publish(0)
     lag(monkeypatch, 1)
-    assert (publish(1)["complete"], len(keeper.node.equivocations)) == (True, 0)
+    assert (publish(1)["complete"], len(image_node.node.equivocations)) == (True, 0)
 
 
-async def test_client_remembers_the_number_that_it_used(keeper, monkeypatch):
+async def test_client_remembers_the_number_that_it_used(image_node, monkeypatch):
     lag(monkeypatch, 100)
-    async with NodeApi(keeper.url, token=keeper.token) as client:
+    async with NodeApi(image_node.url, token=image_node.token) as client:
         for note in "abc":
             await say(client, note)
-    assert (keeper.node.pool.offered_sequence(SUBMITTER.public), len(keeper.node.equivocations)) == (3, 0)
+    assert (image_node.node.pool.offered_sequence(SUBMITTER.public), len(image_node.node.equivocations)) == (
+        3,
+        0,
+    )
 
 
-async def test_programs_with_one_outbox_take_turns(keeper, tmp_path):
+async def test_programs_with_one_outbox_take_turns(image_node, tmp_path):
     async def program(note):
-        async with NodeApi(keeper.url, token=keeper.token) as client:
+        async with NodeApi(image_node.url, token=image_node.token) as client:
             await say(client, note, outbox=tmp_path / ("outbox" if note == "a" else f"outbox/marking/{note}"))
 
     await asyncio.gather(*map(program, "abcd"))
-    assert (keeper.node.pool.offered_sequence(SUBMITTER.public), len(keeper.node.equivocations)) == (4, 0)
+    assert (image_node.node.pool.offered_sequence(SUBMITTER.public), len(image_node.node.equivocations)) == (
+        4,
+        0,
+    )
 
 
-async def test_saved_vote_whose_number_is_taken_gets_a_new_one(keeper, tmp_path):
+async def test_saved_vote_whose_number_is_taken_gets_a_new_one(image_node, tmp_path):
     file = VoteFile(tmp_path / "votes.jsonl")
-    async with NodeApi(keeper.url, token=keeper.token) as client:
-        keeper.seal(2)
+    async with NodeApi(image_node.url, token=image_node.token) as client:
+        image_node.seal(2)
         with file.held() as votes:
-            votes.keep(Vote(height=2, hash=keeper.block_hash(2), sequence=0, time_ms=1))
-        signer = CheckpointSigner(ADMIN, keeper.genesis.network_id, file)
+            votes.keep(Vote(height=2, hash=image_node.block_hash(2), sequence=0, time_ms=1))
+        signer = CheckpointSigner(ADMIN, image_node.genesis.network_id, file)
         await signer.vouch(client, 1)
         await signer.vouch(client, 2)
-    assert (file.read()[-1].sequence, len(keeper.node.equivocations)) == (1, 0)
+    assert (file.read()[-1].sequence, len(image_node.node.equivocations)) == (1, 0)
 
 
-def test_links_survive_a_lost_statement_between_the_batches(publish, keeper, restore, capsys):
+def test_links_survive_a_lost_statement_between_the_batches(publish, image_node, restore, capsys):
     first = publish(0)["batch"]
-    keeper._call(keeper.node.submit([keeper.node.sign(SUBMITTER, Cancel(note="from elsewhere"), sequence=1)]))
+    image_node._call(
+        image_node.node.submit([image_node.node.sign(SUBMITTER, Cancel(note="from elsewhere"), sequence=1)])
+    )
     second = publish(1)["batch"]
     restore()
     assert run(["submit", "--resume"]) == 0

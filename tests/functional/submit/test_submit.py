@@ -163,7 +163,7 @@ def test_a_node_that_is_down_loses_nothing(
 
 
 def test_what_a_program_left_is_resumed_by_the_command(
-    keeper: ApiThread, data_dir: Path, capsys: Capture
+    image_node: ApiThread, data_dir: Path, capsys: Capture
 ) -> None:
     with (
         NodeClient(f"127.0.0.1:{free_ports(1)[0]}", data_dir=data_dir) as client,
@@ -251,7 +251,7 @@ class Fuse:
 
 
 def test_a_crash_at_any_step_loses_nothing_and_says_nothing_twice(
-    keeper: ApiThread, data_dir: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: Capture
+    image_node: ApiThread, data_dir: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: Capture
 ) -> None:
     """Each round submits other images, so the rounds share one chain."""
     fuse = Fuse(monkeypatch)
@@ -272,11 +272,11 @@ def test_a_crash_at_any_step_loses_nothing_and_says_nothing_twice(
             assert (again["complete"], again["images"]) == (True, 2)
         capsys.readouterr()
         registered = read_batch(path).records
-        with keeper.node.chain.snapshot() as chain:
+        with image_node.node.chain.snapshot() as chain:
             for record in registered:
                 assert len(chain.claims_of_pixels(record.pixel_hash, limit=9)) == 1, f"step {steps}"
     assert steps > 20
-    with keeper.node.chain.view() as state:
+    with image_node.node.chain.view() as state:
         assert state.next_sequence(SUBMITTER.public) == 4 + steps
 
 

@@ -49,7 +49,7 @@ def test_a_node_that_has_lost_a_batch_gets_its_images_again(data_dir, tmp_path, 
         assert len(list(held.glob("??/*"))) == 3
 
 
-def test_the_only_key_signs_and_several_are_listed(keeper, data_dir, tmp_path, capsys):
+def test_the_only_key_signs_and_several_are_listed(image_node, data_dir, tmp_path, capsys):
     command = ["submit", "--batch", str(images(tmp_path / "images"))]
     assert "--key: sam, stranger" in failure(capsys, *command)[1]
     produce = ("produce", "--count", "1", "--out", str(tmp_path / "out"))

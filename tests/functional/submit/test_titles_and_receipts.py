@@ -20,7 +20,7 @@ PRODUCE = ("produce", "--count", "2", "--cluster-by", "pixels", "--out", "out", 
 
 
 @pytest.fixture(autouse=True)
-def _in_a_folder(tmp_path, monkeypatch, keeper):
+def _in_a_folder(tmp_path, monkeypatch, image_node):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
 
@@ -43,14 +43,16 @@ def titled_stages(node):
 
 
 @pytest.mark.parametrize("privacy", [(), ("--private",), ("--unpublished",), ("--encrypt",)])
-def test_all_parts_name_a_title_stage_that_no_other_batch_has(two_parts, keeper, capsys, privacy):
+def test_all_parts_name_a_title_stage_that_no_other_batch_has(two_parts, image_node, capsys, privacy):
     options = ("--title", " Test  people", "--model", "m", *privacy)
     first = output(capsys, *submit(two_parts, *options))
     second = output(capsys, *submit(images(Path("more"), start=7), *options))
-    headers = [get(keeper, f"statements/{part}")["batch"] for part in first["batches"] + second["batches"]]
+    headers = [
+        get(image_node, f"statements/{part}")["batch"] for part in first["batches"] + second["batches"]
+    ]
     assert headers[0]["clustering"] == headers[1]["clustering"] != headers[2]["clustering"]
     assert headers[0]["model"] == headers[2]["model"]
-    assert titled_stages(keeper) == ["Test people"] * 2
+    assert titled_stages(image_node) == ["Test people"] * 2
     assert run(submit(two_parts, "--model", "m", "--verbose", *privacy)) == 0
     printed = capsys.readouterr().out
     assert ("facechain fetch" in printed) is (not privacy)
@@ -59,41 +61,43 @@ def test_all_parts_name_a_title_stage_that_no_other_batch_has(two_parts, keeper,
 
 @pytest.mark.parametrize("has_outbox", [True, False])
 @pytest.mark.parametrize("first", [(), ("--title", "First")])
-def test_second_title_is_refused_and_not_published(two_parts, keeper, capsys, data_dir, *, first, has_outbox):
+def test_second_title_is_refused_and_not_published(
+    two_parts, image_node, capsys, data_dir, *, first, has_outbox
+):
     receipt = output(capsys, *submit(two_parts, *first, "--wait", "1"))
     if not has_outbox:
         shutil.rmtree(data_dir / "outbox")
     assert "cannot be changed" in failure(capsys, *submit(two_parts, "--title", "Second"))[1]
     assert output(capsys, "submit", "--resume")["receipts"] == []
-    assert titled_stages(keeper) == list(first[1:])
+    assert titled_stages(image_node) == list(first[1:])
     assert output(capsys, *submit(two_parts, *first))["link"] == receipt["link"]
 
 
-def test_unsent_batch_takes_the_latest_title(two_parts, keeper, capsys, silent):
+def test_unsent_batch_takes_the_latest_title(two_parts, image_node, capsys, silent):
     for title in ("Tpyo", "Typo"):
         failure(capsys, *submit(two_parts, "--title", title, "--api", silent))
     assert run(["outbox", "list"]) == 0
     assert "no receipt yet" in failure(capsys, "outbox", "receipt", capsys.readouterr().out.split()[4])[1]
     assert output(capsys, "submit", "--resume")["receipts"][0]["title"] == "Typo"
-    assert titled_stages(keeper) == ["Typo"]
+    assert titled_stages(image_node) == ["Typo"]
 
 
 @pytest.mark.parametrize("title", ["", " \u200d", "x" * 101, "a\x1b[2J", "a\u202eb", "\udcff"])
-def test_title_that_cannot_be_shown_is_refused(two_parts, keeper, capsys, title):
+def test_title_that_cannot_be_shown_is_refused(two_parts, image_node, capsys, title):
     assert failure(capsys, *PRODUCE, "--title", title)[0] == 3
-    with NodeClient(keeper.url) as client, pytest.raises(UsageError, match="a title"):
+    with NodeClient(image_node.url) as client, pytest.raises(UsageError, match="a title"):
         client.submit(two_parts, key=SUBMITTER, title=title)
     shown = safe_title(title) or ""
     assert shown.isprintable()
     assert len(shown) <= 100
 
 
-def test_card_shows_the_registered_title_as_text_with_its_author(keeper, capsys):
+def test_card_shows_the_registered_title_as_text_with_its_author(image_node, capsys):
     made = output(capsys, *PRODUCE, "--per-person", "2", "--title", "Draft", "--no-submit")
     assert (made["title"], made["link"]) == ("Draft", None)
     assert "\n# Draft\n" in Path("out/README.md").read_text()
     title = "<!-- to here --> [a](http://b) \\1"
-    with NodeClient(keeper.url) as client:
+    with NodeClient(image_node.url) as client:
         assert client.dry_run(Path("out")).title == "Draft"
         assert client.submit(Path("out"), key=SUBMITTER, title=title).title == title
     card, author = Path("out/README.md").read_text(), f"key {SUBMITTER.public.hex()}"
@@ -110,7 +114,7 @@ def hide_pytorch(patch):
     patch.delitem(sys.modules, "facechain.gan.model.checkpoints", raising=False)
 
 
-def test_stopped_run_keeps_its_generator_and_may_lose_its_title(keeper, capsys, silent, monkeypatch):
+def test_stopped_run_keeps_its_generator_and_may_lose_its_title(image_node, capsys, silent, monkeypatch):
     with monkeypatch.context() as patch:
         hide_pytorch(patch)
         assert run([*PRODUCE, "--title", "Secret", "--api", silent]) != 0
@@ -118,7 +122,7 @@ def test_stopped_run_keeps_its_generator_and_may_lose_its_title(keeper, capsys, 
     assert run([*PRODUCE, "--no-objects", "--wait", "1"]) == 0
     printed, notes = capsys.readouterr()
     assert "because the stopped run began with it" in notes
-    assert titled_stages(keeper) == []
+    assert titled_stages(image_node) == []
     assert not any("Secret" in Path("out", name).read_text() for name in ("README.md", "croissant.json"))
     assert printed.startswith("PUBLISHED")
     assert json.loads(Path("out/batch.json").read_text())["seed"] not in printed

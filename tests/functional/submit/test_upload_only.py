@@ -29,19 +29,19 @@ FOLDER = ("--publish-folder", "--attach", "masks")
 
 
 @pytest.fixture(autouse=True)
-def _in_a_folder(keeper, tmp_path, monkeypatch):
+def _in_a_folder(image_node, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
 
 @pytest.fixture
-def upload(keeper, capsys):
+def upload(image_node, capsys):
     """Return a function that uploads a copy from a data directory without keys, and checks that nothing is signed."""
 
     def command(copy, *options, code=0, data_dir="nobody"):
-        height = len(keeper.node.chain.tree.active)
+        height = len(image_node.node.chain.tree.active)
         arguments = ("submit", "--batch", str(copy), "--upload-only", "--data-dir", data_dir, *options)
         result = output(capsys, *arguments, code=code)
-        assert (len(keeper.node.chain.tree.active), keeper.waiting()) == (height, [])
+        assert (len(image_node.node.chain.tree.active), image_node.waiting()) == (height, [])
         return result
 
     return command

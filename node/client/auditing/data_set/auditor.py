@@ -127,7 +127,7 @@ class Auditor(AuditOptions):
         async def read(there: NodeAndNetwork) -> RegisteredBatch:
             if isinstance(given, BatchLink):
                 return await read_with_other_parts(
-                    there.node, given.batch, trusted=there.trusted, keeper=there.keeper
+                    there.node, given.batch, trusted=there.trusted, trust_store=there.trust_store
                 )
             return await self.read_batch(nodes.source.batch, there)
 
@@ -152,7 +152,7 @@ class Auditor(AuditOptions):
         if there.trusted == self.trust.trusted and there.data_dir is not None:
             parts = await in_thread(Outbox.of(there.data_dir).parts_of, batch)
         return await read_registered_batch(
-            there.node, parts or batch, trusted=there.trusted, keeper=there.keeper
+            there.node, parts or batch, trusted=there.trusted, trust_store=there.trust_store
         )
 
     async def audit_records(self, batch: RegisteredBatch) -> BatchAudit:
@@ -284,11 +284,13 @@ class Auditor(AuditOptions):
 
 
 async def _read_parts(parts: Sequence[bytes], there: NodeAndNetwork) -> RegisteredBatch:
-    return await read_registered_batch(there.node, parts, trusted=there.trusted, keeper=there.keeper)
+    return await read_registered_batch(
+        there.node, parts, trusted=there.trusted, trust_store=there.trust_store
+    )
 
 
 async def _read_folders_batch(folder: Contents, there: NodeAndNetwork) -> RegisteredBatch:
-    return await find_folder_batch(there.node, folder, trusted=there.trusted, keeper=there.keeper)
+    return await find_folder_batch(there.node, folder, trusted=there.trusted, trust_store=there.trust_store)
 
 
 @asynccontextmanager

@@ -324,7 +324,9 @@ class _BatchCheck:
         member, client, asked = job.member, self._trust.client, self._own_proof(job)
         is_listed = member.is_withdrawn or member.is_erased
         is_gone = (
-            is_listed if client is None else await is_proven_gone(client, member, asked, self._trust.keeper)
+            is_listed
+            if client is None
+            else await is_proven_gone(client, member, asked, self._trust.trust_store)
         )
         self._counts.update({"excused": int(is_gone), "listed wrongly": int(is_listed and not is_gone)})
         if is_gone or self._options.subset:

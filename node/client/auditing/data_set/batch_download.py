@@ -74,7 +74,7 @@ async def read_registered_batch(
     batch: bytes | Sequence[bytes],
     *,
     trusted: bytes | None,
-    keeper: TrustStore | None = None,
+    trust_store: TrustStore | None = None,
     whole: bool = False,
     on_progress: Progress = lambda *_: None,
 ) -> RegisteredBatch:
@@ -94,7 +94,7 @@ async def read_registered_batch(
         if len(ids) > MAX_PARTS or len(set(ids)) != len(ids):
             raise ProofError("parts", expected=f"at most {MAX_PARTS} different ones", got=len(ids))
         parts = await _list_each(client, ids, on_progress)
-        evidence, own = await _evidence_at_tip(client, parts, trusted, keeper)
+        evidence, own = await _evidence_at_tip(client, parts, trusted, trust_store)
         found = await in_thread(verify_batch, evidence, own)
         if found.result is Result.UNVOUCHED and trusted is not None:
             found = await in_thread(verify_batch, await _evidence(parts, client.linked_evidence), own)
@@ -104,12 +104,12 @@ async def read_registered_batch(
         raise CheckFailedError(
             f"the node's answer about the batch is not valid: {error.message}", advice="ask another node"
         ) from error
-    if keeper is not None:
-        await in_thread(keeper.remember, found.seen)
+    if trust_store is not None:
+        await in_thread(trust_store.remember, found.seen)
     header = found.provenance.header
     if batch == found.id and found.is_version and header.part_index == 0 and len(ids) < header.part_count:
         return await read_registered_batch(
-            client, batch, trusted=trusted, keeper=keeper, whole=True, on_progress=on_progress
+            client, batch, trusted=trusted, trust_store=trust_store, whole=True, on_progress=on_progress
         )
     return found
 
@@ -119,15 +119,15 @@ async def read_with_other_parts(
     batch: bytes,
     *,
     trusted: bytes | None,
-    keeper: TrustStore | None,
+    trust_store: TrustStore | None,
     on_progress: Progress = lambda *_: None,
 ) -> RegisteredBatch:
     """Read what the page of an id shows: the whole batch, or one part alone if the others are not on the chain."""
     with suppress(NotFoundError):
         return await read_registered_batch(
-            client, batch, trusted=trusted, keeper=keeper, whole=True, on_progress=on_progress
+            client, batch, trusted=trusted, trust_store=trust_store, whole=True, on_progress=on_progress
         )
-    return await read_registered_batch(client, batch, trusted=trusted, keeper=keeper)
+    return await read_registered_batch(client, batch, trusted=trusted, trust_store=trust_store)
 
 
 async def portable_batch(client: NodeApi, batch: RegisteredBatch) -> RegisteredBatch:

@@ -106,7 +106,7 @@ class ProofReader:
             raise UsageError(f"{name}: {error.what}", expected=error.expected, got=error.got) from error
         named = named_by(evidence)
         trust = self.trust if named is None else self.trust.of_proof(*named)
-        trust_store, trusted = trust.keeper, trust.trusted
+        trust_store, trusted = trust.trust_store, trust.trusted
         own = (
             TrustAnchors(network_id=trusted)
             if trust_store is None

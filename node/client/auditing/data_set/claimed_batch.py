@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 
 async def find_folder_batch(
-    client: NodeApi, folder: Contents, *, trusted: bytes | None, keeper: TrustStore | None
+    client: NodeApi, folder: Contents, *, trusted: bytes | None, trust_store: TrustStore | None
 ) -> RegisteredBatch:
     """Return the batch that a folder's registration file names or, without one, that has the folder's records.
 
@@ -42,7 +42,9 @@ async def find_folder_batch(
     """
 
     async def read(batch: bytes | Sequence[bytes], *, whole: bool = True) -> RegisteredBatch:
-        return await read_registered_batch(client, batch, trusted=trusted, keeper=keeper, whole=whole)
+        return await read_registered_batch(
+            client, batch, trusted=trusted, trust_store=trust_store, whole=whole
+        )
 
     named = await in_thread(named_in, folder)
     if named is not None:

@@ -278,7 +278,7 @@ class LooseCheck:
                     self._trust.client,
                     part,
                     trusted=self._trust.trusted,
-                    keeper=self._trust.keeper,
+                    trust_store=self._trust.trust_store,
                     whole=whole,
                 )
         return None

@@ -49,7 +49,7 @@ def own_claim(member: BatchMember, asked: Audit | None) -> JudgedClaim | None:
 
 
 async def is_proven_gone(
-    client: NodeApi, member: BatchMember, asked: Audit | None, keeper: TrustStore | None
+    client: NodeApi, member: BatchMember, asked: Audit | None, trust_store: TrustStore | None
 ) -> bool:
     """Return whether signed statements show that an image was withdrawn, or its file erased.
 
@@ -59,7 +59,7 @@ async def is_proven_gone(
     if _shows_withdrawn(member, asked) or _shows_erased(member, asked):
         return True
     record, place = member.record, (member.part.id, member.index)
-    audit = partial(audit_hash, client, trusted=member.part.provenance.network_id, keeper=keeper)
+    audit = partial(audit_hash, client, trusted=member.part.provenance.network_id, keeper=trust_store)
     with suppress(NotFoundError, Unproven):
         if member.is_erased and _shows_erased(member, await audit(record.file_hash)):
             return True

@@ -155,7 +155,7 @@ async def audit_image(
 
     from .remote_registry import RemoteRegistry
 
-    registry = RemoteRegistry(client=client, image=image, network_id=trusted, keeper=keeper, ready=ready)
+    registry = RemoteRegistry(client=client, image=image, network_id=trusted, trust_store=keeper, ready=ready)
     lookup = await look_up(registry)
     match = lookup.match
     proofs = registry.proofs[None if match is None else match.pixel_hash]

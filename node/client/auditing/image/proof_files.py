@@ -44,7 +44,7 @@ class Proof:
 
 
 async def fetch_proof(
-    client: NodeApi, found: Audit, *, trusted: bytes | None, keeper: TrustStore | None
+    client: NodeApi, found: Audit, *, trusted: bytes | None, trust_store: TrustStore | None
 ) -> Proof:
     """Fetch a proof that the image audited in `found` is registered, or that it is not.
 
@@ -63,7 +63,7 @@ async def fetch_proof(
     if pixel_hash is None:
         raise NoProof("an image that cannot be registered has no proof of absence")
     try:
-        content, absence = await fetch_absence(client, pixel_hash, trusted=trusted, keeper=keeper)
+        content, absence = await fetch_absence(client, pixel_hash, trusted=trusted, keeper=trust_store)
     except (NotFoundError, RefusedError) as error:
         raise NoProof(f"the node has no proof of absence: {error.message}") from error
     return Proof(content=content, absence=absence)

@@ -37,7 +37,7 @@ class RemoteRegistry:
     client: NodeApi
     image: AuditedImage
     network_id: bytes | None
-    keeper: TrustStore | None = None
+    trust_store: TrustStore | None = None
     ready: PrefetchedEvidence | None = None
     """The image's proofs, if a bulk audit has already fetched or verified them."""
     trustmarks: TrustMarkReader | None = None
@@ -108,5 +108,5 @@ class RemoteRegistry:
         self, digest: bytes, subject: Subject, ready: PrefetchedEvidence | None = None
     ) -> JudgedClaims:
         return await judge_claims(
-            self.client, digest, subject, trusted=self.network_id, keeper=self.keeper, ready=ready
+            self.client, digest, subject, trusted=self.network_id, keeper=self.trust_store, ready=ready
         )

@@ -56,7 +56,7 @@ class NodeAndNetwork:
         return self.client
 
     @cached_property
-    def keeper(self) -> TrustStore | None:
+    def trust_store(self) -> TrustStore | None:
         """The trust store of the trusted network. Its files never make a network trusted."""
         return None if self.data_dir is None else trust_store(self.trusted, self.data_dir)
 

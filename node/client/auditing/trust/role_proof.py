@@ -137,12 +137,17 @@ def judge_role(
 
 
 def verify_role_proof(
-    path: Path, *, height: int | None, trusted: bytes | None, headers: Path | None, keeper: TrustStore | None
+    path: Path,
+    *,
+    height: int | None,
+    trusted: bytes | None,
+    headers: Path | None,
+    trust_store: TrustStore | None,
 ) -> JudgedRole:
     """Verify a saved proof of a key's role, without a node.
 
     The proof is checked against the block headers in the file `headers`. Without that file, the headers that
-    the auditor has saved in its trust store (`keeper`) are used.
+    the auditor has saved in `trust_store` are used.
     """
     from facechain.consensus.base.errors import DecodeError
     from facechain.consensus.params import Genesis
@@ -155,7 +160,7 @@ def verify_role_proof(
                 f"{path} is not a role proof",
                 advice="to verify an image, give both the image and its proof file",
             )
-        saved_headers = None if keeper is None else keeper.own(Genesis.decode(file.genesis)).headers
+        saved_headers = None if trust_store is None else trust_store.own(Genesis.decode(file.genesis)).headers
     except DecodeError as error:
         raise UsageError(f"{path}: {error.what}", expected=error.expected, got=error.got) from error
     return judge_role(file, height=height, trusted=trusted, headers=chain or saved_headers, must_vouch=True)

@@ -98,13 +98,13 @@ def test_shortcut_agrees_with_the_full_check_or_declines():
     history.mine(SUBMITTER, withdraw(history.targets["image"]))
     history.mine(ADMIN, reinstate(history.targets["image"]))
     own, (first, second, reinstated) = anchors(history), (history.evidence(record=n) for n in range(3))
-    shared, story = SharedProof.of(first, judge_claim(first, Subject(), own)), read_provenance(second)
-    for file_hash in (None, bytes(32), story.record.file_hash):
-        subject = Subject(pixel_hash=story.record.pixel_hash, file_hash=file_hash)
+    shared, provenance = SharedProof.of(first, judge_claim(first, Subject(), own)), read_provenance(second)
+    for file_hash in (None, bytes(32), provenance.record.file_hash):
+        subject = Subject(pixel_hash=provenance.record.pixel_hash, file_hash=file_hash)
         assert shared.judge(second.encode(), subject) == judge_claim(second, subject, own)
-    by_file = Subject(file_hash=story.record.file_hash)
+    by_file = Subject(file_hash=provenance.record.file_hash)
     claim = judge_claim(second, by_file, own)
-    assert restate_checks(shared.claim.verdict, story, by_file) == claim.verdict
+    assert restate_checks(shared.claim.verdict, provenance, by_file) == claim.verdict
     assert not claim.is_of_the_pixels
     for proof in (b"", shared.around_record[0], second.encode()[:-1]):
         assert shared.judge(proof, subject) is None

@@ -27,17 +27,25 @@ from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import Checkpoint
 from facechain.consensus.statement import Statement
 from support.chain import STRANGER, ChainBuilder, make_genesis, seed
-from support.links import GOVERNORS, Governed, fewer_story, governed_story, make_link, raised_story, vouch
+from support.links import (
+    GOVERNORS,
+    Governed,
+    chain_with_fewer_administrators,
+    chain_with_raised_quorum,
+    governed_chain,
+    make_link,
+    vouch,
+)
 from support.vectors import load
 
 
 @cache
-def story() -> Governed:
-    return governed_story()
+def scenario() -> Governed:
+    return governed_chain()
 
 
 def links() -> tuple[CheckpointLink, ...]:
-    return tuple(CheckpointLink.decode(link.encode()) for link in story().links)
+    return tuple(CheckpointLink.decode(link.encode()) for link in scenario().links)
 
 
 def publics(*keys: LedgerKey) -> frozenset[bytes]:
@@ -47,7 +55,7 @@ def publics(*keys: LedgerKey) -> frozenset[bytes]:
 def refusal(*changed: CheckpointLink) -> str:
     """Return why a walk over links is refused."""
     with pytest.raises(ConsensusError) as caught:
-        check_links(story().builder.genesis, changed)
+        check_links(scenario().builder.genesis, changed)
     return caught.value.message
 
 
@@ -55,15 +63,15 @@ def refusal(*changed: CheckpointLink) -> str:
 
 
 def test_links_lead_from_the_first_administrators_to_todays() -> None:
-    genesis = story().builder.genesis
+    genesis = scenario().builder.genesis
     assert check_links(genesis, ()) == frozenset(genesis.administrators)
     assert check_links(genesis, links()) == publics(*GOVERNORS[3:7])
-    assert links() == tuple(story().links)
+    assert links() == tuple(scenario().links)
 
 
 def test_a_link_may_be_left_out_while_a_quorum_known_so_far_signs_the_next() -> None:
     first, second, third, fourth, last = links()
-    assert check_links(story().builder.genesis, (second, fourth, last)) == publics(*GOVERNORS[3:7])
+    assert check_links(scenario().builder.genesis, (second, fourth, last)) == publics(*GOVERNORS[3:7])
     assert refusal(third).startswith("vote for block 11: expected one by an administrator known so far, got")
     assert refusal(first, last).startswith("vote for block")
 
@@ -73,10 +81,11 @@ def test_links_ascend() -> None:
     height = first.sealed.height
     assert refusal(first, first) == f"link: expected a block above {height}, got {height}"
     assert refusal(second, first).startswith("link: expected a block above")
-    genesis_block = story().builder.genesis_block
-    votes = vouch(story().builder, genesis_block, GOVERNORS[:3])
+    genesis_block = scenario().builder.genesis_block
+    votes = vouch(scenario().builder, genesis_block, GOVERNORS[:3])
     assert (
-        refusal(make_link(story().builder, genesis_block, votes)) == "link: expected a block above 0, got 0"
+        refusal(make_link(scenario().builder, genesis_block, votes))
+        == "link: expected a block above 0, got 0"
     )
 
 
@@ -87,7 +96,7 @@ def with_votes(votes: Sequence[Statement]) -> CheckpointLink:
 def test_every_vote_must_count() -> None:
     first, second, *_ = links()
     one, two, three = first.votes
-    height, builder = first.sealed.height, story().builder
+    height, builder = first.sealed.height, scenario().builder
     assert refusal(with_votes((one, two))) == (
         f"votes for block {height}: expected 3 of the administrators known so far, got 2"
     )
@@ -119,7 +128,7 @@ def test_a_vote_is_a_checkpoint_and_nothing_else() -> None:
     """A statement of another kind may have a payload of the same bytes."""
     first = links()[0]
     payload = Checkpoint(height=first.sealed.height, block_hash=first.sealed.hash)
-    other = story().builder.statement(GOVERNORS[1], payload, kind=Kind.CANCEL, sequence=0)
+    other = scenario().builder.statement(GOVERNORS[1], payload, kind=Kind.CANCEL, sequence=0)
     votes = [other if vote.author == other.author else vote for vote in first.votes]
     assert refusal(with_votes(votes)).endswith("expected a checkpoint of it, got another statement")
 
@@ -148,7 +157,7 @@ def test_other_bytes_are_no_link() -> None:
 
 
 def test_a_changed_quorum_counts_after_the_link_that_shows_it() -> None:
-    changed = fewer_story()
+    changed = chain_with_fewer_administrators()
     genesis, (first, last) = changed.builder.genesis, changed.links
     assert check_links(genesis, (first, last)) == publics(*GOVERNORS[:3])
     with pytest.raises(ProofError, match="expected 3 of the administrators known so far, got 2"):
@@ -163,11 +172,11 @@ def test_a_changed_quorum_counts_after_the_link_that_shows_it() -> None:
 
 
 def seen(number: int) -> SeenLink:
-    return SeenLink.of(story().builder.genesis, links()[number])
+    return SeenLink.of(scenario().builder.genesis, links()[number])
 
 
 def test_the_newest_link_is_remembered() -> None:
-    genesis = story().builder.genesis
+    genesis = scenario().builder.genesis
     assert seen(1).accept(genesis, links()) == seen(4)
     assert seen(4).accept(genesis, links()[:2]) == seen(4)
     assert seen(4).accept(genesis, ()) == seen(4)
@@ -176,7 +185,7 @@ def test_the_newest_link_is_remembered() -> None:
 
 def test_another_block_at_the_height_of_the_remembered_link_is_a_contradiction() -> None:
     """A quorum that vouches for two chains cannot show the second one to whoever saw the first."""
-    builder = ChainBuilder(story().builder.genesis)
+    builder = ChainBuilder(scenario().builder.genesis)
     for number in range(seen(0).height):
         builder.mine([builder.batch(name=f"forged {number}")])
     lie = make_link(builder, builder.tip, vouch(builder, builder.tip, GOVERNORS[:3]))
@@ -186,7 +195,7 @@ def test_another_block_at_the_height_of_the_remembered_link_is_a_contradiction()
 
 
 def test_retired_administrators_convince_nobody_who_saw_their_successors() -> None:
-    builder = ChainBuilder(story().builder.genesis)
+    builder = ChainBuilder(scenario().builder.genesis)
     while builder.height <= seen(4).height:
         builder.mine([builder.batch(name=f"forged {builder.height}")])
     lie = make_link(builder, builder.tip, vouch(builder, builder.tip, GOVERNORS[:3]))
@@ -196,7 +205,7 @@ def test_retired_administrators_convince_nobody_who_saw_their_successors() -> No
 
 
 def test_a_link_without_the_remembered_quorum_is_passed_over() -> None:
-    raised = raised_story()
+    raised = chain_with_raised_quorum()
     genesis, (first, second, last) = raised.builder.genesis, raised.links
     remembered = replace(SeenLink.of(genesis, first), quorum=3)
     with pytest.raises(MissingLinks):

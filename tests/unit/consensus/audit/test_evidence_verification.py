@@ -145,10 +145,10 @@ def refusal_of_anchor(good: Evidence, header: Header) -> str:
 
 
 def test_ancestors_bound_the_time_from_below() -> None:
-    story = read_provenance(evidence())
+    provenance = read_provenance(evidence())
     times = [header.time_ms for header in evidence().ancestors]
     assert all(left.hash == right.previous for left, right in pairwise(evidence().ancestors))
-    assert story.not_before_ms == sorted(times)[len(times) // 2]
+    assert provenance.not_before_ms == sorted(times)[len(times) // 2]
 
 
 def test_golden_proof_file() -> None:
@@ -164,7 +164,7 @@ def test_golden_proof_file() -> None:
         ),
     )
     assert [layer.status.value for layer in verdict.layers] == ["passed"] * len(LAYERS)
-    story = read_provenance(decoded)
-    assert story.height == vector["height"]
-    assert story.confirmations == vector["confirmations"]
-    assert story.batch.hex() == vector["batch"]
+    provenance = read_provenance(decoded)
+    assert provenance.height == vector["height"]
+    assert provenance.confirmations == vector["confirmations"]
+    assert provenance.batch.hex() == vector["batch"]

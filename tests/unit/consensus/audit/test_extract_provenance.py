@@ -1,4 +1,4 @@
-"""What verified evidence tells about an image: every word of the story against the statements that were mined."""
+"""The provenance that is read from verified evidence, compared with the statements that were mined."""
 
 from dataclasses import replace
 from functools import cache
@@ -61,14 +61,14 @@ def eventful() -> Registered:
 
 
 @cache
-def story() -> Provenance:
+def provenance() -> Provenance:
     return read_provenance(evidence_of(eventful()))
 
 
-def test_story_names_place_and_people() -> None:
+def test_provenance_names_the_block_and_the_keys() -> None:
     registered = eventful()
     block = registered.builder.blocks[registered.builder.tree.active[2].hash]
-    told = story()
+    told = provenance()
     assert told.network_name == registered.builder.genesis.name
     assert told.network_id == registered.chain.network_id
     assert told.record.pixel_hash == pixels_of(registered)
@@ -84,8 +84,8 @@ def test_story_names_place_and_people() -> None:
     assert told.checkpoint_height == 2
 
 
-def test_story_lists_the_stages_that_lead_to_the_image() -> None:
-    told, stages = story(), eventful().stages
+def test_provenance_lists_the_stages_that_lead_to_the_image() -> None:
+    told, stages = provenance(), eventful().stages
     by_type = {kind: statement.id for kind, statement in stages.items()}
     assert {fact.id for fact in told.stages} == set(by_type.values())
     assert all(fact.author == SUBMITTER.public for fact in told.stages)
@@ -131,7 +131,7 @@ def test_what_stands_twice_in_evidence_is_told_once() -> None:
     evidence = evidence_of(eventful())
     twice = replace(evidence, statements=evidence.statements * 2)
     assert verify_evidence(twice, network_id=eventful().chain.network_id).is_verified
-    assert read_provenance(twice) == story()
+    assert read_provenance(twice) == provenance()
 
 
 def test_withdrawn_stages_are_told_with_the_reason() -> None:
@@ -152,11 +152,11 @@ def test_withdrawn_stages_are_told_with_the_reason() -> None:
     }
     assert set(told.retracted_stage_types) == {StageType.TRAINING, StageType.DATASET, StageType.PRIVACY}
     assert (told.retracted_height, told.record_retractions) == (0, ())
-    assert story().retracted_stage_types == ()
+    assert provenance().retracted_stage_types == ()
 
 
-def test_story_tells_what_happened_since() -> None:
-    told = story()
+def test_provenance_includes_later_statements() -> None:
+    told = provenance()
     assert told.record_retractions == ((SUBMITTER.public, "resembles a person"),)
     assert (told.attestations, told.attested_by_own_author) == ((PRODUCER.public,), False)
     assert told.retracted_height == 0
@@ -200,7 +200,7 @@ def test_batch_that_names_no_stage() -> None:
     assert told.confirmations == 1
 
 
-def test_evidence_about_no_batch_has_no_story() -> None:
+def test_evidence_about_no_batch_has_no_provenance() -> None:
     evidence = evidence_of(eventful())
     stage = next(iter(eventful().stages.values()))
     assert isinstance(stage.decode_payload(), Stage)

@@ -276,13 +276,13 @@ def test_a_copy_of_a_partly_generated_image_is_told_so(may_be_source: bool, end:
 def test_only_the_first_author_of_a_file_can_have_it_erased() -> None:
     primary = judge(claims(plain()), SUBJECT, NETWORK).primary
     assert primary is not None
-    story = primary.story
-    assert story is not None
-    assert (story.publication, common_result([primary])) == (Publication.PUBLISHED, Result.VERIFIED)
-    own = replace(story, erasure_requests=(SUBMITTER.public,))
-    copied = replace(story, author=COPYIST.public, erasure_requests=(COPYIST.public,))
-    assert erased_by(story, [story, None, own]) == SUBMITTER.public
-    assert erased_by(copied, [story, copied]) is None
+    provenance = primary.story
+    assert provenance is not None
+    assert (provenance.publication, common_result([primary])) == (Publication.PUBLISHED, Result.VERIFIED)
+    own = replace(provenance, erasure_requests=(SUBMITTER.public,))
+    copied = replace(provenance, author=COPYIST.public, erasure_requests=(COPYIST.public,))
+    assert erased_by(provenance, [provenance, None, own]) == SUBMITTER.public
+    assert erased_by(copied, [provenance, copied]) is None
 
 
 def test_an_altered_copy_is_told_from_the_image_that_it_looks_like() -> None:

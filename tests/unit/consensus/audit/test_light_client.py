@@ -22,7 +22,7 @@ from support.light import (
     NEWCOMER,
     ROTATED,
     active_blocks,
-    authority_story,
+    authority_chain,
     prove_header,
     proven,
     trusted_start,
@@ -55,45 +55,45 @@ def line(builder: ChainBuilder, count: int) -> LightClient:
 
 
 @cache
-def story() -> ChainBuilder:
-    return authority_story()
+def scenario() -> ChainBuilder:
+    return authority_chain()
 
 
 def test_follows_grants_revocations_and_rotations_from_the_genesis() -> None:
-    client = LightClient.from_genesis(story().genesis)
-    blocks = active_blocks(story())
-    feed(client, proven(story(), blocks))
-    assert client.tip.hash == story().tip.hash
-    assert client.tip.chainwork == story().tree.tip.chainwork
+    client = LightClient.from_genesis(scenario().genesis)
+    blocks = active_blocks(scenario())
+    feed(client, proven(scenario(), blocks))
+    assert client.tip.hash == scenario().tip.hash
+    assert client.tip.chainwork == scenario().tree.tip.chainwork
     assert [client.at(block.header.height).hash for block in blocks] == [block.hash for block in blocks]  # type: ignore[union-attr]
     assert client.check_on_chain(blocks[4].header) == len(blocks) - 4
 
 
 def test_a_role_proof_is_given_once_for_a_sub_root_of_roles() -> None:
-    client = LightClient.from_genesis(story().genesis)
+    client = LightClient.from_genesis(scenario().genesis)
     needed = 0
-    for item in proven(story(), active_blocks(story())):
+    for item in proven(scenario(), active_blocks(scenario())):
         try:
             client.accept(replace(item, role=None), now_ms=NOW_MS)
         except ProofError:
             needed += 1
             client.accept(item, now_ms=NOW_MS)
-    assert client.tip.hash == story().tip.hash
+    assert client.tip.hash == scenario().tip.hash
     changes_of_roles, new_keys = 3, 2
     assert needed == 1 + changes_of_roles + new_keys - 1
 
 
 def test_a_proof_of_another_sub_root_of_roles_is_not_enough() -> None:
     """A key that was proven before it was revoked is not good any more."""
-    client = LightClient.from_genesis(story().genesis)
-    blocks = active_blocks(story())
-    feed(client, proven(story(), blocks[:8]))
+    client = LightClient.from_genesis(scenario().genesis)
+    blocks = active_blocks(scenario())
+    feed(client, proven(scenario(), blocks[:8]))
     assert blocks[6].header.producer == NEWCOMER.public
-    revoked = strangers_line(story(), blocks[7], 1, key=NEWCOMER)[0]
-    true_state = story().state(blocks[7])
+    revoked = strangers_line(scenario(), blocks[7], 1, key=NEWCOMER)[0]
+    true_state = scenario().state(blocks[7])
     assert refusal(client, prove_header(revoked, true_state)) == "unauthorized-producer"
     assert refusal(client, replace(prove_header(revoked, true_state), role=None)) == "bad-proof"
-    older = proven(story(), blocks[6:7])[0]
+    older = proven(scenario(), blocks[6:7])[0]
     assert refusal(client, replace(older, sealed=revoked.sealed)) == "bad-proof"
     mixed = ProvenHeader(
         sealed=revoked.sealed, sub_roots=prove_header(revoked, true_state).sub_roots, role=older.role
@@ -218,17 +218,19 @@ def test_every_rule_of_headers_is_checked() -> None:
 
 @pytest.mark.parametrize("height", [1, 2, 5, 11, 12, 20])
 def test_starts_with_a_trusted_block_as_with_the_genesis(height: int) -> None:
-    blocks = active_blocks(story())
+    blocks = active_blocks(scenario())
     block = blocks[height - 1]
-    start = trusted_start(story(), block)
-    client = LightClient.from_trusted(story().genesis, start, block.hash)
+    start = trusted_start(scenario(), block)
+    client = LightClient.from_trusted(scenario().genesis, start, block.hash)
     assert client.base is client.tip
-    feed(client, proven(story(), blocks[height:]))
-    assert client.tip.hash == story().tip.hash
+    feed(client, proven(scenario(), blocks[height:]))
+    assert client.tip.hash == scenario().tip.hash
     assert client.at(height - 1) is None
     with pytest.raises(Temporary, match="missing-parent"):
         client.accept(
-            prove_header(strangers_line(story(), story().genesis_block, 2)[1], story().state(blocks[0])),
+            prove_header(
+                strangers_line(scenario(), scenario().genesis_block, 2)[1], scenario().state(blocks[0])
+            ),
             now_ms=NOW_MS,
         )
 
@@ -260,8 +262,8 @@ def test_targets_follow_from_block_1_after_a_trusted_block_too() -> None:
 
 def wrong_starts() -> list[tuple[TrustedStart, str]]:
     """Return starts at block 12 that do not follow from its hash, with what is said of them."""
-    blocks = active_blocks(story())
-    good = trusted_start(story(), blocks[11])
+    blocks = active_blocks(scenario())
+    good = trusted_start(scenario(), blocks[11])
     return [
         (replace(good, sealed=blocks[12].sealed), "trusted block"),
         (replace(good, sealed=replace(good.sealed, seal=bytes(64))), "bad-seal"),
@@ -277,36 +279,36 @@ def wrong_starts() -> list[tuple[TrustedStart, str]]:
 @pytest.mark.parametrize("number", range(8))
 def test_a_start_that_does_not_follow_from_the_trusted_hash_is_refused(number: int) -> None:
     start, message = wrong_starts()[number]
-    trusted = active_blocks(story())[11].hash
+    trusted = active_blocks(scenario())[11].hash
     with pytest.raises((ProofError, RuleViolation), match=message):
-        LightClient.from_trusted(story().genesis, start, trusted)
+        LightClient.from_trusted(scenario().genesis, start, trusted)
 
 
 def test_a_start_at_block_1_names_itself_as_block_1_and_none_is_at_block_0() -> None:
-    blocks = active_blocks(story())
-    start = trusted_start(story(), blocks[0])
+    blocks = active_blocks(scenario())
+    start = trusted_start(scenario(), blocks[0])
     with pytest.raises(ProofError, match="block 1"):
-        LightClient.from_trusted(story().genesis, replace(start, first=blocks[1].header), blocks[0].hash)
-    genesis = story().genesis_block
+        LightClient.from_trusted(scenario().genesis, replace(start, first=blocks[1].header), blocks[0].hash)
+    genesis = scenario().genesis_block
     with pytest.raises(ProofError, match="trusted block"):
-        LightClient.from_trusted(story().genesis, replace(start, sealed=genesis.sealed), genesis.hash)
+        LightClient.from_trusted(scenario().genesis, replace(start, sealed=genesis.sealed), genesis.hash)
 
 
 # What the chain is good for.
 
 
 def test_roles_and_old_headers_count_under_headers_of_the_best_chain_only() -> None:
-    client = LightClient.from_genesis(story().genesis)
-    blocks = active_blocks(story())
-    feed(client, proven(story(), blocks))
+    client = LightClient.from_genesis(scenario().genesis)
+    blocks = active_blocks(scenario())
+    feed(client, proven(scenario(), blocks))
     tip = blocks[-1]
-    roles = RoleProof.make(story().state(tip), tip.sealed, Role.PRODUCER, ROTATED.public)
+    roles = RoleProof.make(scenario().state(tip), tip.sealed, Role.PRODUCER, ROTATED.public)
     assert client.check_role(roles).is_open
-    old = HeaderProof.make(story().state(tip), tip.sealed, blocks[3].header)
+    old = HeaderProof.make(scenario().state(tip), tip.sealed, blocks[3].header)
     client.check_ancestor(old)
-    stranger = strangers_line(story(), tip, 1)[0]
+    stranger = strangers_line(scenario(), tip, 1)[0]
     lie = RoleProof.make(
-        forged_state(story(), tip, STRANGER), stranger.sealed, Role.PRODUCER, STRANGER.public
+        forged_state(scenario(), tip, STRANGER), stranger.sealed, Role.PRODUCER, STRANGER.public
     )
     assert lie.check().is_open
     with pytest.raises(ProofError, match="one of the headers, which end at block"):
@@ -316,7 +318,7 @@ def test_roles_and_old_headers_count_under_headers_of_the_best_chain_only() -> N
 
 
 def test_a_proven_header_has_one_encoding() -> None:
-    item = proven(story(), active_blocks(story())[:1])[0]
+    item = proven(scenario(), active_blocks(scenario())[:1])[0]
     for one in (item, replace(item, role=None)):
         assert ProvenHeader.decode(one.encode()) == one
     assert len(replace(item, role=None).encode()) == 224 + 192 + 6

@@ -486,8 +486,8 @@ def test_what_the_state_counts_of_an_image_is_told() -> None:
     assert counted_verdict(evidence).failure is None
     assert evidence.counts is not None
     assert evidence.counts.withdrawn.value == (2).to_bytes(4, "big")
-    story = read_provenance(evidence)
-    assert (len(story.record_retractions), story.attested_keys) == (2, 1)
+    provenance = read_provenance(evidence)
+    assert (len(provenance.record_retractions), provenance.attested_keys) == (2, 1)
 
 
 def test_no_withdrawal_of_the_image_can_be_left_out() -> None:

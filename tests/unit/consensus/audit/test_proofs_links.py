@@ -132,9 +132,9 @@ def test_only_who_may_withdraw_is_quoted_on_a_signature() -> None:
 
 
 def test_a_batch_that_was_withdrawn_later_is_withdrawn_above_the_tip() -> None:
-    story = read_provenance(said(ADMIN, retraction(None)))
-    assert story.retracted_height == story.tip_height + 1
-    assert story.batch_retractions == ((ADMIN.public, "a test"),)
+    provenance = read_provenance(said(ADMIN, retraction(None)))
+    assert provenance.retracted_height == provenance.tip_height + 1
+    assert provenance.batch_retractions == ((ADMIN.public, "a test"),)
     assert read_provenance(good()).retracted_height == 0
 
 

@@ -28,7 +28,7 @@ from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
 from facechain.node.index.block_store import apply_delta
 from facechain.node.proofs.evidence_collector import build_evidence
 from support.chain import PRODUCER, STRANGER, ChainBuilder, make_genesis, seed, solve
-from support.light import NEWCOMER, active_blocks, authority_story, proven
+from support.light import NEWCOMER, active_blocks, authority_chain, proven
 from support.registry import follow, make_image_batch, make_png, open_chain, register
 from support.strangers import forged_state, strangers_line
 
@@ -36,13 +36,13 @@ NOW_MS = 10**14
 
 
 @cache
-def story() -> ChainBuilder:
-    return authority_story()
+def scenario() -> ChainBuilder:
+    return authority_chain()
 
 
 @cache
 def client() -> LightClient:
-    return chain_of(story())
+    return chain_of(scenario())
 
 
 def chain_of(builder: ChainBuilder) -> LightClient:
@@ -54,20 +54,20 @@ def chain_of(builder: ChainBuilder) -> LightClient:
 
 
 def role_file(height: int | None = None, key: bytes = NEWCOMER.public) -> RoleFile:
-    block = story().tip if height is None else story().blocks[story().tree.active[height].hash]
-    proof = RoleProof.make(story().state(block), block.sealed, Role.PRODUCER, key)
-    return RoleFile(genesis=story().genesis.encode(), proof=proof)
+    block = scenario().tip if height is None else scenario().blocks[scenario().tree.active[height].hash]
+    proof = RoleProof.make(scenario().state(block), block.sealed, Role.PRODUCER, key)
+    return RoleFile(genesis=scenario().genesis.encode(), proof=proof)
 
 
 def test_a_role_file_is_checked_alone_and_against_headers() -> None:
     file = RoleFile.decode(role_file().encode())
     alone = verify_role_file(file)
     assert alone.confirmations is None
-    assert alone.network_id == story().network_id
+    assert alone.network_id == scenario().network_id
     assert len(alone.entry.intervals) == 1
-    checked = verify_role_file(file, network_id=story().network_id, headers=client())
+    checked = verify_role_file(file, network_id=scenario().network_id, headers=client())
     assert checked == replace(alone, confirmations=1)
-    assert verify_role_file(role_file(5), headers=client()).confirmations == story().height - 4
+    assert verify_role_file(role_file(5), headers=client()).confirmations == scenario().height - 4
     with pytest.raises(ProofError, match="network: expected"):
         verify_role_file(file, network_id=seed("another network"))
 
@@ -82,10 +82,10 @@ def test_a_role_of_the_genesis_needs_no_seal() -> None:
 
 def test_a_forged_role_passes_alone_but_not_against_headers() -> None:
     """What one header shows is work and a seal: whoever has a machine has that."""
-    line = strangers_line(story(), story().tip, 1)
-    state = forged_state(story(), story().tip, STRANGER)
+    line = strangers_line(scenario(), scenario().tip, 1)
+    state = forged_state(scenario(), scenario().tip, STRANGER)
     proof = RoleProof.make(state, line[0].sealed, Role.PRODUCER, STRANGER.public)
-    forged = RoleFile(genesis=story().genesis.encode(), proof=proof)
+    forged = RoleFile(genesis=scenario().genesis.encode(), proof=proof)
     assert verify_role_file(forged).entry.is_open
     with pytest.raises(ProofError, match="one of the headers, which end at block"):
         verify_role_file(forged, headers=client())
@@ -100,11 +100,11 @@ def test_seal_and_work_of_a_role_file_are_checked() -> None:
     lazy = anchor.header
     while int.from_bytes(lazy.hash) >> 255 == 0:
         lazy = lazy.with_nonce(lazy.nonce + 1)
-    other_seal = seal_header(STRANGER, story().network_id, anchor.header).seal
+    other_seal = seal_header(STRANGER, scenario().network_id, anchor.header).seal
     easy = solve(replace(anchor.header, bits=0x2100FFFF))
     for changed, message in (
-        (seal_header(NEWCOMER, story().network_id, replace(lazy, producer=NEWCOMER.public)), "work"),
-        (seal_header(NEWCOMER, story().network_id, replace(easy, producer=NEWCOMER.public)), "bits"),
+        (seal_header(NEWCOMER, scenario().network_id, replace(lazy, producer=NEWCOMER.public)), "work"),
+        (seal_header(NEWCOMER, scenario().network_id, replace(easy, producer=NEWCOMER.public)), "bits"),
         (replace(anchor, seal=other_seal), "seal of block"),
     ):
         with pytest.raises(ProofError, match=message):
@@ -126,19 +126,19 @@ def test_other_bytes_are_no_role_file() -> None:
 
 
 def test_a_headers_file_holds_a_chain() -> None:
-    items = proven(story(), active_blocks(story()))
-    data = encode_headers_file(story().genesis, items)
+    items = proven(scenario(), active_blocks(scenario()))
+    data = encode_headers_file(scenario().genesis, items)
     genesis, read = decode_headers_file(data)
-    assert genesis == story().genesis
+    assert genesis == scenario().genesis
     assert list(read) == items
-    empty = decode_headers_file(encode_headers_file(story().genesis, ()))[1]
+    empty = decode_headers_file(encode_headers_file(scenario().genesis, ()))[1]
     assert list(empty) == []
 
 
 @pytest.mark.slow
 def test_a_cut_or_changed_headers_file_is_noticed() -> None:
-    items = proven(story(), active_blocks(story())[:2])
-    data = encode_headers_file(story().genesis, items)
+    items = proven(scenario(), active_blocks(scenario())[:2])
+    data = encode_headers_file(scenario().genesis, items)
     frames = encode_frames(items)
     whole = {len(data) - len(frames), len(data) - len(encode_frames(items[1:])), len(data)}
     for end in {*range(0, len(data), 7)} - whole:
@@ -150,7 +150,7 @@ def test_a_cut_or_changed_headers_file_is_noticed() -> None:
     for position in range(len(data) - len(frames), len(data), 3):
         changed = bytearray(data)
         changed[position] ^= 0x10
-        light = LightClient.from_genesis(story().genesis)
+        light = LightClient.from_genesis(scenario().genesis)
         with pytest.raises(ConsensusError):
             for item in decode_headers_file(bytes(changed))[1]:
                 light.accept(item, now_ms=NOW_MS)

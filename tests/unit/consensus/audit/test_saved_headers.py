@@ -11,19 +11,19 @@ from facechain.consensus.audit.light_client import LightClient
 from facechain.consensus.audit.saved_headers import SavedHeaders
 from facechain.consensus.base.errors import ConsensusError, DecodeError, ProofError
 from support.chain import ChainBuilder, make_genesis
-from support.light import active_blocks, authority_story, proven, trusted_start
+from support.light import active_blocks, authority_chain, proven, trusted_start
 
 NOW_MS = 10**14
 
 
 @cache
-def story() -> ChainBuilder:
-    return authority_story()
+def scenario() -> ChainBuilder:
+    return authority_chain()
 
 
 def client(count: int | None = None) -> LightClient:
-    light = LightClient.from_genesis(story().genesis)
-    for item in proven(story(), active_blocks(story())[:count]):
+    light = LightClient.from_genesis(scenario().genesis)
+    for item in proven(scenario(), active_blocks(scenario())[:count]):
         light.accept(item, now_ms=NOW_MS)
     return light
 
@@ -32,22 +32,22 @@ def client(count: int | None = None) -> LightClient:
 @pytest.mark.parametrize("kept", [1, 4, 100])
 def test_a_client_goes_on_where_it_was(count: int, kept: int) -> None:
     data = client(count).keep(kept).encode()
-    resumed = LightClient.from_kept(story().genesis, SavedHeaders.decode(data))
+    resumed = LightClient.from_kept(scenario().genesis, SavedHeaders.decode(data))
     assert resumed.tip.hash == client(count).tip.hash
     assert resumed.tip.chainwork == client(count).tip.chainwork
-    for item in proven(story(), active_blocks(story())[count:]):
+    for item in proven(scenario(), active_blocks(scenario())[count:]):
         resumed.accept(item, now_ms=NOW_MS)
-    assert resumed.tip.hash == story().tip.hash
-    assert resumed.check_on_chain(active_blocks(story())[count].header) == story().height - count
+    assert resumed.tip.hash == scenario().tip.hash
+    assert resumed.check_on_chain(active_blocks(scenario())[count].header) == scenario().height - count
     # What was kept of that client is kept of this one too.
-    again = LightClient.from_kept(story().genesis, resumed.keep(2))
+    again = LightClient.from_kept(scenario().genesis, resumed.keep(2))
     assert (again.tip.hash, again.tip.chainwork) == (resumed.tip.hash, resumed.tip.chainwork)
 
 
 def test_roles_are_learnt_again_from_headers_that_are_known() -> None:
     """A node proves a role once, where it is needed first: that may be below what was kept."""
-    items = proven(story(), active_blocks(story()))
-    resumed = LightClient.from_kept(story().genesis, client(20).keep(5))
+    items = proven(scenario(), active_blocks(scenario()))
+    resumed = LightClient.from_kept(scenario().genesis, client(20).keep(5))
     with pytest.raises(ProofError, match="expected a proof"):
         resumed.accept(replace(items[20], role=None), now_ms=NOW_MS)
     known = resumed.accept(replace(items[19], role=None), now_ms=NOW_MS)
@@ -56,13 +56,13 @@ def test_roles_are_learnt_again_from_headers_that_are_known() -> None:
 
 
 def test_a_client_that_began_with_a_trusted_block_goes_on_as_well() -> None:
-    block = active_blocks(story())[14]
-    start = trusted_start(story(), block)
-    light = LightClient.from_trusted(story().genesis, start, block.hash)
-    resumed = LightClient.from_kept(story().genesis, light.keep(5))
-    for item in proven(story(), active_blocks(story())[15:]):
+    block = active_blocks(scenario())[14]
+    start = trusted_start(scenario(), block)
+    light = LightClient.from_trusted(scenario().genesis, start, block.hash)
+    resumed = LightClient.from_kept(scenario().genesis, light.keep(5))
+    for item in proven(scenario(), active_blocks(scenario())[15:]):
         resumed.accept(item, now_ms=NOW_MS)
-    assert resumed.tip.hash == story().tip.hash
+    assert resumed.tip.hash == scenario().tip.hash
 
 
 def test_headers_of_another_network_and_too_few_are_refused() -> None:
@@ -70,7 +70,7 @@ def test_headers_of_another_network_and_too_few_are_refused() -> None:
     with pytest.raises(ProofError, match="network"):
         LightClient.from_kept(make_genesis(name="another"), kept)
     with pytest.raises(ProofError, match="kept headers: expected more than 10, got 10"):
-        LightClient.from_kept(story().genesis, replace(kept, headers=kept.headers[:10]))
+        LightClient.from_kept(scenario().genesis, replace(kept, headers=kept.headers[:10]))
 
 
 def test_damage_of_the_file_is_noticed() -> None:

@@ -27,7 +27,7 @@ GRANTED, REVOKED, TIP = 3, 6, 20
 
 
 @cache
-def story() -> ChainBuilder:
+def scenario() -> ChainBuilder:
     """A network in which one producer comes and goes."""
     chain = ChainBuilder(make_genesis(administrators=(ADMIN, SECOND), quorum=2))
     for height in range(1, TIP + 1):
@@ -41,18 +41,18 @@ def story() -> ChainBuilder:
 
 
 def anchor(height: int) -> SealedHeader:
-    return story().blocks[story().tree.active[height].hash].sealed
+    return scenario().blocks[scenario().tree.active[height].hash].sealed
 
 
 def role_proof(key: bytes, *, height: int = TIP, role: Role = Role.PRODUCER) -> RoleProof:
-    block = story().blocks[story().tree.active[height].hash]
-    return RoleProof.make(story().state(block), block.sealed, role, key)
+    block = scenario().blocks[scenario().tree.active[height].hash]
+    return RoleProof.make(scenario().state(block), block.sealed, role, key)
 
 
 def header_proof(height: int, *, below: int = TIP) -> HeaderProof:
-    block = story().blocks[story().tree.active[below].hash]
-    old = story().blocks[story().tree.active[height].hash].header
-    return HeaderProof.make(story().state(block), block.sealed, old)
+    block = scenario().blocks[scenario().tree.active[below].hash]
+    old = scenario().blocks[scenario().tree.active[height].hash].header
+    return HeaderProof.make(scenario().state(block), block.sealed, old)
 
 
 def test_one_header_tells_who_was_a_producer_at_every_height_before() -> None:

@@ -9,7 +9,7 @@ from facechain.consensus.enums_and_permissions import Role
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.store.memory import MemoryStore
 from support.chain import ADMIN, PRODUCER, ChainBuilder, keys, make_genesis
-from support.light import active_blocks, authority_story
+from support.light import active_blocks, authority_chain
 from support.statements import grant, rotation
 from support.strangers import strangers_line
 
@@ -26,7 +26,7 @@ def open_chain(builder: ChainBuilder) -> ActiveChain:
 
 def test_a_branch_is_judged_by_the_roles_at_its_fork() -> None:
     """Every key, on every block of a chain with grants, revocations and rotations: as the fork's own state says."""
-    builder = authority_story()
+    builder = authority_chain()
     chain = open_chain(builder)
     sealers = {block.header.producer for block in active_blocks(builder)}
     told = 0

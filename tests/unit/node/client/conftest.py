@@ -31,7 +31,7 @@ async def serve() -> AsyncIterator[Serve]:
 
 
 @pytest.fixture
-def keeper(tmp_path: Path) -> Iterator[ApiThread]:
+def image_node(tmp_path: Path) -> Iterator[ApiThread]:
     with ApiThread(make_genesis(heartbeat_ms=0, time_ms=PAST_MS), objects=tmp_path / "objects") as thread:
         thread.node.blocks_after_submit = 1
         yield thread

@@ -21,12 +21,12 @@ def client_of(node: ApiThread, **more: object) -> AsyncNodeClient:
 
 
 async def test_images_from_memory_and_files_are_registered_and_traced(
-    keeper: ApiThread, tmp_path: Path
+    image_node: ApiThread, tmp_path: Path
 ) -> None:
     file = tmp_path / "face.png"
     file.write_bytes(PICTURES[1].data)
     seen: list[tuple[str, int, int]] = []
-    async with client_of(keeper) as node:
+    async with client_of(image_node) as node:
         assert await node.look_up(file) == ()
         receipt = await node.submit(
             [PICTURES[0].data, file],
@@ -47,27 +47,27 @@ async def test_images_from_memory_and_files_are_registered_and_traced(
         assert (await node.audit(PICTURES[2].data)).result == "not-found"
 
 
-async def test_the_same_images_again_are_the_same_registration(keeper: ApiThread) -> None:
+async def test_the_same_images_again_are_the_same_registration(image_node: ApiThread) -> None:
     images = [picture.data for picture in PICTURES]
-    async with client_of(keeper) as node:
+    async with client_of(image_node) as node:
         first = await node.submit(images, key=SUBMITTER)
-    async with client_of(keeper) as node:
+    async with client_of(image_node) as node:
         again = await node.submit(images, key=SUBMITTER)
     assert again.is_resubmission
     assert [part.id for part in again.parts] == [part.id for part in first.parts]
 
 
-async def test_a_receipt_is_followed(keeper: ApiThread) -> None:
-    async with client_of(keeper) as node:
+async def test_a_receipt_is_followed(image_node: ApiThread) -> None:
+    async with client_of(image_node) as node:
         receipt = await node.submit([PICTURES[0].data], key=SUBMITTER)
         with pytest.raises(CheckFailedError, match="of 2 confirmations after"):
             await node.wait(receipt, confirmations=2, timeout_seconds=0)
-        await asyncio.to_thread(keeper.seal)
+        await asyncio.to_thread(image_node.seal)
         assert (await node.wait(receipt, confirmations=2)).level == "confirmed"
 
 
 async def test_a_cancelled_submission_can_be_made_again(
-    keeper: ApiThread, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    image_node: ApiThread, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     waits = asyncio.Event()
 
@@ -75,8 +75,8 @@ async def test_a_cancelled_submission_can_be_made_again(
         waits.set()
         await asyncio.Event().wait()
 
-    keeper.node.blocks_after_submit = 0
-    async with client_of(keeper, data_dir=tmp_path / "data") as node:
+    image_node.node.blocks_after_submit = 0
+    async with client_of(image_node, data_dir=tmp_path / "data") as node:
         with monkeypatch.context() as patch:
             patch.setattr(delivery, "pause", pause)
             task = asyncio.create_task(node.submit([PICTURES[0].data], key=SUBMITTER, wait=1))
@@ -86,33 +86,37 @@ async def test_a_cancelled_submission_can_be_made_again(
             task.cancel()
             with pytest.raises(asyncio.CancelledError):
                 await task
-        await asyncio.to_thread(keeper.seal)
+        await asyncio.to_thread(image_node.seal)
         receipt = await node.submit([PICTURES[0].data], key=SUBMITTER, wait=1)
     assert receipt.is_resubmission
     assert len(list((tmp_path / "data" / "outbox" / "groups").iterdir())) == 1
 
 
-async def test_a_data_directory_brings_its_token_and_its_network(keeper: ApiThread, tmp_path: Path) -> None:
-    (tmp_path / "api-token").write_text(keeper.token, "ascii")
-    write_document(tmp_path / "genesis.json", GenesisDocument.of(keeper.genesis))
-    async with AsyncNodeClient(keeper.url, data_dir=tmp_path) as node:
+async def test_a_data_directory_brings_its_token_and_its_network(
+    image_node: ApiThread, tmp_path: Path
+) -> None:
+    (tmp_path / "api-token").write_text(image_node.token, "ascii")
+    write_document(tmp_path / "genesis.json", GenesisDocument.of(image_node.genesis))
+    async with AsyncNodeClient(image_node.url, data_dir=tmp_path) as node:
         await node.submit([PICTURES[0].data], key=SUBMITTER)
         assert (await node.audit(PICTURES[0].data)).network_trusted
-    async with AsyncNodeClient(keeper.url, token=keeper.token, network=tmp_path / "genesis.json") as node:
+    async with AsyncNodeClient(
+        image_node.url, token=image_node.token, network=tmp_path / "genesis.json"
+    ) as node:
         assert (await node.audit(PICTURES[0].data)).network_trusted
         with pytest.raises(RefusedError, match="unauthorized-author"):
             await node.submit([PICTURES[1].data], key=STRANGER)
     other = make_genesis(name="home").network_id.hex()
-    async with AsyncNodeClient(keeper.url, token=keeper.token, network=other) as node:
+    async with AsyncNodeClient(image_node.url, token=image_node.token, network=other) as node:
         with pytest.raises(RefusedError, match="the network of this batch"):
             await node.submit([PICTURES[1].data], key=SUBMITTER)
 
 
-async def test_text_is_a_hash_and_bytes_are_an_image(keeper: ApiThread, tmp_path: Path) -> None:
+async def test_text_is_a_hash_and_bytes_are_an_image(image_node: ApiThread, tmp_path: Path) -> None:
     """Whoever sends a web service the name of a file, or the bytes of a hash, gets no answer about an image."""
     file = tmp_path / "face.png"
     file.write_bytes(PICTURES[0].data)
-    async with client_of(keeper) as node:
+    async with client_of(image_node) as node:
         await node.submit([PICTURES[0].data], key=SUBMITTER)
         for wrong in (str(file), "ab", PICTURES[0].pixel_hash, b"", Path(tmp_path / "none.txt")):
             with pytest.raises((UsageError, FileNotFoundError)):
@@ -129,9 +133,9 @@ async def test_text_is_a_hash_and_bytes_are_an_image(keeper: ApiThread, tmp_path
 
 
 async def test_evidence_that_is_none_is_an_error_of_the_library(
-    keeper: ApiThread, monkeypatch: pytest.MonkeyPatch
+    image_node: ApiThread, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async with client_of(keeper) as node:
+    async with client_of(image_node) as node:
         await node.submit([PICTURES[0].data], key=SUBMITTER)
 
         async def nonsense(_digest: bytes, _claim: int) -> bytes:

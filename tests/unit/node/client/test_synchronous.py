@@ -42,8 +42,8 @@ def test_a_blocking_method_looks_like_the_asynchronous_one_but_is_no_coroutine()
     assert not isinstance(Mock(spec=NodeClient).submit, AsyncMock)
 
 
-def test_a_script_registers_finds_and_traces(keeper: ApiThread) -> None:
-    with client_of(keeper) as node:
+def test_a_script_registers_finds_and_traces(image_node: ApiThread) -> None:
+    with client_of(image_node) as node:
         receipt = node.submit([PICTURE.data], key=SUBMITTER)
         assert node.wait(receipt).confirmations == 1
         assert node.audit(PICTURE.data).result == "verified"
@@ -54,17 +54,17 @@ def test_a_script_registers_finds_and_traces(keeper: ApiThread) -> None:
     assert client_threads() == 0
 
 
-def test_a_dry_run_describes_the_batch_without_registering_it(keeper: ApiThread) -> None:
-    with client_of(keeper) as node:
+def test_a_dry_run_describes_the_batch_without_registering_it(image_node: ApiThread) -> None:
+    with client_of(image_node) as node:
         plan = node.dry_run([PICTURE.data], unpublished=True, model="sdxl")
         assert (plan.images, plan.parts, plan.publication, plan.model) == (1, (1,), "unpublished", "sdxl")
-        assert plan.network_id == keeper.genesis.network_id
+        assert plan.network_id == image_node.genesis.network_id
         assert node.look_up(PICTURE.data) == ()
         receipt = node.submit([PICTURE.data], key=SUBMITTER, unpublished=True, model="sdxl")
         assert plan.stages == tuple(stage.label for stage in receipt.stages)
 
 
-def test_resuming_delivers_the_batches_that_no_node_received(keeper: ApiThread, tmp_path: Path) -> None:
+def test_resuming_delivers_the_batches_that_no_node_received(image_node: ApiThread, tmp_path: Path) -> None:
     data_dir = tmp_path / "data"
     with NodeClient(f"127.0.0.1:{free_ports(1)[0]}", data_dir=data_dir, patience_seconds=0) as node:
         for number in (1, 2):
@@ -72,7 +72,7 @@ def test_resuming_delivers_the_batches_that_no_node_received(keeper: ApiThread, 
                 node.submit([make_picture(number).data], key=SUBMITTER, upload=False, timeout_seconds=0)
         failed = node.resume(key=SUBMITTER, timeout_seconds=0)
         assert [(batch.receipt, type(batch.error)) for batch in failed] == [(None, UnreachableError)] * 2
-    with NodeClient(keeper.url, token=keeper.token, data_dir=data_dir) as node:
+    with NodeClient(image_node.url, token=image_node.token, data_dir=data_dir) as node:
         assert node.resume(key=STRANGER) == []
         resumed = node.resume(key=SUBMITTER, wait=1)
         assert [(batch.receipt and batch.receipt.images, batch.error) for batch in resumed] == [(1, None)] * 2
@@ -80,8 +80,8 @@ def test_resuming_delivers_the_batches_that_no_node_received(keeper: ApiThread, 
         assert node.resume(key=SUBMITTER) == []
 
 
-def test_events_are_followed_until_somebody_breaks_off(keeper: ApiThread) -> None:
-    with client_of(keeper) as node:
+def test_events_are_followed_until_somebody_breaks_off(image_node: ApiThread) -> None:
+    with client_of(image_node) as node:
         stream = node.events()
         assert next(stream).kind == "tip"
         receipt = node.submit([PICTURE.data], key=SUBMITTER)
@@ -94,18 +94,18 @@ def test_events_are_followed_until_somebody_breaks_off(keeper: ApiThread) -> Non
     late.close()  # type: ignore[attr-defined]
 
 
-async def test_it_works_where_an_event_loop_runs(keeper: ApiThread) -> None:
-    with client_of(keeper) as node:
+async def test_it_works_where_an_event_loop_runs(image_node: ApiThread) -> None:
+    with client_of(image_node) as node:
         assert node.status().height == 0
 
 
-def test_threads_share_it(keeper: ApiThread) -> None:
-    with client_of(keeper) as node, ThreadPoolExecutor(8) as pool:
+def test_threads_share_it(image_node: ApiThread) -> None:
+    with client_of(image_node) as node, ThreadPoolExecutor(8) as pool:
         assert {status.height for status in pool.map(lambda _: node.status(), range(32))} == {0}
 
 
-def test_a_notebook_opens_it_by_hand_and_may_forget_it(keeper: ApiThread) -> None:
-    node = client_of(keeper).open()
+def test_a_notebook_opens_it_by_hand_and_may_forget_it(image_node: ApiThread) -> None:
+    node = client_of(image_node).open()
     assert node.open().status().height == 0
     node.close()
     node.close()
@@ -113,7 +113,7 @@ def test_a_notebook_opens_it_by_hand_and_may_forget_it(keeper: ApiThread) -> Non
         node.status()
     with node:
         assert node.status().height == 0
-    forgotten = client_of(keeper).open()
+    forgotten = client_of(image_node).open()
     assert client_threads() == 1
     del forgotten
     gc.collect()
@@ -132,8 +132,8 @@ def test_what_cannot_work_is_said() -> None:
         node.status()
 
 
-def test_a_callback_that_asks_its_own_client_is_told(keeper: ApiThread) -> None:
-    with client_of(keeper) as node:
+def test_a_callback_that_asks_its_own_client_is_told(image_node: ApiThread) -> None:
+    with client_of(image_node) as node:
 
         async def question(_api: NodeApi) -> int:
             return node.status().height
@@ -143,15 +143,17 @@ def test_a_callback_that_asks_its_own_client_is_told(keeper: ApiThread) -> None:
 
 
 def test_a_client_does_not_live_on_in_a_forked_process(
-    keeper: ApiThread, monkeypatch: pytest.MonkeyPatch
+    image_node: ApiThread, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with client_of(keeper) as node:
+    with client_of(image_node) as node:
         monkeypatch.setattr(os, "getpid", lambda: 1)
         with pytest.raises(RuntimeError, match="before this process forked"):
             node.status()
 
 
-def test_an_interrupt_cancels_what_is_waited_for(keeper: ApiThread, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_interrupt_cancels_what_is_waited_for(
+    image_node: ApiThread, monkeypatch: pytest.MonkeyPatch
+) -> None:
     cancelled = threading.Event()
 
     async def question(_api: NodeApi) -> None:
@@ -161,7 +163,7 @@ def test_an_interrupt_cancels_what_is_waited_for(keeper: ApiThread, monkeypatch:
         finally:
             cancelled.set()
 
-    with client_of(keeper) as node:
+    with client_of(image_node) as node:
         with pytest.raises(KeyboardInterrupt):
             node.ask(question)
         assert cancelled.wait(30)

@@ -61,7 +61,7 @@ class Reading:
 
         counting = asyncio.create_task(count())
         try:
-            return list(await self.hub._inbox.take(self.link, Statements(statements=encoded)))
+            return list(await self.hub._dispatcher.take(self.link, Statements(statements=encoded)))
         finally:
             counting.cancel()
 

@@ -28,7 +28,14 @@ from facechain.node.store.memory import MemoryStore
 from facechain.node.store.schema import Table
 from support.chain import ADMIN, PRODUCER, STRANGER, SUBMITTER, ChainBuilder, make_genesis, make_stage
 from support.light import active_blocks
-from support.links import GOVERNORS, Governed, fewer_story, governed_story, raised_story, vouch
+from support.links import (
+    GOVERNORS,
+    Governed,
+    chain_with_fewer_administrators,
+    chain_with_raised_quorum,
+    governed_chain,
+    vouch,
+)
 from support.registry import Registered, make_png, register
 from support.statements import grant
 
@@ -56,9 +63,9 @@ def test_a_registration_is_proven_under_the_block_that_administrators_vouched_fo
     assert [vote.author for vote in link.votes] == [ADMIN.public]
     assert evidence.later == ()
     assert evidence.encode()[9] == VERSION_WITHOUT_COUNTS
-    story = read_provenance(evidence)
-    assert story.confirmations == 1
-    assert story.model is not None
+    provenance = read_provenance(evidence)
+    assert provenance.confirmations == 1
+    assert provenance.model is not None
 
 
 def test_without_a_vote_that_covers_it_a_registration_is_proven_under_the_tip() -> None:
@@ -86,12 +93,12 @@ def test_what_was_withdrawn_since_is_told_on_signatures_alone() -> None:
     )
     evidence = prove(registered)
     assert len(evidence.later) == 3
-    story = read_provenance(evidence)
-    assert story.record_retractions == ((SUBMITTER.public, "one image"),)
-    assert story.batch_retractions == ((ADMIN.public, "the batch"),)
-    assert story.retracted_height == story.tip_height + 1
-    assert story.model is not None
-    assert story.model.retractions == ((ADMIN.public, "the model"),)
+    provenance = read_provenance(evidence)
+    assert provenance.record_retractions == ((SUBMITTER.public, "one image"),)
+    assert provenance.batch_retractions == ((ADMIN.public, "the batch"),)
+    assert provenance.retracted_height == provenance.tip_height + 1
+    assert provenance.model is not None
+    assert provenance.model.retractions == ((ADMIN.public, "the model"),)
 
 
 def test_an_administrator_that_came_after_the_link_is_not_quoted() -> None:
@@ -103,13 +110,13 @@ def test_an_administrator_that_came_after_the_link_is_not_quoted() -> None:
     assert prove(registered).later == ()
 
 
-def governed_chain() -> tuple[ChainBuilder, ActiveChain]:
-    story = governed_story()
-    return story.builder, chain_of(story)
+def stored_governed_chain() -> tuple[ChainBuilder, ActiveChain]:
+    governed = governed_chain()
+    return governed.builder, chain_of(governed)
 
 
 def test_as_few_links_as_lead_to_the_highest_block() -> None:
-    builder, chain = governed_chain()
+    builder, chain = stored_governed_chain()
     with chain.snapshot() as reader:
         found = LinkProver()._covering(reader, 1)
         assert found is not None
@@ -119,28 +126,30 @@ def test_as_few_links_as_lead_to_the_highest_block() -> None:
     assert [len(link.votes) for link in links] == [3, 3, 3]
 
 
-def chain_of(story: Governed) -> ActiveChain:
-    chain = ActiveChain.open(MemoryStore.open(), story.builder.genesis)
-    for block in active_blocks(story.builder):
+def chain_of(governed: Governed) -> ActiveChain:
+    chain = ActiveChain.open(MemoryStore.open(), governed.builder.genesis)
+    for block in active_blocks(governed.builder):
         chain.accept_block(block, now_ms=NOW_MS)
     return chain
 
 
-@pytest.mark.parametrize("make", [governed_story, fewer_story, raised_story])
+@pytest.mark.parametrize("make", [governed_chain, chain_with_fewer_administrators, chain_with_raised_quorum])
 def test_an_auditor_can_follow_the_links_from_any_earlier_checkpoint(make: Callable[[], Governed]) -> None:
-    story = make()
-    genesis = story.builder.genesis
-    with chain_of(story).snapshot() as reader:
+    governed = make()
+    genesis = governed.builder.genesis
+    with chain_of(governed).snapshot() as reader:
         found = LinkProver()._covering(reader, 1)
     assert found is not None
     check_links(genesis, found[1])
-    for link in story.links:
-        assert SeenLink.of(genesis, link).accept(genesis, found[1]) == SeenLink.of(genesis, story.links[-1])
+    for link in governed.links:
+        assert SeenLink.of(genesis, link).accept(genesis, found[1]) == SeenLink.of(
+            genesis, governed.links[-1]
+        )
 
 
 def test_the_links_are_completed_when_the_last_vote_comes() -> None:
-    story, prover = raised_story(), LinkProver()
-    genesis, (*blocks, last_vote) = story.builder.genesis, active_blocks(story.builder)
+    governed, prover = chain_with_raised_quorum(), LinkProver()
+    genesis, (*blocks, last_vote) = governed.builder.genesis, active_blocks(governed.builder)
     chain, counts = ActiveChain.open(MemoryStore.open(), genesis), []
     for added in (blocks, [last_vote]):
         for block in added:
@@ -153,17 +162,17 @@ def test_the_links_are_completed_when_the_last_vote_comes() -> None:
 
 
 def test_without_the_way_back_to_an_old_link_the_fewest_links_are_served() -> None:
-    story = raised_story()
-    chain, above = chain_of(story), story.builder.tree.active[story.links[0].sealed.height + 1]
+    governed = chain_with_raised_quorum()
+    chain, above = chain_of(governed), governed.builder.tree.active[governed.links[0].sealed.height + 1]
     chain.store.transact(lambda writer: writer.delete(Table.UNDO, above.hash))
     with chain.snapshot() as reader:
         found = LinkProver()._covering(reader, 1)
     assert found is not None
-    assert [link.sealed for link in found[1]] == [story.links[-1].sealed]
+    assert [link.sealed for link in found[1]] == [governed.links[-1].sealed]
 
 
 def test_links_lead_past_a_change_of_the_quorum(tmp_path: Path) -> None:
-    builder = fewer_story().builder
+    builder = chain_with_fewer_administrators().builder
     chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     for block in active_blocks(builder):
         chain.accept_block(block, now_ms=NOW_MS)
@@ -239,7 +248,7 @@ def test_without_what_leads_back_a_registration_is_proven_under_the_tip(
 
 @pytest.mark.slow
 def test_old_links_outlive_a_restart_and_the_way_back_to_them(tmp_path: Path) -> None:
-    builder, chain = governed_chain()
+    builder, chain = stored_governed_chain()
     file = tmp_path / "links"
     with chain.snapshot() as reader:
         found = LinkProver(file)._covering(reader, 1)
@@ -258,7 +267,7 @@ def test_old_links_outlive_a_restart_and_the_way_back_to_them(tmp_path: Path) ->
 
 
 def test_links_that_cannot_be_kept_are_made_again(tmp_path: Path) -> None:
-    _, chain = governed_chain()
+    _, chain = stored_governed_chain()
     (tmp_path / "links").mkdir()
     with chain.snapshot() as reader:
         assert LinkProver(tmp_path / "links")._covering(reader, 1) is not None

@@ -43,18 +43,18 @@ def test_evidence_of_a_registered_image_passes_every_layer(*, blocks_after: int,
     assert [(layer.name, layer.status) for layer in verdict.layers] == [
         (name, Status.PASSED) for name in LAYERS
     ]
-    story = read_provenance(evidence)
-    assert story.confirmations == blocks_after + 1
-    assert story.record_index == 2
-    assert story.author == SUBMITTER.public
-    assert story.checkpoint_height == (story.height if blocks_after else None)
-    assert (story.filter is not None) is with_stages
-    assert (story.model is not None) is with_stages
-    assert len(story.of_type(StageType.DATASET)) == int(with_stages)
-    block = registered.builder.blocks[story.block_hash]
-    assert story.not_before_ms < block.header.time_ms < story.not_after_ms
-    assert not story.retracted_height
-    assert story.disputed_since is None
+    provenance = read_provenance(evidence)
+    assert provenance.confirmations == blocks_after + 1
+    assert provenance.record_index == 2
+    assert provenance.author == SUBMITTER.public
+    assert provenance.checkpoint_height == (provenance.height if blocks_after else None)
+    assert (provenance.filter is not None) is with_stages
+    assert (provenance.model is not None) is with_stages
+    assert len(provenance.of_type(StageType.DATASET)) == int(with_stages)
+    block = registered.builder.blocks[provenance.block_hash]
+    assert provenance.not_before_ms < block.header.time_ms < provenance.not_after_ms
+    assert not provenance.retracted_height
+    assert provenance.disputed_since is None
 
 
 def test_every_record_of_every_batch_size_verifies() -> None:
@@ -96,11 +96,11 @@ def test_retraction_attestation_and_dispute_are_told() -> None:
     registered.mine()
     evidence = evidence_of(registered)
     assert verify(registered, evidence).is_verified
-    story = read_provenance(evidence)
-    assert story.retracted_height == block.header.height
-    assert story.record_retractions == ((SUBMITTER.public, "a mistake"),)
-    assert (story.attestations, story.attested_by_own_author) == ((), False), "its key is disputed"
-    assert story.disputed_since == 1
+    provenance = read_provenance(evidence)
+    assert provenance.retracted_height == block.header.height
+    assert provenance.record_retractions == ((SUBMITTER.public, "a mistake"),)
+    assert (provenance.attestations, provenance.attested_by_own_author) == ((), False), "its key is disputed"
+    assert provenance.disputed_since == 1
     assert read_provenance(evidence_of(registered, 1)).record_retractions == ()
 
 

@@ -43,7 +43,7 @@ def pixels(registered: Registered, record: int = RECORD) -> bytes:
     return found
 
 
-def story(registered: Registered) -> Provenance:
+def provenance_of(registered: Registered) -> Provenance:
     """Return what verified evidence about the record tells."""
     with registered.chain.snapshot() as chain:
         (place,) = chain.claims_of_pixels(pixels(registered), limit=2)
@@ -89,7 +89,7 @@ def crowded() -> tuple[Registered, Provenance]:
     withdrawn = [own[0].id, *(stage.id for stage in registered.stages.values())]
     registered.mine([retract(registered, target, ADMIN, why="withdrawn") for target in withdrawn])
     registered.mine([retract(registered, registered.batch.id, SUBMITTER, RECORD, "a person's")])
-    return registered, story(registered)
+    return registered, provenance_of(registered)
 
 
 @pytest.mark.slow
@@ -132,7 +132,7 @@ def test_each_author_has_a_share_and_the_oldest_are_told() -> None:
 def test_a_proof_has_an_authors_first_measurements_and_the_newest() -> None:
     registered = registered_among_strangers()
     registered.mine(measure(registered, SUBMITTER, 20, "said"))
-    told = story(registered)
+    told = provenance_of(registered)
     for kind in MEASURED:
         assert [fact.stage.name for fact in told.of_type(kind)] == [
             f"said {number}" for number in (*range(MEASUREMENTS_EACH), 19)
@@ -143,19 +143,19 @@ def test_an_audit_says_when_its_proof_may_lack_privacy_reports():
     for count, is_said in ((MEASUREMENTS_EACH - 1, False), (20, True)):
         registered = registered_among_strangers()
         registered.mine(measure(registered, SUBMITTER, count, "said"))
-        assert ("there may be more reports" in str(list(_model_rows(story(registered))))) is is_said
+        assert ("there may be more reports" in str(list(_model_rows(provenance_of(registered))))) is is_said
 
 
 def attesting(registered: Registered, order: Sequence[LedgerKey]) -> tuple[bytes, ...]:
     registered.mine([attest(registered, key) for key in order])
-    return story(registered).attestations
+    return provenance_of(registered).attestations
 
 
 def test_attesting_keys_are_told_once_the_first_of_them() -> None:
     registered = registered_among_strangers()
     assert attesting(registered, [SUBMITTER] * 3 + [STRANGERS[0]] * 40) == (STRANGERS[0].public,)
     assert attesting(registered, STRANGERS) == tuple(key.public for key in STRANGERS[:ATTESTATIONS_REPORTED])
-    assert story(registered).attested_by_own_author
+    assert provenance_of(registered).attested_by_own_author
 
 
 def test_an_author_who_withdrew_other_records_hides_no_retraction_of_this_one() -> None:
@@ -166,7 +166,7 @@ def test_an_author_who_withdrew_other_records_hides_no_retraction_of_this_one() 
     registered.mine(
         [retract(registered, batch, SUBMITTER, None, "all"), retract(registered, batch, ADMIN, RECORD, "why")]
     )
-    told = story(registered)
+    told = provenance_of(registered)
     assert told.record_retractions == ((ADMIN.public, "why"),)
     assert told.retracted_height
 
@@ -185,7 +185,7 @@ def test_many_administrators_who_withdraw_every_stage_fill_no_evidence() -> None
             for key in administrators
         ]
     )
-    told = story(registered)
+    told = provenance_of(registered)
     named = [told.stage(registered.stages[kind].id) for kind in (StageType.TRAINING, StageType.FILTER)]
     assert [len(fact.retractions) for fact in named if fact is not None] == [WITHDRAWALS_SHOWN_MAX] * 2
     assert len(told.record_retractions) == WITHDRAWALS_SHOWN_MAX
@@ -211,5 +211,5 @@ def test_attestations_beyond_the_blocks_that_are_opened_count_as_cut(monkeypatch
             found = related.attestations(registered.batch, RECORD, pixels(registered))
             answers.append((len(found), related.was_cut(registered.batch.id)))
     assert answers == [(1, False), (2, False), (2, True)]
-    measuring = {fact.author for fact in story(registered).of_type(StageType.PRIVACY)}
+    measuring = {fact.author for fact in provenance_of(registered).of_type(StageType.PRIVACY)}
     assert measuring == {key.public for key in STRANGERS[:3]}

@@ -18,7 +18,7 @@ from facechain.node.proofs.role_and_header_proofs import HeaderProver, PastState
 from facechain.node.store.memory import MemoryStore
 from facechain.node.store.schema import Table
 from support.chain import ADMIN, STRANGER, ChainBuilder, make_genesis
-from support.light import NEWCOMER, ROTATED, active_blocks, authority_story, proven
+from support.light import NEWCOMER, ROTATED, active_blocks, authority_chain, proven
 from support.statements import grant, revoke
 
 NOW_MS = 10**14
@@ -26,7 +26,7 @@ NOW_MS = 10**14
 
 @pytest.fixture(scope="module")
 def builder() -> ChainBuilder:
-    return authority_story()
+    return authority_chain()
 
 
 @pytest.fixture(scope="module")

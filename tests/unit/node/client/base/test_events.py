@@ -106,8 +106,11 @@ async def test_streams_that_end_without_an_event_use_up_the_patience(serve: Serv
             await anext(stream)
 
 
-async def test_a_node_tells_of_blocks_and_receipts(keeper: ApiThread) -> None:
-    async with AsyncNodeClient(keeper.url, token=keeper.token) as node, aclosing(node.events()) as stream:
+async def test_a_node_tells_of_blocks_and_receipts(image_node: ApiThread) -> None:
+    async with (
+        AsyncNodeClient(image_node.url, token=image_node.token) as node,
+        aclosing(node.events()) as stream,
+    ):
         assert [event.kind for event in await first(stream, 1)] == ["tip"]
         receipt = await node.submit([make_picture(1).data], key=SUBMITTER)
         found = await first(stream, 1)

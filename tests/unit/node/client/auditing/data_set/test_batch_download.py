@@ -45,9 +45,11 @@ async def served():
 @pytest.fixture
 def read(served, tmp_path):
     async def read(batch, change=honest, trusted=GENESIS.network_id, **options):
-        keeper = trusted and TrustStore(tmp_path, trusted)
+        trust_store = trusted and TrustStore(tmp_path, trusted)
         async with relay(served.server.url, change) as url, NodeApi(url) as client:
-            return await read_registered_batch(client, batch, trusted=trusted, keeper=keeper, **options)
+            return await read_registered_batch(
+                client, batch, trusted=trusted, trust_store=trust_store, **options
+            )
 
     return read
 

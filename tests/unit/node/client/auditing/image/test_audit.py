@@ -45,7 +45,7 @@ def node(tmp_path: Path) -> Iterator[ApiThread]:
     """Four pictures of one batch with stages, on a node that holds the images."""
     genesis = make_genesis(heartbeat_ms=0, time_ms=PAST_MS)
     with ApiThread(genesis, objects=tmp_path / "objects") as thread:
-        thread.keeper = TrustStore(tmp_path / "audits", genesis.network_id)
+        thread.trust_store = TrustStore(tmp_path / "audits", genesis.network_id)
         thread.node.blocks_after_submit = 1
         dataset = put(thread, make_stage(StageType.DATASET, name="faces"))
         training = put(thread, make_stage(StageType.TRAINING, dataset, name="a model", steps="9"))
@@ -80,12 +80,16 @@ def image(path: Path, data: bytes) -> AuditedImage:
 
 def by_hash(node: ApiThread, digest: bytes, client: type[NodeApi] = NodeApi) -> Audit:
     trusted = node.genesis.network_id
-    return ask(node, lambda opened: audit_hash(opened, digest, trusted=trusted, keeper=node.keeper), client)
+    return ask(
+        node, lambda opened: audit_hash(opened, digest, trusted=trusted, keeper=node.trust_store), client
+    )
 
 
 def by_image(node: ApiThread, found: AuditedImage, client: type[NodeApi] = NodeApi) -> Audit:
     trusted = node.genesis.network_id
-    return ask(node, lambda opened: audit_image(opened, found, trusted=trusted, keeper=node.keeper), client)
+    return ask(
+        node, lambda opened: audit_image(opened, found, trusted=trusted, keeper=node.trust_store), client
+    )
 
 
 def test_the_file_decides_about_a_lossy_image_that_another_decoder_reads_otherwise(
@@ -102,7 +106,7 @@ def test_the_file_decides_about_a_lossy_image_that_another_decoder_reads_otherwi
     found = by_image(node, here)
     assert (found.result, found.digest) == (Result.VERIFIED, here.pixel_hash)
     assert found.primary is not None
-    again = audit_proof(here, found.primary.proof, trusted=node.genesis.network_id, keeper=node.keeper)
+    again = audit_proof(here, found.primary.proof, trusted=node.genesis.network_id, keeper=node.trust_store)
     assert again.result is Result.VERIFIED
 
 
@@ -118,7 +122,7 @@ def test_a_keyed_grey_png_that_was_registered_as_opaque_is_found_by_its_file(
     found = by_image(node, here)
     assert found.result is Result.VERIFIED
     assert found.primary is not None
-    again = audit_proof(here, found.primary.proof, trusted=node.genesis.network_id, keeper=node.keeper)
+    again = audit_proof(here, found.primary.proof, trusted=node.genesis.network_id, keeper=node.trust_store)
     assert again.result is Result.VERIFIED
 
 
@@ -298,7 +302,7 @@ def test_a_picture_of_one_colour_is_no_copy_of_another(node: ApiThread, tmp_path
     assert by_image(node, image(tmp_path / "blue.png", blue.data)).result is Result.NOT_FOUND
 
 
-def test_the_story_is_told_whole(node: ApiThread) -> None:
+def test_audit_lists_all_stages(node: ApiThread) -> None:
     picture = PICTURES[2]
     batch = by_hash(node, picture.pixel_hash).claims[0].story
     assert batch is not None

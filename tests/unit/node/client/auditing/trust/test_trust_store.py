@@ -43,13 +43,13 @@ class Counting(NodeApi):
         return await super().header_proofs(first, limit)
 
 
-def follow(node: ApiThread, keeper: TrustStore) -> tuple[TrustAnchors, list[tuple[int, int]]]:
+def follow(node: ApiThread, store: TrustStore) -> tuple[TrustAnchors, list[tuple[int, int]]]:
     """Bring what is kept up to the node's chain; return it, and the pages of headers that were asked for."""
 
     async def run() -> tuple[TrustAnchors, list[tuple[int, int]]]:
         async with Counting(node.url, token=node.token) as client:
             client.asked = []
-            return await keeper.follow(client, PICTURE.pixel_hash, node.genesis), client.asked
+            return await store.follow(client, PICTURE.pixel_hash, node.genesis), client.asked
 
     return asyncio.run(run())
 
@@ -63,9 +63,9 @@ def test_headers_are_followed_from_the_genesis_and_then_from_what_is_kept(
     node: ApiThread, tmp_path: Path
 ) -> None:
     node.seal(30)
-    keeper = TrustStore(tmp_path / "audits", node.genesis.network_id)
-    assert keeper.own(node.genesis).headers is None
-    own, asked = follow(node, keeper)
+    store = TrustStore(tmp_path / "audits", node.genesis.network_id)
+    assert store.own(node.genesis).headers is None
+    own, asked = follow(node, store)
     assert own.headers is not None
     assert (own.headers.base.height, own.headers.tip.hash, own.seen) == (0, node.block_hash(31), None)
     assert asked[0][0] == 1
@@ -74,11 +74,11 @@ def test_headers_are_followed_from_the_genesis_and_then_from_what_is_kept(
     assert again.headers is not None
     assert again.headers.tip.hash == node.block_hash(34)
     assert asked[0][0] == 24
-    kept = keeper.own(node.genesis).headers
+    kept = store.own(node.genesis).headers
     assert kept is not None
     assert kept.tip.hash == node.block_hash(34)
-    assert keeper.own().headers is None
-    assert keeper.own(make_genesis(name="another")).headers is None
+    assert store.own().headers is None
+    assert store.own(make_genesis(name="another")).headers is None
 
 
 @pytest.mark.parametrize("height", [1, 2, 7, 20])
@@ -88,13 +88,13 @@ def test_the_newest_link_is_the_start_where_there_is_one(
     node.seal(height)
     vouch(node, height)
     node.seal(2)
-    keeper = TrustStore(tmp_path / "audits", node.genesis.network_id)
-    own, _ = follow(node, keeper)
+    store = TrustStore(tmp_path / "audits", node.genesis.network_id)
+    own, _ = follow(node, store)
     assert own.headers is not None
     assert own.seen is not None
     assert (own.headers.base.height, own.seen.height) == (height, height)
     assert own.headers.tip.hash == node.node.chain.tree.tip.hash
-    assert keeper.own().seen == own.seen
+    assert store.own().seen == own.seen
 
 
 def test_an_image_that_is_not_final_is_reached_from_the_checkpoint_below_it(tmp_path, monkeypatch):
@@ -110,13 +110,13 @@ def test_an_image_that_is_not_final_is_reached_from_the_checkpoint_below_it(tmp_
 
 def test_a_node_on_another_chain_moves_nothing(node: ApiThread, tmp_path: Path) -> None:
     node.seal(12)
-    keeper = TrustStore(tmp_path / "audits", node.genesis.network_id)
-    before, _ = follow(node, keeper)
+    store = TrustStore(tmp_path / "audits", node.genesis.network_id)
+    before, _ = follow(node, store)
     with ApiThread(node.genesis) as other:
         payload, header = picture_batch([PICTURE, make_picture(2)])
         other._call(other.node.put(SUBMITTER, payload, header))
         other.seal(5)
-        after, _ = follow(other, keeper)
+        after, _ = follow(other, store)
     assert before.headers is not None
     assert after.headers is not None
     assert after.headers.tip.hash == before.headers.tip.hash
@@ -126,17 +126,17 @@ def test_damaged_headers_are_fetched_again_and_a_damaged_link_is_said(
     node: ApiThread, tmp_path: Path
 ) -> None:
     vouch(node, 1)
-    keeper = TrustStore(tmp_path / "audits", node.genesis.network_id)
-    whole, _ = follow(node, keeper)
+    store = TrustStore(tmp_path / "audits", node.genesis.network_id)
+    whole, _ = follow(node, store)
     headers, link = sorted((tmp_path / "audits").iterdir())
     headers.write_bytes(headers.read_bytes()[:-5])
-    again, _ = follow(node, keeper)
+    again, _ = follow(node, store)
     assert whole.headers is not None
     assert again.headers is not None
     assert again.headers.tip.hash == whole.headers.tip.hash
     link.write_bytes(b"something else")
     with pytest.raises(UsageError, match="remove it to start again from the genesis"):
-        keeper.own()
+        store.own()
 
 
 def evidence(node: ApiThread, *, linked: bool = False) -> tuple[bytes]:
@@ -150,22 +150,22 @@ def evidence(node: ApiThread, *, linked: bool = False) -> tuple[bytes]:
 
 def test_evidence_is_judged_without_the_node_only_if_what_is_kept_suffices(node, tmp_path):
     node.seal(5)
-    keeper = TrustStore(tmp_path / "audits", node.genesis.network_id)
+    store = TrustStore(tmp_path / "audits", node.genesis.network_id)
 
     def judged(proofs):
-        return PrefetchedVerifier(node.genesis.network_id, keeper).judge(PICTURE.pixel_hash, None, proofs)
+        return PrefetchedVerifier(node.genesis.network_id, store).judge(PICTURE.pixel_hash, None, proofs)
 
     assert judged(evidence(node)) is None, "there are no headers yet"
-    follow(node, keeper)
+    follow(node, store)
     found = judged(evidence(node))
     assert found is not None
     assert found.judgement.result is Result.VERIFIED
     node.seal()
     assert judged(evidence(node)) is None, "the tip is another one"
     vouch(node, 3)
-    follow(node, keeper)
+    follow(node, store)
     assert judged(evidence(node)) is not None
-    assert keeper.own().seen is None
+    assert store.own().seen is None
     assert judged(evidence(node, linked=True)) is None, "it has a link that is to be kept"
     with ApiThread(node.genesis) as other:
         payload, header = picture_batch([PICTURE, make_picture(2)])

@@ -55,7 +55,7 @@ def _disk_room_bytes(folders: ImageFolders) -> int:
     return shutil.disk_usage(folders.uploaded.root).free - FREE_DISK_BYTES
 
 
-class SetKeeper:
+class SetWriter:
     """Writes the files of one set during one attempt to complete it."""
 
     def __init__(self, contents: SetContents, batch: AttachingBatch, unfinished: UnfinishedFiles) -> None:
