@@ -1,7 +1,7 @@
 """Turns any exception that ends a command into a message on stderr and an exit code.
 
 The message has the cause on a line that starts with `error:`, and one next step on a line that starts with `next:`.
-That step is the exception's `advice` or `hint`, unless the module `next_steps` knows one that fits better.
+That step is the exception's `advice`, unless the module `next_steps` knows one that fits better.
 
 facechain's own exceptions have an attribute `exit_code`. For Python's built-in exceptions, the code is looked
 up in `EXIT_CODES_BY_CLASS`.
@@ -17,7 +17,7 @@ from typing import Final
 import click
 
 from facechain.media.system.command_lines import join_words
-from facechain.media.system.install_hints import install_hint, installed_opencv, opencv_repair_hint
+from facechain.media.system.install_advice import install_advice, installed_opencv, opencv_repair_advice
 from facechain.media.system.systemd import Priority, with_priority
 from facechain.node.client.base.errors import (
     GOT_CHARACTERS_MAX,
@@ -175,7 +175,7 @@ def _known_code(error: BaseException) -> ExitCode | None:
     if isinstance(error, click.ClickException):
         return ExitCode.USAGE
     if isinstance(error, ModuleNotFoundError):
-        return ExitCode.REFUSED if _install_advice(error) else None
+        return ExitCode.REFUSED if _advice_for_missing_module(error) else None
     if _explain_gpu(error):
         return ExitCode.REFUSED
     own_code = getattr(error, "exit_code", None)
@@ -197,7 +197,7 @@ def describe(error: BaseException) -> str:
 
 def advice_of(error: BaseException) -> str | None:
     """Return the next step that one of facechain's exceptions names."""
-    advice = getattr(error, "advice", None) or getattr(error, "hint", None)
+    advice = getattr(error, "advice", None) or None
     return advice if isinstance(advice, str) else None
 
 
@@ -227,7 +227,7 @@ def _explain(error: BaseException) -> tuple[str, str | None]:
         step = None if context is None else f"see '{context.command_path} -h'"
         return _one_line(error.format_message()).rstrip("."), step
     if isinstance(error, ModuleNotFoundError):
-        return f"the Python package {error.name!r} is not installed", _install_advice(error)
+        return f"the Python package {error.name!r} is not installed", _advice_for_missing_module(error)
     diagnostics = getattr(error, "diagnostics", None)
     if isinstance(error, OSError) and not callable(diagnostics):
         return _explain_os(error)
@@ -265,13 +265,13 @@ def _explain_os(error: OSError) -> tuple[str, str | None]:
     return f"{named}: {text}" if named else text, ADVICE_BY_ERRNO.get(error.errno or 0)
 
 
-def _install_advice(error: ModuleNotFoundError) -> str | None:
+def _advice_for_missing_module(error: ModuleNotFoundError) -> str | None:
     """Return how to install a missing module, or None if its absence indicates a bug."""
     module = (error.name or "").partition(".")[0]
     # If an OpenCV package is installed but `cv2` is missing, uninstalling another one has deleted its files.
     if module == "cv2" and (installed := installed_opencv()):
-        return opencv_repair_hint(installed)
-    return install_hint(EXTRAS[module]) if module in EXTRAS else None
+        return opencv_repair_advice(installed)
+    return install_advice(EXTRAS[module]) if module in EXTRAS else None
 
 
 def _one_line(text: str) -> str:

@@ -171,8 +171,8 @@ class LazyGroup(click.Group):
         """
         name = SPELLINGS.get(args[0], args[0])
         if not (ctx.resilient_parsing or IS_POSIX) and name in COMMANDS and name not in ON_WINDOWS:
-            hint = f"run it in WSL; on Windows itself, these commands work: {', '.join(ON_WINDOWS)}"
-            raise UnsupportedSystemError(f"'facechain {name}'", hint=hint)
+            advice = f"run it in WSL; on Windows itself, these commands work: {', '.join(ON_WINDOWS)}"
+            raise UnsupportedSystemError(f"'facechain {name}'", advice=advice)
         found, command, rest = super().resolve_command(ctx, [name, *args[1:]])
         if command is not None and not ctx.resilient_parsing:
             from .common.options import repeated_inputs

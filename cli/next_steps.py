@@ -19,7 +19,7 @@ import click
 
 from facechain.consensus.base.exit_codes import ReportedError
 from facechain.media.dataset.link import is_web_address
-from facechain.media.system.trial_hint import OWN_SERVER, QUICK_WAY
+from facechain.media.system.trial_advice import OWN_SERVER, QUICK_WAY
 from facechain.node.client.base.default_node import default_address
 from facechain.node.client.base.errors import ClientError, UnreachableError
 from facechain.node.client.base.links import is_local_link, read_link

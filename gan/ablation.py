@@ -276,7 +276,7 @@ def _record_clusters(folder: Path, clusters: int) -> None:
 
 
 def _other_budget(folder: Path) -> ConfigError:
-    return ConfigError(f"{folder} contains a training run with another budget", hint="choose another --out")
+    return ConfigError(f"{folder} contains a training run with another budget", advice="choose another --out")
 
 
 def _curve(folder: Path, measure: Callable[[Path], float], *, points: int) -> dict[str, float]:
@@ -287,7 +287,7 @@ def _curve(folder: Path, measure: Callable[[Path], float], *, points: int) -> di
         if len(generators) < points:
             raise ConfigError(
                 f"{folder} was trained without --within-clusters, and kept too few checkpoints for a comparison",
-                hint="choose another --out",
+                advice="choose another --out",
             )
         curve = {str(int(generator.parent.name)): round(measure(generator), 3) for generator in generators}
         write_atomically(path, lambda target: target.write_bytes(canonical_json(curve)))

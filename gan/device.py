@@ -69,7 +69,7 @@ def open_device(name: str, *, bf16: bool, number: int = 0) -> Device:
         DeviceError: `cuda` names a GPU that cannot compute.
     """
     if name not in CHOICES:
-        raise ConfigError(f"unknown device {name}", hint=f"choose one of {', '.join(CHOICES)}").with_values(
+        raise ConfigError(f"unknown device {name}", advice=f"choose one of {', '.join(CHOICES)}").with_values(
             expected=", ".join(CHOICES), got=name
         )
     where = CPU
@@ -94,12 +94,12 @@ def select_gpu(number: int) -> torch.device:
     """
     if not torch.cuda.is_available():
         raise ConfigError(
-            "no CUDA device was found", hint="check the GPU and its driver, or use --device cpu"
+            "no CUDA device was found", advice="check the GPU and its driver, or use --device cpu"
         )
     if number >= (count := torch.cuda.device_count()):
         raise ConfigError(
             f"there is no GPU {number}: this machine has {count}, numbered from 0",
-            hint=f"start one process for each GPU (torchrun --nproc-per-node {count}), or use --device cpu",
+            advice=f"start one process for each GPU (torchrun --nproc-per-node {count}), or use --device cpu",
         )
     gpu = torch.device("cuda", number)
     try:
@@ -112,7 +112,7 @@ def select_gpu(number: int) -> torch.device:
             raise
         raise DeviceError(
             f"PyTorch {torch.__version__} cannot compute on GPU {number} ({reason})",
-            hint="install a build of PyTorch that suits the GPU and its driver, or use --device cpu",
+            advice="install a build of PyTorch that suits the GPU and its driver, or use --device cpu",
         ) from error
     return gpu
 

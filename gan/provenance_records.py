@@ -232,5 +232,5 @@ def read_stages(path: Path) -> tuple[StageRecord, ...]:
 def _check(holds: bool, what: str, expected: str, got: str) -> None:  # noqa: FBT001 - a guard
     if not holds:
         raise StageError(
-            f"a stage record is invalid ({what}): {got:.300}", hint=f"use {expected}"
+            f"a stage record is invalid ({what}): {got:.300}", advice=f"use {expected}"
         ).with_values(expected=expected, got=got)

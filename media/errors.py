@@ -19,24 +19,36 @@ class ExplainedError(ErrorWithValues):
         message: what went wrong.
         expected: the value that would have been accepted.
         got: the value that was found instead.
-        hint: what the user can do about it.
+        advice: what the user can do about it.
+        hint: the name that `advice` had up to release 0.9.0.
     """
 
     exit_code = USAGE
     expected: str
     got: str
 
-    def __init__(self, message: str, *, expected: str = "", got: str = "", hint: str = "") -> None:
+    def __init__(
+        self, message: str, *, expected: str = "", got: str = "", advice: str = "", hint: str = ""
+    ) -> None:
         super().__init__(message)
         self.message = message
         self.expected = expected
         self.got = truncate(got, GOT_CHARACTERS_MAX)
-        self.hint = hint
+        self.advice = advice or hint
+
+    @property
+    def hint(self) -> str:
+        """The name that `advice` had up to release 0.9.0."""
+        return self.advice or ""
+
+    @hint.setter
+    def hint(self, advice: str) -> None:
+        self.advice = advice
 
     def __str__(self) -> str:
         if self._is_sentence:
-            return self._format(self.message, self.hint)
-        return format_error(self.message, self.expected or None, self.got or None, self.hint)
+            return self._format(self.message, self.advice)
+        return format_error(self.message, self.expected or None, self.got or None, self.advice)
 
 
 class ConfigError(ExplainedError):
@@ -44,7 +56,7 @@ class ConfigError(ExplainedError):
 
 
 class MissingPackageError(ConfigError):
-    """An optional Python package is not installed. The error's `hint` says how to install it."""
+    """An optional Python package is not installed. The error's `advice` says how to install it."""
 
     exit_code = REFUSED
 
@@ -56,7 +68,7 @@ class FileRejected(ExplainedError):
         self, what: str, *, expected: str | None = None, got: str | None = None, advice: str | None = None
     ) -> None:
         """Create the error. `what` names the folder, archive or file, and `advice` tells the user what to do."""
-        super().__init__(what, expected=expected or "", got=got or "", hint=advice or "")
+        super().__init__(what, expected=expected or "", got=got or "", advice=advice or "")
 
 
 class OutOfMemoryError(ExplainedError):
@@ -72,8 +84,8 @@ class MarkError(ExplainedError):
 class WatermarkImpossibleError(MarkError):
     """An image cannot carry a watermark: it is too small, too elongated, too transparent or too noisy."""
 
-    def __init__(self, message: str, *, hint: str = "mark it without a watermark") -> None:
-        super().__init__(message, hint=hint)
+    def __init__(self, message: str, *, advice: str = "mark it without a watermark", hint: str = "") -> None:
+        super().__init__(message, advice=hint or advice)
 
 
 class WatermarkSizeError(WatermarkImpossibleError):

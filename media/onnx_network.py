@@ -27,14 +27,14 @@ from numpy.typing import NDArray
 
 from .errors import ConfigError, MissingPackageError
 from .system.gpus import has_cuda_driver
-from .system.install_hints import ONNX_RUNTIME_GPU, installed_onnx_runtimes, onnx_runtime_repair_hint
+from .system.install_advice import ONNX_RUNTIME_GPU, installed_onnx_runtimes, onnx_runtime_repair_advice
 
 Floats = NDArray[np.float32]
 
 PROBE_FILE: Final = "probe.onnx"
 PAINTER_FILE: Final = "painter.onnx"
 MAX_FILE_BYTES: Final = 64 * 2**20
-MODEL_HINT: Final = "name a folder that `facechain train-anonymizer` has finished"
+MODEL_ADVICE: Final = "name a folder that `facechain train-anonymizer` has finished"
 _FATAL_ONLY: Final = 4
 _CPU: Final = "CPUExecutionProvider"
 _CUDA: Final = "CUDAExecutionProvider"
@@ -47,11 +47,11 @@ _SESSIONS: Final[WeakValueDictionary[tuple[bytes, int, bool], Any]] = WeakValueD
 
 
 class CudaUnavailableError(ValueError):
-    """ONNX Runtime's CUDA provider cannot be loaded. `hint` says what to install."""
+    """ONNX Runtime's CUDA provider cannot be loaded. `advice` says what to install."""
 
-    def __init__(self, message: str, *, hint: str) -> None:
+    def __init__(self, message: str, *, advice: str) -> None:
         super().__init__(message)
-        self.hint = hint
+        self.advice = advice
 
 
 class OnnxNetwork:
@@ -111,7 +111,7 @@ class OnnxNetwork:
             reason = "this build has no CUDA support"
             if ONNX_RUNTIME_GPU in installed_onnx_runtimes():
                 reason = f"the package onnxruntime has overwritten {ONNX_RUNTIME_GPU}"
-            raise CudaUnavailableError(reason, hint=onnx_runtime_repair_hint(for_gpu=True))
+            raise CudaUnavailableError(reason, advice=onnx_runtime_repair_advice(for_gpu=True))
         runtime.set_default_logger_severity(_FATAL_ONLY)  # the provider ignores the session's level
         with redirect_stdout(io.StringIO()) as printed:  # it prints its failures to standard output
             # From version 1.21 on, this finds the CUDA libraries that came as Python packages.
@@ -152,11 +152,12 @@ def _unloaded_provider_error(printed: str) -> CudaUnavailableError:
     missing = re.findall(r"Failed to load (\S+):", printed)
     if not missing and not has_cuda_driver():
         return CudaUnavailableError(
-            "NVIDIA's driver was not found", hint="install the driver, and start a container with --gpus all"
+            "NVIDIA's driver was not found",
+            advice="install the driver, and start a container with --gpus all",
         )
     return CudaUnavailableError(
         f"it could not load the CUDA libraries {', '.join(missing)}".strip(),
-        hint=onnx_runtime_repair_hint(for_gpu=True),
+        advice=onnx_runtime_repair_advice(for_gpu=True),
     )
 
 
@@ -180,7 +181,7 @@ def _runtime_without_telemetry() -> ModuleType:
         raise MissingPackageError(
             f"ONNX Runtime is not installed{' completely' if listed else ''} ({error}), and anonymising "
             "and ONNX generators need it",
-            hint=f"install the package {listed} again; {onnx_runtime_repair_hint()}"
+            advice=f"install the package {listed} again; {onnx_runtime_repair_advice()}"
             if listed
             else "install the package onnxruntime; that may need Python 3.14 or older (3.13 on an Intel Mac), and on "
             "systems without its wheels, a build of your own",
@@ -208,8 +209,8 @@ def read_model_file(path: Path) -> bytes:
     try:
         if path.stat().st_size > MAX_FILE_BYTES:
             raise ConfigError(
-                f"{path} is larger than the limit of {MAX_FILE_BYTES >> 20} MiB", hint=MODEL_HINT
+                f"{path} is larger than the limit of {MAX_FILE_BYTES >> 20} MiB", advice=MODEL_ADVICE
             )
         return path.read_bytes()
     except OSError as error:
-        raise ConfigError(f"cannot read {path}: {error.strerror}", hint=MODEL_HINT) from error
+        raise ConfigError(f"cannot read {path}: {error.strerror}", advice=MODEL_ADVICE) from error

@@ -45,10 +45,10 @@ def load_portraits(*, optimize: bool = False) -> OnnxNetwork:
             raise ValueError("its file is damaged")
         return OnnxNetwork(content, threads=1, optimize=optimize)
     except MissingPackageError as error:
-        raise CannotRegenerate("ONNX Runtime is not installed", hint=error.hint) from error
+        raise CannotRegenerate("ONNX Runtime is not installed", advice=error.advice) from error
     except (ImportError, OSError, ValueError) as error:
         raise CannotRegenerate(
-            f"the built-in generator cannot be loaded: {error!s:.200}", hint="install facechain again"
+            f"the built-in generator cannot be loaded: {error!s:.200}", advice="install facechain again"
         ) from error
 
 

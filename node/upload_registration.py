@@ -32,7 +32,7 @@ from facechain.media.files.zip_archive import (
     list_members,
     open_zip,
 )
-from facechain.media.system.install_hints import install_hint
+from facechain.media.system.install_advice import install_advice
 
 from .api.base.error_responses import RULE_STATUS, ApiProblem
 from .api.base.limits import RECEIPT_WAIT_SECONDS, RETRY_AFTER_SECONDS
@@ -346,7 +346,7 @@ def _no_key() -> NoReturn:
 def _why_unavailable(error: Exception) -> str:
     """Explain why the node cannot mark images as AI-generated, in words that are safe to send to the HTTP caller."""
     if isinstance(error, ModuleNotFoundError):
-        return f"this node cannot mark images; its operator must {install_hint('c2pa', for_others=True)}"
+        return f"this node cannot mark images; its operator must {install_advice('c2pa', for_others=True)}"
     if isinstance(error, FileNotFoundError):
         return (
             "this node has no certificate to sign images with; its operator sets mark_certificate and "

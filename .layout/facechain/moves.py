@@ -397,6 +397,7 @@ MOVED: Final[dict[str, str]] = {
     "media.reencoding.tiff": "media.reencoding.replace_tiff_pixels",
     "media.reencoding.webp": "media.reencoding.replace_webp_pixels",
     "media.reencoding.written": "media.reencoding.edit_result",
+    "media.system.install_hints": "media.system.install_advice",
     "media.verdict.audited_image": "media.verdict.examine_image",
     "media.verdict.file_signals": "media.verdict.metadata_signals",
     "media.verdict.lookup": "media.verdict.registry_search",
@@ -1338,7 +1339,10 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     },
     "media.reencoding.edit_result": {"Written": "EditedFile"},
     "media.reencoding.replace_png_pixels": {"STILL_TRUE": "COPIED_CHUNKS"},
-    "media.system.install_hints": {"INSTALL_COMMAND": "media.dataset.cards.v2:INSTALL_COMMAND"},
+    "media.system.install_advice": {
+        "install_hint": "install_advice",
+        "INSTALL_COMMAND": "media.dataset.cards.v2:INSTALL_COMMAND",
+    },
     "media.verdict.results": {"RegisteredImage": "VerdictRegistration"},
     "media.verdict.sentence_formatting": {"listed": "join_with_and"},
     "media.watermark.add_to_file": {

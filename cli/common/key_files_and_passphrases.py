@@ -18,7 +18,7 @@ import click
 
 from facechain.cli.errors import UsageError, changed_command
 from facechain.media.system.systemd import unit_of_credential
-from facechain.media.system.trial_hint import TRIAL_KEY, TRIAL_NETWORK
+from facechain.media.system.trial_advice import TRIAL_KEY, TRIAL_NETWORK
 from facechain.node.client.base.hash_parsing import parse_hash
 
 from .hexadecimal import read_hash

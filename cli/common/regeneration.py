@@ -16,7 +16,7 @@ import click
 
 from facechain.cli.errors import CheckFailedError, RefusedError, UsageError
 from facechain.consensus.audit.model_terms import generation_details
-from facechain.media.system.install_hints import install_hint
+from facechain.media.system.install_advice import install_advice
 from facechain.media.watermark.trustmark_reader import TrustMarkReader
 
 from .generator_choice import generator_name_options, named_generator
@@ -162,7 +162,7 @@ class _Generators:
             return self._regenerator.regenerate(registered, None if pixels is None else pixels.to_array())
         except ModuleNotFoundError as error:
             raise RefusedError(
-                f"the Python package {error.name!r} is not installed", advice=install_hint("producer")
+                f"the Python package {error.name!r} is not installed", advice=install_advice("producer")
             ) from error
         except OtherModelError as error:
             cause = error.message
@@ -264,7 +264,7 @@ def _seed(provenance: Provenance, given: str | None, *, api: str, data_dir: Data
     try:
         return checked_seed(provenance, seed)
     except CannotRegenerate as error:
-        raise UsageError(f"{error.message}; {CANNOT_REGENERATE}", advice=error.hint) from error
+        raise UsageError(f"{error.message}; {CANNOT_REGENERATE}", advice=error.advice) from error
 
 
 def _parsed_seed(text: str | None) -> bytes | None:

@@ -10,7 +10,7 @@ import click
 
 from facechain.cli.common.options import examples, json_option
 from facechain.cli.common.output import columns, emit
-from facechain.media.system.install_hints import install_hint
+from facechain.media.system.install_advice import install_advice
 
 if TYPE_CHECKING:
     from facechain.node.mining.backends import MiningBackend
@@ -59,7 +59,7 @@ def bench(*, seconds: float, as_json: bool) -> None:
 
 
 def _measured(backend: MiningBackend, seconds: float) -> dict[str, Any]:
-    """Return a backend's hash rate, or an installation hint if its package is missing."""
+    """Return a backend's hash rate, or advice on installing if its package is missing."""
     from facechain.node.mining.backends import MiningBackend, open_search
     from facechain.node.mining.hashlib_nonce_search import PREFIX_BYTES
 
@@ -67,7 +67,7 @@ def _measured(backend: MiningBackend, seconds: float) -> dict[str, Any]:
         search = open_search(backend)
     except ModuleNotFoundError:
         extra = "producer" if backend is MiningBackend.CUDA else "mining"
-        return {"backend": backend.value, "missing": install_hint(extra)}
+        return {"backend": backend.value, "missing": install_advice(extra)}
     prefix, tried, chunk = bytes(PREFIX_BYTES), 0, 1_000
     begun = now = time.perf_counter()
     while now - begun < seconds:

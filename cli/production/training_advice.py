@@ -51,7 +51,7 @@ class TrainingAdvice:
             yield
         except TrainingDivergedError as error:
             plan = next_run.after_collapse if isinstance(error, CollapseError) else next_run.after_divergence
-            error.hint = self._restart(plan(self.out, self.config), "with other settings")
+            error.advice = self._restart(plan(self.out, self.config), "with other settings")
             raise
         except (MemoryError, RuntimeError) as error:
             if (cause := _lack_of_memory(error)) is None:
@@ -69,8 +69,8 @@ class TrainingAdvice:
 
         if (own := read_finished_settings(self.out)) is not None:
             further = replace(self, config=own.config, holdout_share=own.holdout_share).train_further()
-            hint = "choose another --out" + ("" if further is None else f"; {further}")
-            raise ConfigError(f"{self.out} already contains a training run, which is finished", hint=hint)
+            advice = "choose another --out" + ("" if further is None else f"; {further}")
+            raise ConfigError(f"{self.out} already contains a training run, which is finished", advice=advice)
 
     def train_further(self) -> str | None:
         """Return how to go on training a finished run, or None if its privacy budget forbids that."""

@@ -94,7 +94,7 @@ def detect(
         without_details,
     )
     from facechain.media.files.image_finder import is_folder_or_archive
-    from facechain.media.system.install_hints import install_hint
+    from facechain.media.system.install_advice import install_advice
     from facechain.media.verdict.combine_signals import SIGNATURE_NOT_CHECKED
 
     is_one = len(pictures) == 1 and not is_folder_or_archive(pictures[0])
@@ -120,7 +120,7 @@ def detect(
             if not is_one:
                 show(detection_row(item, as_json=as_json))
     if lacks_extra:
-        notes_at_end()(f"to check the signatures of Content Credentials, {install_hint('c2pa')}")
+        notes_at_end()(f"to check the signatures of Content Credentials, {install_advice('c2pa')}")
     if is_one:
         emit_report(detection_json(results[0]), as_json=as_json, lines=detection_lines(results[0]))
         return results[0].exit_code

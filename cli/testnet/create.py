@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.cli.errors import RefusedError
 from facechain.media.system.processes import ProcessId
-from facechain.media.system.trial_hint import TRIAL_KEY, TRIAL_NETWORK
+from facechain.media.system.trial_advice import TRIAL_KEY, TRIAL_NETWORK
 
 from .face_producer import FACES_KEY
 from .state_file import RECORD_FILE, NetworkRecord, NodeRecord, node_names

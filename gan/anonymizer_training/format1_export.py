@@ -73,11 +73,11 @@ def export_format1_run(state: Mapping[str, Any], data: Path, out: Path) -> dict[
         raise CheckpointError(
             f"the run in {out} is from release 0.3.0 and cannot be continued. It has no model to export, because "
             f"it stopped at step {done:,}, before it began to learn to paint faces",
-            hint="train into a new folder",
+            advice="train into a new folder",
         )
     split = split_faces(open_dataset(data, resolution=SIDE))
     if not len(split.training) or not len(split.validation):
-        raise DatasetError(f"{data} has too few people", hint="name the data that the run was started on")
+        raise DatasetError(f"{data} has too few people", advice="name the data that the run was started on")
     labels = read_attributes(data, split.validation)
     _export_networks(state, split.training.images, out)
     painter = FacePainter(out)

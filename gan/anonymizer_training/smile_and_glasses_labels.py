@@ -41,7 +41,7 @@ def spread_labels(attribute: str, names: Sequence[str], crops: Crops) -> Floats:
     if len(set(labels[known])) < 2:
         raise DatasetError(
             f"cannot label '{attribute}': the data set lacks the images of FairFace that serve as examples",
-            hint="include train/1.jpg to train/480.jpg",
+            advice="include train/1.jpg to train/480.jpg",
         )
     moved = np.concatenate([np.roll(crops[known], rows, axis=1) for rows in (-1, 0, 1)])
     examples = gradient_histograms(np.concatenate([moved, moved[:, :, ::-1]])[:, *REGIONS[attribute]])

@@ -147,7 +147,7 @@ class Training:
                 self.done += 1
                 if not math.isfinite(sum(history[-1].values())):
                     raise TrainingDivergedError(
-                        f"training diverged at step {self.done}", hint="try another --seed"
+                        f"training diverged at step {self.done}", advice="try another --seed"
                     )
             self.processor_seconds += time.process_time() - started
             state = {
@@ -164,7 +164,7 @@ class Training:
         if state.get("plan") != asdict(self.plan):
             raise ConfigError(
                 f"the run in {self._folder} was started with other data or options: {state.get('plan')}",
-                hint="repeat them, or train into a new folder",
+                advice="repeat them, or train into a new folder",
             ).with_values(expected=str(state.get("plan")), got=str(asdict(self.plan)))
         for name, part in self._parts.items():
             part.load_state_dict(state_tensors(state, name))

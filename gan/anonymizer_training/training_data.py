@@ -182,7 +182,7 @@ def read_attributes(data: Path, faces: FaceSet) -> Floats:
     if np.isnan(attributes).all(axis=0).any():
         raise DatasetError(
             f"{data} does not label the attributes of its faces",
-            hint=f"add a {LABELS_NAME} with the columns file, {', '.join(COLUMNS)}, and 0 or 1 for some of the faces",
+            advice=f"add a {LABELS_NAME} with the columns file, {', '.join(COLUMNS)}, and 0 or 1 for some of the faces",
         )
     return attributes
 
@@ -337,12 +337,12 @@ def _check_detected(detections: list[tuple[Array, float] | None]) -> None:
     if (missed := sum(item is None for item in detections) / len(detections)) > 0.5:
         raise DatasetError(
             f"the detector finds no face in {missed:.0%} of the images",
-            hint="train on FairFace with padding 0.25, or on face crops that are aligned like CelebA's",
+            advice="train on FairFace with padding 0.25, or on face crops that are aligned like CelebA's",
         )
 
 
 def _check_enough(data: Path, count: int) -> None:
     if not count:
         raise DatasetError(
-            f"{data} has too few people to set some aside for validation", hint="use at least a hundred"
+            f"{data} has too few people to set some aside for validation", advice="use at least a hundred"
         )

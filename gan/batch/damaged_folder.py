@@ -150,5 +150,5 @@ class DamagedFolder:
         return CannotRepair(
             f"the batch folder {self.path} has empty or short files, as after a power cut. It was not repaired, "
             f"because {reason}",
-            hint=f"{remedy}, or move the folder away and run this command again to make a new batch",
+            advice=f"{remedy}, or move the folder away and run this command again to make a new batch",
         )

@@ -190,8 +190,8 @@ def _published(
     try:
         return labels.columns, labels.encode()
     except FileRejected as error:
-        hint = "remove columns from your table, make several batches, or leave out --publish-labels"
-        raise ConfigError(error.message, hint=hint) from error
+        advice = "remove columns from your table, make several batches, or leave out --publish-labels"
+        raise ConfigError(error.message, advice=advice) from error
 
 
 def _declared_columns(

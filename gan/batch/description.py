@@ -191,7 +191,7 @@ def open_same_generator(path: Path, digest: bytes) -> AnyGenerator:
     if found != digest:
         raise CheckpointError(
             f"a Ray worker has another generator, or none, at {path}",
-            hint="copy the same file to every worker",
+            advice="copy the same file to every worker",
         ).with_values(expected=digest.hex(), got="none" if found is None else found.hex())
     return open_any_generator(path)[0]
 
@@ -201,7 +201,7 @@ def check_same_faces(release_filter: object, digest: str | None) -> None:
     if digest not in {None, getattr(release_filter, "reference_digest", None)}:
         raise FilterError(
             "a Ray worker has other reference faces than those that the release filter records",
-            hint="copy the same data set, and any --recognizer, to every worker",
+            advice="copy the same data set, and any --recognizer, to every worker",
         )
 
 

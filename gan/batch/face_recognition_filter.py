@@ -79,7 +79,7 @@ def choose_framing(faces: FaceSet) -> Framing:
     if len(pairs) < 2:
         raise FilterError(
             f"fewer than two training people in {faces.source} have two images, so the face filter cannot be set up",
-            hint="add several images of some people, or align the faces with `facechain crop`",
+            advice="add several images of some people, or align the faces with `facechain crop`",
         )
 
     def separation(framing: Framing) -> float:

@@ -144,7 +144,7 @@ def join_encoded(parts: Sequence[EncodedImages]) -> EncodedImages:
 def check_new(path: Path) -> None:
     """Raise `BatchFolderError` if `path` already exists."""
     if path.exists():
-        raise BatchFolderError(f"the batch folder {path} already exists", hint="choose another --out")
+        raise BatchFolderError(f"the batch folder {path} already exists", advice="choose another --out")
 
 
 def building_path(path: Path) -> Path:

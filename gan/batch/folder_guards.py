@@ -67,17 +67,17 @@ def check_stated_origin(name: str, data: bytes) -> None:
     except MarkError as error:
         raise DatasetError(
             f"{name} cannot be used: {error.message}, and {_ONLY_GENERATED}",
-            hint="remove it, or state its origin with `facechain mark --source-type` and then use `facechain submit`",
+            advice="remove it, or state its origin with `facechain mark --source-type` and then use `facechain submit`",
         ) from error
     if is_composite_type(source):
         raise DatasetError(
             f"{name} cannot be used: its metadata says that it is only partly AI-generated, and {_ONLY_GENERATED}",
-            hint="register it with `facechain submit`, which keeps that statement",
+            advice="register it with `facechain submit`, which keeps that statement",
         )
 
 
 def _anonymized(evidence: str) -> DatasetError:
     return DatasetError(
         f"{evidence}, and {_ONLY_GENERATED}",
-        hint="register anonymised photographs with `facechain submit`, which keeps them private",
+        advice="register anonymised photographs with `facechain submit`, which keeps them private",
     )

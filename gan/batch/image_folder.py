@@ -93,7 +93,7 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
             terms.append(terms_in(file))
             statistics.leave_file(file.path)
     if size is None:
-        raise DatasetError(f"{path} contains no images", hint="name a folder or a zip archive of faces")
+        raise DatasetError(f"{path} contains no images", advice="name a folder or a zip archive of faces")
     check_locations(path, names)
     columns = tables.columns(names)
     if BATCH_FILE in above:
@@ -179,7 +179,7 @@ class FolderReader:
     def _decode(self, file: File | None, name: str) -> Pixels:
         folder = self._folder
         if file is None or file.path != name:
-            raise DatasetError(f"{folder.path} changed while it was read", hint="wait until it is complete")
+            raise DatasetError(f"{folder.path} changed while it was read", advice="wait until it is complete")
         data = file.read()
         pixels = decode_image(name, data, None, convert=lambda image: self._on_white(name, image))
         check_stated_origin(name, data)
@@ -187,7 +187,7 @@ class FolderReader:
             raise DatasetError(
                 f"{name} has {pixels.shape[1]}x{pixels.shape[0]} pixels, but {folder.names[0]} has "
                 f"{folder.width}x{folder.height}",
-                hint="a batch has images of one size, so make a batch of each size",
+                advice="a batch has images of one size, so make a batch of each size",
             )
         return pixels
 

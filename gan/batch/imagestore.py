@@ -20,7 +20,7 @@ from typing import Any, Final
 from facechain.gan.errors import ImageStoreError, MissingPackageError
 from facechain.media.files.atomic_write import Durability, sync_folder, write_file
 from facechain.media.files.synced import make_folders, sync_files
-from facechain.media.system.install_hints import install_hint
+from facechain.media.system.install_advice import install_advice
 
 HASH_BYTES = 32
 MAX_OBJECT_BYTES = 64 * 2**20
@@ -45,11 +45,11 @@ class ImageStore:
         except ImportError as error:
             raise MissingPackageError(
                 f"the package for the image store {url} is not installed ({error})",
-                hint=f"for S3, {install_hint('s3')}",
+                advice=f"for S3, {install_advice('s3')}",
             ).with_values(expected="its package, such as s3fs for s3://", got=f"{url}: {error}") from error
         except ValueError as error:
             raise ImageStoreError(
-                f"cannot open the image store {url}: {error}", hint="name a folder or an fsspec URL"
+                f"cannot open the image store {url}: {error}", advice="name a folder or an fsspec URL"
             ).with_values(expected="a folder or a URL fsspec knows", got=f"{url}: {error}") from error
         self.url = url
         self._files: Any = filesystem
@@ -83,13 +83,14 @@ class ImageStore:
             self._files.info(bucket)
         except FileNotFoundError as error:
             raise ImageStoreError(
-                f"the image store has no bucket {bucket}", hint="check --store, or create the bucket"
+                f"the image store has no bucket {bucket}", advice="check --store, or create the bucket"
             ) from error
         except OSError:
             return  # credentials may allow writing objects but not inspecting the bucket
         except Exception as error:  # each storage library has its own errors for credentials and connections
             raise ImageStoreError(
-                f"cannot reach the image store {self.url}: {error}", hint="check its address and credentials"
+                f"cannot reach the image store {self.url}: {error}",
+                advice="check its address and credentials",
             ).with_values(got=f"{self.url}: {error}") from error
 
     def put(self, data: bytes) -> bytes:

@@ -27,7 +27,7 @@ def add_model_file(folder: Path, loaded: AnyGenerator) -> PublishedModel:
         shutil.copyfile(loaded.path, target)
         if file_digest(target) != loaded.digest:
             raise CheckpointError(
-                f"{loaded.path} has changed since it was loaded", hint="run the command again"
+                f"{loaded.path} has changed since it was loaded", advice="run the command again"
             )
     return PublishedModel(
         name=target.name, content=RecordedFile(digest=loaded.digest, size_bytes=target.stat().st_size)

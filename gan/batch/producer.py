@@ -83,7 +83,7 @@ class BatchProducer:
     def __post_init__(self) -> None:
         if self.is_on_ray and self.source.generator is None:
             raise ConfigError(
-                "--engine ray runs a generator, and --images has none", hint="leave out --engine"
+                "--engine ray runs a generator, and --images has none", advice="leave out --engine"
             )
 
     @property
@@ -210,7 +210,7 @@ class BatchProducer:
         publish_all = f", or publish all its people with --count {count}" if count else ""
         return ConfigError(
             PRIVATE_SEED,
-            hint=f"add --private{publish_all}. To publish the seed on purpose, first remove {self.seeds.seed_file(seed)}",
+            advice=f"add --private{publish_all}. To publish the seed on purpose, first remove {self.seeds.seed_file(seed)}",
         )
 
     def _guard_extension(self, seed: bytes, out: Path) -> None:
@@ -221,7 +221,7 @@ class BatchProducer:
             or self.was_submitted_privately(commitment)
             or has_private_batch(out.parent, commitment)
         ):
-            raise ConfigError(PRIVATE_SEED, hint="add --private")
+            raise ConfigError(PRIVATE_SEED, advice="add --private")
         if not self.seeds.uses(seed):
             self.on_message(
                 "warning: this batch publishes a seed that is new to this data directory. If its earlier batch is "

@@ -93,14 +93,14 @@ class ProduceOptions:
         if self.publish_labels and not self.public:
             raise ConfigError(
                 "a private batch cannot publish its labels, because labels can be names",
-                hint="leave out --publish-labels, or make the batch public",
+                advice="leave out --publish-labels, or make the batch public",
             )
         if self.publish_model and not self.public:
-            raise ConfigError(NOT_FOR_PRIVATE, hint="leave it out, or make the batch public")
+            raise ConfigError(NOT_FOR_PRIVATE, advice="leave it out, or make the batch public")
         if self.count > MAX_BATCH_RECORDS:
             raise ConfigError(
                 f"a batch has at most {MAX_BATCH_RECORDS:,} images, not {self.count:,}",
-                hint="lower --count, and make several batches",
+                advice="lower --count, and make several batches",
             )
 
     @property
@@ -119,12 +119,12 @@ class ProduceOptions:
         """
         if self.first and isinstance(loaded, ImageFolder):
             raise ConfigError(
-                "--first counts the images of a generator, and --images has none", hint="leave it out"
+                "--first counts the images of a generator, and --images has none", advice="leave it out"
             )
         if self.publish_model:
             if isinstance(loaded, ImageFolder):
                 raise ConfigError(
-                    "--publish-model needs a generator, and --images has none", hint="leave it out"
+                    "--publish-model needs a generator, and --images has none", advice="leave it out"
                 )
             if built_in_generator(loaded.digest):
                 return replace(self, publish_model=False).for_source(loaded)
@@ -244,13 +244,13 @@ def declare_model(
     ):
         raise ConfigError(f"the terms must be one line of text with at most {MAX_VALUE_BYTES} bytes")
     if model is not None and weights is not None and model.weights not in {None, weights}:
-        raise ConfigError("--model-weights is not the hash of the generator", hint="leave it out")
+        raise ConfigError("--model-weights is not the hash of the generator", advice="leave it out")
     recorded = training_record(stages)
     if model is None and terms is None:
         return stages
     if recorded is None:
         if model is None:
-            raise ConfigError("the terms belong to a model, and none is recorded", hint="add --model NAME")
+            raise ConfigError("the terms belong to a model, and none is recorded", advice="add --model NAME")
         artifact = weights or model.stage().artifact
         recorded = make_record(StageType.TRAINING, model.name, {}, source=None, artifact=artifact)
         stages = extend(stages, recorded)

@@ -143,7 +143,7 @@ class RayEngine:
             )
             if ray.wait(tasks, timeout=GPU_WAIT_SECONDS)[0] or cluster_gpus():
                 return
-        raise ConfigError("the Ray cluster has no GPU", hint="add a worker with one, or use --device cpu")
+        raise ConfigError("the Ray cluster has no GPU", advice="add a worker with one, or use --device cpu")
 
     def encode(self, indices: Sequence[int], images: Pixels, on_done: OnDone) -> EncodedImages:
         import ray
@@ -179,7 +179,7 @@ def _result_of(task: Any) -> Any:
     ) as error:
         raise WorkersDiedError(
             f"a task's Ray worker died {MAX_RETRIES + 1} times, probably for lack of memory ({type(error).__name__})",
-            hint="lower --workers or --micro-batch, or give the workers more memory",
+            advice="lower --workers or --micro-batch, or give the workers more memory",
         ) from error
 
 

@@ -328,7 +328,7 @@ def check_calibration_faces(
             raise TooFewFacesError(
                 f"too few {role} identities to calibrate the release filter: {people} of the "
                 f"{MIN_IDENTITIES} needed",
-                hint="use faces of more people, or a larger --holdout-share",
+                advice="use faces of more people, or a larger --holdout-share",
             ).with_values(expected=f"at least {MIN_IDENTITIES} people named in labels.csv", got=str(people))
     shared = (set(training.identities) & set(held_out.identities)) - {""}
     if shared:
@@ -340,7 +340,7 @@ def check_calibration_faces(
         higher_rate = f", or raise --false-match-rate up to {MAX_FALSE_MATCH_RATE:g}"
         raise TooFewFacesError(
             f"too few impostor pairs for this false-match rate: {pairs} of the {round(1 / rate)} needed",
-            hint="use more faces" + (higher_rate if rate < MAX_FALSE_MATCH_RATE else ""),
+            advice="use more faces" + (higher_rate if rate < MAX_FALSE_MATCH_RATE else ""),
         ).with_values(expected=f"at least {round(1 / rate)}", got=str(pairs))
 
 

@@ -92,14 +92,14 @@ class RoundsFolder:
         if not state.exists() and ((self.path / BATCH_FILE).exists() or self.numbers()):
             raise BatchFolderError(
                 f"{self.path} already holds a batch, but no {STATE_FILE} of a producer that keeps running",
-                hint="choose another --out",
+                advice="choose another --out",
             )
         with ExitStack() as stack:
             try:
                 stack.enter_context(file_lock(self.path / LOCK_FILE))
             except BlockingIOError:
                 raise BatchFolderError(
-                    f"another producer is working in {self.path}", hint="stop it, or choose another --out"
+                    f"another producer is working in {self.path}", advice="stop it, or choose another --out"
                 ) from None
             if not state.exists():
                 self.save_delivered(0)
@@ -116,7 +116,8 @@ class RoundsFolder:
             ):
                 return number
         raise BatchFolderError(
-            f"{self.path / STATE_FILE} is damaged, or its format is not {FORMAT}", hint="choose another --out"
+            f"{self.path / STATE_FILE} is damaged, or its format is not {FORMAT}",
+            advice="choose another --out",
         )
 
     def save_delivered(self, number: int) -> None:

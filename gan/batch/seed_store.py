@@ -64,7 +64,7 @@ class SeedStore:
                 raise
             raise ConfigError(
                 f"cannot keep the seed of this private batch in {self.folder}: {error.strerror}",
-                hint="choose another --data-dir, or give a random --seed that you keep yourself",
+                advice="choose another --data-dir, or give a random --seed that you keep yourself",
             ) from error
 
     def private_seed(self, commitment: bytes) -> bytes | None:

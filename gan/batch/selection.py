@@ -106,7 +106,7 @@ def select_images(
                 wanted = min(wanted, available - found.candidates)
             stop = _round_up(first + found.candidates + wanted, micro_batch)
             if stop > MAX_INDEX + 1:
-                raise ConfigError(f"a seed has no images beyond number {MAX_INDEX:,}", hint="lower --first")
+                raise ConfigError(f"a seed has no images beyond number {MAX_INDEX:,}", advice="lower --first")
             for rendered in saved.candidates(engine, range(block, stop // micro_batch)):
                 if not found.indices and rendered.accepted.any():
                     on_first(rendered.images[rendered.accepted])
@@ -190,16 +190,16 @@ class _Collector:
         remain = f"only {len(self.indices)} of {self.candidates} candidates remain"
         expected = f"{count} of at most {self.candidates} candidates"
         if len(self.blank) == self.candidates:
-            return FilterError("every image is blank", hint="check the program that made them")
+            return FilterError("every image is blank", advice="check the program that made them")
         if self.duplicates > self.rejected:
             return FilterError(
                 f"the generator repeats itself: {remain} without duplicates",
-                hint="check that its images depend on its input, or train it further",
+                advice="check that its images depend on its input, or train it further",
             ).with_values(expected=expected, got=str(len(self.indices)))
-        hint = "the generator may have memorised its training set: do not release it"
+        advice = "the generator may have memorised its training set: do not release it"
         if self._per_person > 1:
-            hint = f"one rejected image drops its person, so try a lower --per-person. Otherwise {hint}"
-        return FilterError(f"the release filter rejects too many faces: {remain}", hint=hint).with_values(
+            advice = f"one rejected image drops its person, so try a lower --per-person. Otherwise {advice}"
+        return FilterError(f"the release filter rejects too many faces: {remain}", advice=advice).with_values(
             expected=expected, got=str(len(self.indices))
         )
 

@@ -53,7 +53,7 @@ class BatchSource:
         if (model is not None or terms is not None) and find_built_in(loaded.digest):
             raise ConfigError(
                 "--model and --terms describe your own model, and this generator is built in",
-                hint="add --images FOLDER or --generator PATH, or leave them out",
+                advice="add --images FOLDER or --generator PATH, or leave them out",
             )
         stages = declare_model(stages, model=model, terms=terms, weights=loaded.digest)
         return cls(loaded=loaded, stages=stages, model=model)

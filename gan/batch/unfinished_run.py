@@ -85,7 +85,7 @@ def open_run(out: Path) -> Iterator[UnfinishedRun]:
         except (BlockingIOError, FileNotFoundError) as error:
             raise BatchFolderError(
                 f"another process is making the batch {out}",
-                hint="wait for it to end, or choose another --out",
+                advice="wait for it to end, or choose another --out",
             ) from error
         except OSError:
             pass  # some network file systems have no locks
@@ -159,7 +159,7 @@ class UnfinishedRun:
         except (KeyError, TypeError, ValueError, ProducerError) as error:
             raise BatchFolderError(
                 f"cannot read the stopped run in {self.folder}: {error}",
-                hint="delete that folder to start again",
+                advice="delete that folder to start again",
             ) from error
         differences = stopped.differences(asked)
         if not takes_seed and commitment != asked.to_json()["seed_commitment"]:
@@ -169,7 +169,7 @@ class UnfinishedRun:
         if takes_seed and kept is None:
             raise BatchFolderError(
                 f"{self.folder} holds a stopped run of a private batch, whose seed is not in {seeds.folder}",
-                hint="give that run's --data-dir or --seed, or delete its folder to start again",
+                advice="give that run's --data-dir or --seed, or delete its folder to start again",
             )
         return kept if takes_seed else seed
 
@@ -177,11 +177,11 @@ class UnfinishedRun:
         found = f"{stopped.summary()}. This command differs in {' and '.join(differences)}"
         if self.out.exists():
             return BatchFolderError(
-                f"the batch folder {self.out} already exists, with {found}", hint="choose another --out"
+                f"the batch folder {self.out} already exists, with {found}", advice="choose another --out"
             )
         return BatchFolderError(
             f"{self.folder} holds a stopped run of {found}",
-            hint="give the earlier command to continue it, choose another --out, or delete that folder",
+            advice="give the earlier command to continue it, choose another --out, or delete that folder",
         )
 
     @contextmanager

@@ -66,7 +66,7 @@ class ClusteringOptions(FeatureOptions):
         if images < self.clusters:
             raise ConfigError(
                 f"there are more clusters than images ({self.clusters} for {images})",
-                hint="lower --clusters or generate more images",
+                advice="lower --clusters or generate more images",
             ).with_values(expected=f"at most {images} clusters", got=str(self.clusters))
 
 
@@ -189,7 +189,7 @@ def cluster_features(
     if not len(centroids):
         raise ConfigError(
             f"every cluster is withheld: none of the {count} has {options.k_min_cluster_size} faces",
-            hint="lower --k-min-cluster-size or --clusters",
+            advice="lower --k-min-cluster-size or --clusters",
         ).with_values(
             expected=f"a cluster of at least {options.k_min_cluster_size} faces",
             got=f"{len(rows)} faces in {count} clusters",
@@ -211,7 +211,7 @@ def _attribute_components(attributes: Floats, components: int) -> tuple[Floats, 
     """Fit PCA to the weighted attributes of faces. The mean and the basis apply to the unweighted ones."""
     faces = attributes[~np.isnan(attributes[:, 0])]
     if not len(faces):
-        raise ConfigError("the detector found no face in any image", hint="use --cluster-by pixels")
+        raise ConfigError("the detector found no face in any image", advice="use --cluster-by pixels")
     mean, basis, explained = fit_components(faces * FACTORS, components)
     return mean / FACTORS, basis * FACTORS, explained
 

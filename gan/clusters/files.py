@@ -32,7 +32,7 @@ from facechain.media.dataset.layout import (
 from facechain.media.files.atomic_write import write_atomically
 from facechain.media.files.spreadsheet_cells import without_formula
 from facechain.media.files.synced import make_folders
-from facechain.media.system.install_hints import install_hint
+from facechain.media.system.install_advice import install_advice
 
 from .clustering import WITHHELD, Clustering
 from .descriptions import CATEGORIES, describe_clusters
@@ -115,7 +115,7 @@ def _umap(points: Floats, random_state: int) -> Floats:
         import umap
     except ImportError as error:
         raise MissingPackageError(
-            f"UMAP is not installed ({error})", hint=f"leave --umap out, or {install_hint('umap')}"
+            f"UMAP is not installed ({error})", advice=f"leave --umap out, or {install_advice('umap')}"
         ) from error
     neighbours = max(2, min(UMAP_NEIGHBOURS, len(points) - 1))
     embedding = umap.UMAP(n_neighbors=neighbours, random_state=random_state, n_jobs=1)

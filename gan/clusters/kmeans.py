@@ -15,7 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from facechain.gan.errors import MissingPackageError
-from facechain.media.system.install_hints import install_hint
+from facechain.media.system.install_advice import install_advice
 
 from .feature_space import Floats
 
@@ -85,7 +85,7 @@ def _faiss(points: Floats, clusters: int, random_state: int) -> Floats:
     except ImportError as error:
         raise MissingPackageError(
             f"the faiss backend is not installed ({error})",
-            hint=f"leave --cluster-backend out, or {install_hint('faiss')}",
+            advice=f"leave --cluster-backend out, or {install_advice('faiss')}",
         ) from error
     draw = np.random.Generator(np.random.Philox(random_state))
     most = min(len(points), clusters * FAISS_POINTS_PER_CLUSTER)

@@ -93,7 +93,7 @@ def open_stored_images(path: Path, *, advance: Callable[[int], object] = lambda 
             raise DatasetError(
                 f"{name} differs in size from {faces.names[0]}: {width}x{height} instead of "
                 f"{'x'.join(map(str, shrink.sizes[0]))}",
-                hint="name a folder that has only faces of one size",
+                advice="name a folder that has only faces of one size",
             )
     return StoredImages(path=path, faces=faces)
 

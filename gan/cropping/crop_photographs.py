@@ -80,7 +80,7 @@ def crop_photographs(
     """
     if photos.resolve().is_relative_to(out.resolve()):
         raise TargetExistsError(
-            f"the photographs are inside the output folder {out}", hint="choose another --out"
+            f"the photographs are inside the output folder {out}", advice="choose another --out"
         )
     listed = _list_photographs(photos, out, folders_are_people=folders_are_people)
     is_guess = listed.people_source is PeopleSource.GUESS
@@ -171,7 +171,7 @@ class _Cropper:
             if self._folder.has(crop.name):
                 raise TargetExistsError(
                     f"{self._folder.path / crop.name} was made from another photograph of this name",
-                    hint="delete it, rename the photograph, or choose another --out",
+                    advice="delete it, rename the photograph, or choose another --out",
                 )
         # This is logged first, so that no line refers to the old crops once their names are used again.
         self._folder.add(replace(earlier, sha256="", crops=(), dropped=(), originals=()))

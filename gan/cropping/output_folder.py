@@ -176,13 +176,13 @@ class CropFolder(ResultFolder):
         if table is None:
             raise TargetExistsError(
                 f"{self.path / LABELS_NAME} has lost its columns file and identity",
-                hint="restore them, or delete the table to have it written again",
+                advice="restore them, or delete the table to have it written again",
             )
         rows = list(table)
         if split := split_cell_lines(rows, COLUMNS[1:2]):  # writing the table again would hide the mistake
             raise TargetExistsError(
                 f"{self.path / LABELS_NAME} line {split[0]} has more cells than the table has columns",
-                hint='put a name with a comma in quotes, as in "Lee, Ann", and give every column a heading',
+                advice='put a name with a comma in quotes, as in "Lee, Ann", and give every column a heading',
             )
         return {row.value(["file"]): dict(row.cells) for row in rows}
 
@@ -207,11 +207,11 @@ class CropFolder(ResultFolder):
                     )
                     raise TargetExistsError(
                         f"{self.path} contains crops that were made with other options ({earlier})",
-                        hint="use the same options, or choose another --out",
+                        advice="use the same options, or choose another --out",
                     )
                 self.entries, self.retired = {}, []
                 for fields in entries:
                     self._remember(PhotographEntry.from_json(fields))
             except (ValueError, KeyError, TypeError) as error:
-                raise TargetExistsError(f"{path} is damaged", hint="choose another --out") from error
+                raise TargetExistsError(f"{path} is damaged", advice="choose another --out") from error
             record.truncate(record.tell() - len(unfinished))

@@ -172,5 +172,5 @@ def _unreadable(file: File, encoding: str, form: str = "CSV") -> DatasetError:
     return DatasetError(
         f"{file.path} line {number} cannot be read as UTF-8: "
         f"{around.strip().decode('ascii', 'backslashreplace')}",
-        hint=f"save it as '{form} UTF-8'",
+        advice=f"save it as '{form} UTF-8'",
     ).with_values(expected=f"{form} in UTF-8", got=around.strip().decode("ascii", "backslashreplace"))

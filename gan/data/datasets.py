@@ -183,9 +183,9 @@ def open_dataset(
         DatasetError: the path is missing, has no image, or images cannot be decoded.
     """
     if not path.exists():
-        raise DatasetError(f"data set not found: {path}", hint="name a folder or a zip archive").with_values(
-            expected="a folder or a zip archive", got=str(path)
-        )
+        raise DatasetError(
+            f"data set not found: {path}", advice="name a folder or a zip archive"
+        ).with_values(expected="a folder or a zip archive", got=str(path))
     census = IngestStatistics()
     people = IdentityResolver(census)
     intake = ImageLoader(resolution=resolution, census=census, cut=cut, progress=progress)

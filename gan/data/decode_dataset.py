@@ -215,7 +215,7 @@ class ImageLoader:
             left = f", left out: {self._census.reasons()}" if self._census.left_out else ""
             raise DatasetError(
                 f"no images in the data set {source}{left}",
-                hint=f"the supported formats are {', '.join(item.name for item in PHOTOGRAPHS)}",
+                advice=f"the supported formats are {', '.join(item.name for item in PHOTOGRAPHS)}",
             ).with_values(
                 expected=", ".join(item.name for item in PHOTOGRAPHS), got=f"none in {source}{left}"
             )

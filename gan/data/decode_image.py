@@ -95,7 +95,7 @@ def decode_image(
         reason = "it is not an image" if is_other else error.message
         raise DatasetError(
             f"{name} cannot be decoded: {reason}",
-            hint="or save the file as JPEG"
+            advice="or save the file as JPEG"
             if error.code == "image-library"
             else "remove or repair this file",
         ).with_values(
@@ -104,7 +104,7 @@ def decode_image(
         ) from error
     except (OSError, ValueError, SyntaxError) as error:
         raise DatasetError(
-            f"{name} cannot be decoded: {error}", hint="remove or repair this file"
+            f"{name} cannot be decoded: {error}", advice="remove or repair this file"
         ).with_values(got=str(error)) from error
     return (cut or fit)(colour, resolution)
 
@@ -121,7 +121,7 @@ def _decode(name: str, image: ImageFile, resolution: int | None, convert: Conver
     if image.mode in LONG_SAMPLES:
         raise DatasetError(
             f"{name} has samples of 32 bits, whose black and white levels are not defined",
-            hint="save it with 8 or 16 bits",
+            advice="save it with 8 or 16 bits",
         )
     factor = _shrink_factor(image.size)
     if factor > 1 and resolution is None:
@@ -179,7 +179,7 @@ def _check_memory(name: str, image: ImageFile, drafted: int) -> None:
         raise DatasetError(
             f"{name} is too large: decoding its {image.width}x{image.height} pixels takes {needed >> 20} "
             f"MiB, and the limit is {MAX_DECODER_BYTES >> 20} MiB",
-            hint="save it smaller, or as a JPEG that is not progressive",
+            advice="save it smaller, or as a JPEG that is not progressive",
         ).with_values(
             expected=f"an image that can be decoded in {MAX_DECODER_BYTES >> 20} MiB",
             got=f"{image.width}x{image.height} pixels, which take {needed >> 20} MiB",

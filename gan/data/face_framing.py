@@ -130,7 +130,7 @@ def _cut_again(path: Path, faces: FaceSet, cut: Cut) -> FaceSet:
         if file.name in rows:
             images[rows.pop(file.name)] = decode_image(file.path, file.read(), faces.resolution, cut=cut)
     if rows:
-        raise DatasetError(f"{path} changed while it was read", hint="wait until it is complete")
+        raise DatasetError(f"{path} changed while it was read", advice="wait until it is complete")
     return replace(faces, images=images)
 
 

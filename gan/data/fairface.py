@@ -81,7 +81,7 @@ def read_fairface(data: Path, part: str = "train") -> list[LabelledImage] | None
     if not contents:
         raise DatasetError(
             f"{data} has FairFace's labels, but none of the images that they name in a folder '{part}'",
-            hint="unpack the images into the folder that holds the tables",
+            advice="unpack the images into the folder that holds the tables",
         )
     return [_labelled(name, contents[name], *rows[name]) for name in rows if name in contents]
 
@@ -152,7 +152,7 @@ def _labelled(name: str, data: bytes, place: str, row: CsvRow) -> LabelledImage:
     if first_age is None or gender not in _MALE:
         raise DatasetError(
             f"{place}: cannot read the age {age!r} and gender {gender!r}",
-            hint="write an age group such as 20-29, and Male or Female",
+            advice="write an age group such as 20-29, and Male or Female",
         )
     return LabelledImage(
         name=name, data=data, first_age=first_age, male=_MALE[gender], race=row.value(("race",))

@@ -146,7 +146,7 @@ def _json_rows(file: File) -> Iterator[tuple[int, Cells]]:
     for number, _, cells in json_rows(text, parse_constant=_finite, parse_float=_finite):
         if cells is None:
             raise DatasetError(
-                f"{file.path} line {number} is not a JSON object", hint="write one object on each line"
+                f"{file.path} line {number} is not a JSON object", advice="write one object on each line"
             )
         yield number, {name.strip().lower(): value for name, value in cells.items()}
 
@@ -161,11 +161,11 @@ def _csv_rows(file: File) -> Iterator[tuple[int, Cells]]:
     if len(headings) > MAX_COLUMNS + 1:
         raise DatasetError(f"{file.path} has {len(headings):,} columns; the limit is {MAX_COLUMNS}")
     if twice := [name for name, count in headings.items() if count > 1]:
-        raise DatasetError(f"{file.path} has two columns named {twice[0]!r}", hint="rename one of them")
+        raise DatasetError(f"{file.path} has two columns named {twice[0]!r}", advice="rename one of them")
     if split := split_cell_lines(rows, PERSON_COLUMNS):
         raise DatasetError(
             f"{file.path} line {split[0]} has more cells than the table has columns",
-            hint='put a value with a comma in quotes, as in "Lee, Ann", and give every column a heading',
+            advice='put a value with a comma in quotes, as in "Lee, Ann", and give every column a heading',
         )
     named = _file_column(frozenset(headings))
     rows = [

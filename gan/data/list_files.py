@@ -76,7 +76,7 @@ def list_files(root: Path, census: IngestStatistics) -> Iterator[File]:
         DatasetError: `root` is not a folder or zip archive, cannot be read, or exceeds a limit.
     """
     if not (root.is_dir() or zipfile.is_zipfile(root)):
-        raise DatasetError(f"{root} is not a data set", hint="name a folder or a zip archive").with_values(
+        raise DatasetError(f"{root} is not a data set", advice="name a folder or a zip archive").with_values(
             expected="a folder or a zip archive", got=str(root)
         )
     yield from map(_file, walk_container(root, on_open=partial(_count_skipped, census), error=_FileError))
@@ -140,5 +140,5 @@ def open_archive(file: IO[bytes], what: str) -> Iterator[zipfile.ZipFile]:
             yield archive
     except ArchiveUnreadable as error:
         raise DatasetError(
-            f"cannot open {what}: {error.message}", hint="unpack it and name the folder"
+            f"cannot open {what}: {error.message}", advice="unpack it and name the folder"
         ).with_values(expected=error.expected, got=error.got) from error

@@ -113,7 +113,7 @@ def check_folders_are_people(faces: FaceSet) -> None:
     for evidence in _evidence(_folders(faces), is_guess=is_guess):
         raise DatasetError(
             f"the folders of {faces.source} do not seem to be one per person: {evidence}",
-            hint=f"name the people in a {LABELS_NAME} with the columns file and identity",
+            advice=f"name the people in a {LABELS_NAME} with the columns file and identity",
         )
 
 

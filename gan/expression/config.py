@@ -284,7 +284,7 @@ PRESETS: Final = {
 def find_preset(name: str) -> ExpressionConfig:
     """Return the preset with this name, or raise `ConfigError`."""
     if name not in PRESETS:
-        raise ConfigError(f"unknown preset {name}", hint=f"choose one of {', '.join(PRESETS)}").with_values(
+        raise ConfigError(f"unknown preset {name}", advice=f"choose one of {', '.join(PRESETS)}").with_values(
             expected=", ".join(PRESETS), got=name
         )
     return PRESETS[name]

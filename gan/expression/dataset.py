@@ -120,9 +120,9 @@ def open_faces(
         DatasetError: there are no images, an image or table cannot be read, or a class is unknown or missing.
     """
     if not path.exists():
-        raise DatasetError(f"data set not found: {path}", hint="name a folder or a zip archive").with_values(
-            expected="a folder or a zip archive", got=str(path)
-        )
+        raise DatasetError(
+            f"data set not found: {path}", advice="name a folder or a zip archive"
+        ).with_values(expected="a folder or a zip archive", got=str(path))
     census = IngestStatistics()
     intake = ImageLoader(
         resolution=resolution, census=census, once_anywhere=False, finish=to_grey, progress=progress
@@ -138,7 +138,7 @@ def open_faces(
     if labels.votes and not census.pictures and not intake.has_problems:
         raise DatasetError(
             f"{path} has FERPlus' votes but no faces",
-            hint=f"put {FER_TABLES[0]} into one folder with the votes, and name that folder",
+            advice=f"put {FER_TABLES[0]} into one folder with the votes, and name that folder",
         )
     images = intake.frames(path)
     image_labels = _labels_of(intake, labels, rows) if need_labels else [_NO_LABEL] * len(images)

@@ -30,7 +30,7 @@ def join_classifiers(paths: Sequence[Path], out: Path, *, small: bool = False) -
         )
     first, *others = parts = [load_classifier(path) for path in paths]
     if out.exists() and any(out.samefile(part.path) for part in parts):
-        raise ConfigError(f"{out} is one of the classifiers to join", hint="choose another --out")
+        raise ConfigError(f"{out} is one of the classifiers to join", advice="choose another --out")
     for other in others:
         other.require_data(first.training_digest, of=str(first.path))
         first.module.join(other.module)

@@ -41,7 +41,7 @@ def open_images(
     """
     parts = [_open_one(path, resolution, progress) for path in paths]
     if not parts:
-        raise DatasetError("no images named", hint="name at least one file or folder").with_values(
+        raise DatasetError("no images named", advice="name at least one file or folder").with_values(
             expected="at least one path", got="none"
         )
     digest = hashlib.sha256(b"".join(bytes.fromhex(part.digest) for part in parts)).hexdigest()

@@ -163,7 +163,7 @@ class LabelResolver:
             if rows is None:
                 raise DatasetError(
                     f"{file.path} is not a table of expressions: it starts with {first_line(file)[:80]!r}",
-                    hint="it needs the columns file and name or label",
+                    advice="it needs the columns file and name or label",
                 ).with_values(expected="columns file and name or label", got=first_line(file))
             values = {row.value(FILE_COLUMNS): row_label(file, row) for row in rows}
             self._tables.append(TableValues(folder=file.path[: -len(name)], values=values))
@@ -207,7 +207,7 @@ def _resolve_label(path: str, row: ExpressionLabel | None) -> ExpressionLabel:
         if by_folder is None:
             raise DatasetError(
                 f"{path} has no known class",
-                hint=f"list it in {LABELS_NAME}, or put it into one of the folders {', '.join(CLASSES)}",
+                advice=f"list it in {LABELS_NAME}, or put it into one of the folders {', '.join(CLASSES)}",
             ).with_values(
                 expected=f"a folder called {', '.join(CLASSES)}, or a row of {LABELS_NAME}",
                 got=f"folder {folder!r}",

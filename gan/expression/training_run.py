@@ -95,7 +95,7 @@ class ExpressionRun:
             if len(part) == 0:
                 raise DatasetError(
                     f"the data set has no images for {usage}, only {faces.usage_counts()}",
-                    hint=f"add a labels.csv with the usages {TRAINING} and {SELECTION}",
+                    advice=f"add a labels.csv with the usages {TRAINING} and {SELECTION}",
                 ).with_values(
                     expected=f"a labels.csv with usage {TRAINING} and {SELECTION}",
                     got=str(faces.usage_counts()),

@@ -160,7 +160,7 @@ class ExpressionTrainer:
         if not np.isfinite(values["loss"]):
             raise TrainingDivergedError(
                 f"training diverged at image {self.images_seen}: the loss is {values['loss']}",
-                hint="start again with a lower --learning-rate",
+                advice="start again with a lower --learning-rate",
             ).with_values(expected="a finite loss", got=str(values["loss"]))
         self._loss.zero_()
         self._right.zero_()
@@ -205,7 +205,7 @@ class ExpressionTrainer:
         if rescheduled != self.config:
             raise CheckpointError(
                 f"the training state belongs to another configuration ({differences(before, self.config)})",
-                hint="start a new run folder, or drop the options that changed",
+                advice="start a new run folder, or drop the options that changed",
             ).with_values(
                 expected="the options that it was started with", got=differences(before, self.config)
             )
@@ -214,7 +214,7 @@ class ExpressionTrainer:
             raise CheckpointError(
                 f"the run's end cannot change once the learning rate falls, which is after {limit} images; "
                 f"the run is at {images_seen}",
-                hint=f"resume with --images {before.total_images} --decay-share {before.decay_share}",
+                advice=f"resume with --images {before.total_images} --decay-share {before.decay_share}",
             ).with_values(expected=f"a state of at most {limit} images", got=f"{images_seen} images")
 
 

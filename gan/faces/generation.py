@@ -230,7 +230,7 @@ def portrait_options_for(loaded: object, given: PortraitOptions | None) -> Portr
     if given not in {None, PortraitOptions()}:
         raise ConfigError(
             "only a portrait generator can draw a chosen kind of person, or one person several times",
-            hint="use --generator portraits, or leave out --with, --per-person and --variety",
+            advice="use --generator portraits, or leave out --with, --per-person and --variety",
         )
     return None
 

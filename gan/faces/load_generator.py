@@ -27,7 +27,7 @@ from facechain.media.built_in_generators import (
 from facechain.media.dataset.layout import STAGE_FILE
 
 from .onnx_generator import (
-    EXPORT_HINT,
+    EXPORT_ADVICE,
     METADATA_KEY,
     ONNX_FILE,
     OnnxGenerator,
@@ -152,13 +152,13 @@ def find_generator(source: str | Path) -> Path:
         if not (is_exported or trained.is_file()):
             raise CheckpointError(
                 f"the folder {path} has neither {SAFETENSORS_FILE} nor {ONNX_FILE}",
-                hint="name the generator's file, or the folder of a training run",
+                advice="name the generator's file, or the folder of a training run",
             ).with_values(expected="a safetensors file", got=str(path))
         return exported if is_exported else trained
     if not path.is_file():
         raise CheckpointError(
             f"there is no generator {source}",
-            hint=f"name a file, the folder of a training run, or one of {', '.join(BUILT_IN)}",
+            advice=f"name a file, the folder of a training run, or one of {', '.join(BUILT_IN)}",
         ).with_values(expected="a safetensors file", got=str(source))
     return path
 
@@ -185,14 +185,14 @@ def _is_onnx(path: Path) -> bool:
     if _is_portrait_training_file(path):
         raise CheckpointError(
             f"{path} only serves to continue the training of a portrait generator",
-            hint=f"generate with {path.with_name(ONNX_FILE)}, which `facechain train` writes when it ends",
+            advice=f"generate with {path.with_name(ONNX_FILE)}, which `facechain train` writes when it ends",
         )
     if start[8:] == b'{"':
         return False
     if start.startswith(_PICKLE_STARTS):
         raise CheckpointError(
             f"{path} is a pickle or a zip archive. facechain loads no pickles, because they can run any code",
-            hint=f"export the generator as ONNX, with torch.onnx.export; {EXPORT_HINT}",
+            advice=f"export the generator as ONNX, with torch.onnx.export; {EXPORT_ADVICE}",
         ).with_values(expected="a safetensors file", got=str(path))
     return path.suffix.lower() != ".safetensors"
 

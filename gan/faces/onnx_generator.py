@@ -48,9 +48,9 @@ RANGE_IMAGES: Final = 16
 """Most trial images from which the range of a generator's values is judged."""
 TRIAL_IMAGES: Final = 8
 """How many portraits from a GPU are compared with the CPU's before that GPU is used."""
-EXPORT_HINT: Final = "a generator takes float32 latents of shape (N, D), and returns RGB images of shape (N, 3, H, W) in [-1, 1]"
+EXPORT_ADVICE: Final = "a generator takes float32 latents of shape (N, D), and returns RGB images of shape (N, 3, H, W) in [-1, 1]"
 
-_CUDA_12_HINT: Final = (
+_CUDA_12_ADVICE: Final = (
     'uninstall onnxruntime-gpu, and install "onnxruntime-gpu[cuda,cudnn]<1.27" "nvidia-cudnn-cu12<9.11"'
 )
 _CUDA_TOO_NEW: Final = {
@@ -121,7 +121,7 @@ class OnnxRenderer:
                 if device != "auto":
                     raise refusal from error
                 if is_gpu_expected():
-                    _warn_once(f"generating on the CPU, because {refusal.message}; {refusal.hint}")
+                    _warn_once(f"generating on the CPU, because {refusal.message}; {refusal.advice}")
         self.facts = {"device": kind, "onnxruntime": runtime_version()}
         self.is_one_by_one = generator.is_portraits and kind == "cpu"
         """Whether each image is computed alone. Portraits allow that, and one of them fits the processor's cache."""
@@ -131,7 +131,7 @@ class OnnxRenderer:
         generator = self._generator
         images = _run(self._network, latents, generator.path, one_by_one=self.is_one_by_one)
         if images.shape[2:] != (generator.height, generator.width):
-            raise CheckpointError(f"{generator.path} makes images of several sizes", hint=EXPORT_HINT)
+            raise CheckpointError(f"{generator.path} makes images of several sizes", advice=EXPORT_ADVICE)
         levels = np.rint((images + np.float32(1)) * np.float32(HALF_RANGE)).clip(0, 255).astype(np.uint8)
         return np.ascontiguousarray(levels.transpose(0, 2, 3, 1))
 
@@ -156,7 +156,9 @@ def load_onnx_generator(path: Path, *, any_range: bool = False) -> OnnxGenerator
     except OnnxRefused as error:
         raise CheckpointError(f"{path} {error}") from error
     except ValueError as error:
-        raise CheckpointError(f"ONNX Runtime cannot load {path}: {error!s:.600}", hint=EXPORT_HINT) from error
+        raise CheckpointError(
+            f"ONNX Runtime cannot load {path}: {error!s:.600}", advice=EXPORT_ADVICE
+        ) from error
     dimension, about = _latent_dimension(network, path), _about(network)
     is_portraits = about.get("format") == portrait_code.FORMAT
     if is_portraits and dimension != portrait_code.DIMENSION:
@@ -193,7 +195,7 @@ def _latent_dimension(network: OnnxNetwork, path: Path) -> int:
     found = "; ".join(f"{item.name!r}, a {item.type} of shape {item.shape}" for item in inputs) or "none"
     raise CheckpointError(
         f"{path} must have one float32 input of shape (N, D), with a fixed D and an N that is free or at most {MAX_FIXED_BATCH}, but it has {found:.300}",
-        hint=EXPORT_HINT,
+        advice=EXPORT_ADVICE,
     )
 
 
@@ -250,12 +252,12 @@ def _run(network: OnnxNetwork, latents: Floats, path: Path, *, one_by_one: bool 
         except ValueError as error:
             raise CheckpointError(
                 f"{path} fails on {group} latent vectors: {error!s:.300}",
-                hint="if it was exported for one image at a time, use --micro-batch 1",
+                advice="if it was exported for one image at a time, use --micro-batch 1",
             ) from error
         except MemoryError as error:
             raise ConfigError(
                 f"there is not enough memory to generate {group} images at once with {path}",
-                hint="lower --micro-batch",
+                advice="lower --micro-batch",
             ) from error
         parts.append(_checked_images(outputs, group, path))
     return np.concatenate(parts)[: len(latents)]
@@ -276,10 +278,12 @@ def _checked_images(outputs: list[Any], count: int, path: Path) -> Floats:
         raise CheckpointError(
             f"{path} must give one float output of shape ({count}, 3, H, W), with at most {MAX_SIDE} pixels a "
             f"side, but it gives {found:.300}",
-            hint=EXPORT_HINT,
+            advice=EXPORT_ADVICE,
         )
     if not np.isfinite(images).all():
-        raise CheckpointError(f"{path} gives values that are not finite numbers", hint="export it in float32")
+        raise CheckpointError(
+            f"{path} gives values that are not finite numbers", advice="export it in float32"
+        )
     return images.astype(np.float32, copy=False)
 
 
@@ -305,14 +309,14 @@ def _on_gpu(generator: OnnxGenerator, micro_batch: int) -> OnnxNetwork:
 def _gpu_refusal(error: Exception) -> ConfigError:
     """Return an error that says in one line why the GPU failed, and what would help."""
     reason = " ".join((error.message if isinstance(error, ProducerError) else str(error)).split())
-    remedy = error.hint if isinstance(error, CudaUnavailableError | ConfigError) else None
+    remedy = error.advice if isinstance(error, CudaUnavailableError | ConfigError) else None
     for sign, (plain_reason, cure) in _CUDA_TOO_NEW.items():
         if sign in reason:
-            reason, remedy = plain_reason, f"{cure}; for CUDA 12, {_CUDA_12_HINT}"
+            reason, remedy = plain_reason, f"{cure}; for CUDA 12, {_CUDA_12_ADVICE}"
             break
     return ConfigError(
         f"ONNX Runtime cannot use a GPU: {reason:.300}",
-        hint=f"use --device cpu, or {remedy}" if remedy else "use --device cpu",
+        advice=f"use --device cpu, or {remedy}" if remedy else "use --device cpu",
     )
 
 

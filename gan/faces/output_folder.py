@@ -83,7 +83,7 @@ def kept_image(path: Path, pixels: Pixels) -> bytes | None:
 def _other_images(path: Path) -> ConfigError:
     return ConfigError(
         f"the output folder {path.parent} already contains images that this run would not make, such as {path.name}",
-        hint="choose another --out, or repeat the earlier run's --seed and options",
+        advice="choose another --out, or repeat the earlier run's --seed and options",
     )
 
 
@@ -100,7 +100,7 @@ def own_leftovers(out: Path, *, has_table: bool) -> list[Path]:
         raise ConfigError(
             f"the output folder {out} already contains {' and '.join(taken)}, which `generate` did not write or "
             "which has been changed",
-            hint="move that away, or choose another --out",
+            advice="move that away, or choose another --out",
         )
     return [out / name for name in leftovers]
 

@@ -59,7 +59,7 @@ class Portraits:
         self._seed = seed if isinstance(seed, bytes) else parse_seed(str(seed))
         if len(self._seed) != SEED_BYTES:
             raise ConfigError(
-                f"the seed has {len(self._seed)} bytes", hint=f"give {SEED_BYTES} bytes, or any text"
+                f"the seed has {len(self._seed)} bytes", advice=f"give {SEED_BYTES} bytes, or any text"
             ).with_values(expected=f"{SEED_BYTES} bytes", got=str(len(self._seed)))
         restrictions = [restrictions] if isinstance(restrictions, str) else restrictions
         self._options = PortraitOptions.parse(restrictions, per_person=per_person, variety=variety)

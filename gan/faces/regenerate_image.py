@@ -190,7 +190,7 @@ def _registered_file(model: bytes, generator: str | Path | None) -> Path:
         named = str(generator or "the built-in generator")
         raise OtherModelError(
             f"{named} is not the registered model",
-            hint=f"use the generator with SHA-256 {model.hex()}",
+            advice=f"use the generator with SHA-256 {model.hex()}",
         ).with_values(
             expected=f"the registered model, SHA-256 {model.hex()}",
             got=f"{named}, SHA-256 {file_digest(path).hex()}" if path else named,

@@ -27,7 +27,9 @@ BRIGHT: Final = 0.75
 DARK_SHARE: Final = 0.002
 """The share of all values that must be dark, so that a few outliers do not count."""
 _ROUNDING: Final = 1e-3
-_HINT: Final = "rescale the output before you export it: x * 2 - 1 for [0, 1], or x / 127.5 - 1 for [0, 255]"
+_ADVICE: Final = (
+    "rescale the output before you export it: x * 2 - 1 for [0, 1], or x / 127.5 - 1 for [0, 255]"
+)
 
 _log = logging.getLogger(__name__)
 
@@ -50,6 +52,6 @@ def check_value_range(trials: Iterable[NDArray[np.float32]], path: Path) -> None
         f"{path} gives values from {low:.2f} to {high:.2f}, but they must be in [-1, 1], with -1 for black"
     )
     if far_outside > OUTLIER_SHARE or low > -_ROUNDING:
-        raise CheckpointError(message, hint=_HINT)
+        raise CheckpointError(message, advice=_ADVICE)
     if outside > OUTLIER_SHARE or high > BRIGHT:
-        _log.warning("warning: %s. If the images look wrong, %s", message, _HINT)
+        _log.warning("warning: %s. If the images look wrong, %s", message, _ADVICE)

@@ -19,7 +19,7 @@ from facechain.gan.device import CPU
 from facechain.gan.errors import CheckpointError, MissingPackageError
 from facechain.gan.model.efficientnet import normalized
 from facechain.media.files.hub_download import download_once
-from facechain.media.system.install_hints import install_hint
+from facechain.media.system.install_advice import install_advice
 
 REPOSITORY: Final = "facebook/dinov2-small"
 """The model's repository at huggingface.co. Its licence is Apache-2.0."""
@@ -48,7 +48,7 @@ def open_dinov2(folder: Path | None, device: torch.device = CPU) -> Callable[[Te
     except ImportError as error:
         raise MissingPackageError(
             "DINOv2 needs the package transformers, which is not installed",
-            hint=install_hint("dinov2"),
+            advice=install_advice("dinov2"),
         ) from error
     folder = folder or _download()
     for name, expected in SHA256.items():
@@ -73,11 +73,11 @@ def _check_file(path: Path, expected: str) -> None:
         with path.open("rb") as file:
             digest = hashlib.file_digest(file, "sha256").hexdigest()
     except OSError as error:
-        raise CheckpointError(f"cannot read {path}: {error.strerror}", hint=_BY_HAND) from error
+        raise CheckpointError(f"cannot read {path}: {error.strerror}", advice=_BY_HAND) from error
     if digest != expected:
         raise CheckpointError(
             f"{path} is not {path.name} of {REPOSITORY}: its SHA-256 is {digest}, not {expected}",
-            hint=_BY_HAND,
+            advice=_BY_HAND,
         ).with_values(expected=expected, got=digest)
 
 
@@ -87,7 +87,7 @@ def _download() -> Path:
     except ImportError:
         raise
     except Exception as error:  # errors pass through from its HTTP library, which changes between releases
-        raise CheckpointError(f"cannot download DINOv2-small: {error!s:.300}", hint=_BY_HAND).with_values(
+        raise CheckpointError(f"cannot download DINOv2-small: {error!s:.300}", advice=_BY_HAND).with_values(
             got=str(error)
         ) from error
     return paths[0].parent

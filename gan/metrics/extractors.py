@@ -26,7 +26,7 @@ from facechain.gan.model.efficientnet import IMAGENET_MEAN, IMAGENET_STD
 from facechain.gan.model.resnet_weights import SHA256 as RESNET_SHA256
 from facechain.gan.model.resnet_weights import open_resnet_weights
 from facechain.gan.model.weights_cache import cached_weights_path
-from facechain.media.system.install_hints import install_hint
+from facechain.media.system.install_advice import install_advice
 
 from . import dinov2, inception_torchvision
 from .frechet import BATCH, GPU_BATCH, INPUT_SIDE, batches_on, extract_features, open_extractor
@@ -112,7 +112,7 @@ def open_network(
     if name == DINOV2:
         return Dinov2Small(dinov2_weights, device)
     raise ConfigError(
-        f"unknown feature network {name}", hint=f"choose one of {', '.join(NAMES)}"
+        f"unknown feature network {name}", advice=f"choose one of {', '.join(NAMES)}"
     ).with_values(expected=", ".join(NAMES), got=name)
 
 
@@ -295,7 +295,7 @@ def _cached_inception() -> Path:
     if not path.exists():
         raise ConfigError(
             f"the canonical Inception weights are not at {path}, and facechain does not download them",
-            hint=f"download {INCEPTION_URL} and pass it with --inception-weights PATH, or use --network "
+            advice=f"download {INCEPTION_URL} and pass it with --inception-weights PATH, or use --network "
             f"{INCEPTION_TORCHVISION}, whose figures are reported under their own names",
         )
     return path
@@ -306,7 +306,7 @@ def _load_inception(weights: Path) -> torch.nn.Module:
         from torch_fidelity.feature_extractor_inceptionv3 import FeatureExtractorInceptionV3
     except ImportError as error:
         raise MissingPackageError(
-            f"torch-fidelity is not installed ({error})", hint=install_hint("evaluation")
+            f"torch-fidelity is not installed ({error})", advice=install_advice("evaluation")
         ) from error
     try:
         # Loading it once this way rejects pickled code, which torch-fidelity would run.
@@ -317,7 +317,7 @@ def _load_inception(weights: Path) -> torch.nn.Module:
     except Exception as error:  # torch raises a dozen unrelated types for a damaged file
         first = str(error).splitlines()[0] if str(error) else type(error).__name__
         raise ConfigError(
-            f"{weights} does not contain weights of Inception ({first:.300})", hint=f"use {INCEPTION_FILE}"
+            f"{weights} does not contain weights of Inception ({first:.300})", advice=f"use {INCEPTION_FILE}"
         ).with_values(expected=INCEPTION_FILE, got=f"{weights}: {first}") from error
     return module
 

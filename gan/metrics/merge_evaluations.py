@@ -44,7 +44,7 @@ def join_earlier(found: Evaluation, earlier: Mapping[str, Any]) -> Evaluation:
         judgement = DiscriminatorMetrics.from_json(stored) if isinstance(stored, dict) else None
     except (KeyError, TypeError, ValueError) as error:
         raise ReportError(
-            f"the earlier evaluation is damaged ({error!r})", hint="run facechain evaluate again"
+            f"the earlier evaluation is damaged ({error!r})", advice="run facechain evaluate again"
         ).with_values(expected="what evaluate --out wrote", got=repr(error)) from error
     kept = tuple(measure for measure in measures if measure.name not in own)
     return replace(found, measures=(*kept, *found.measures), judgement=found.judgement or judgement)
@@ -55,7 +55,7 @@ def check_out_folder(folder: Path, loaded: AnyGenerator) -> None:
     if (folder / SAFETENSORS_FILE).is_file() and file_digest(find_generator(folder)) != loaded.digest:
         raise ReportError(
             f"{folder} has another generator than {loaded.path}, whose records the evaluation would replace",
-            hint="choose another --out",
+            advice="choose another --out",
         )
 
 

@@ -232,12 +232,12 @@ def state_to_resume(run: Path, *, resume: bool) -> Path | None:
     if newest is not None and not resume:
         raise ConfigError(
             f"{run} already contains a training run",
-            hint="add --resume to continue it, or choose another --out",
+            advice="add --resume to continue it, or choose another --out",
         )
     if newest is None and resume:
         raise ConfigError(
             f"there is nothing to resume: {run} has no checkpoint",
-            hint="check --out, or leave --resume out to start",
+            advice="check --out, or leave --resume out to start",
         )
     return newest
 

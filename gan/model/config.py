@@ -109,7 +109,7 @@ class GeneratorConfig:
         if (self.family is Family.DCGAN) == (self.norm is Norm.NONE):
             raise ConfigError(
                 f"generator.norm={self.norm} does not fit the family {self.family}",
-                hint="use none for residual and portrait, and batch or group for dcgan",
+                advice="use none for residual and portrait, and batch or group for dcgan",
             ).with_values(
                 expected="none for the residual family, batch or group for dcgan",
                 got=f"{self.norm} for {self.family}",
@@ -337,7 +337,7 @@ class TrainingConfig:
 
     def _check_matching(self) -> None:
         if self.grey and not self.adapt:
-            raise ConfigError("grey=true works only in an adaptation", hint="use --preset ppsa-adapt")
+            raise ConfigError("grey=true works only in an adaptation", advice="use --preset ppsa-adapt")
         if not self.matching_side and not self.adapt:
             return
         if not MIN_MATCHING_SIDE <= self.matching_side <= MAX_MATCHING_SIDE:
@@ -353,11 +353,13 @@ class TrainingConfig:
                 expected="0", got=str(self.shift)
             )
         if self.adapt and self.flip:
-            raise ConfigError("adaptation reads each face once and does not mirror it", hint="set flip=false")
+            raise ConfigError(
+                "adaptation reads each face once and does not mirror it", advice="set flip=false"
+            )
         if self.privacy.active and not self.adapt:
             raise ConfigError(
                 "this preset cannot be private: its moments come from real faces without noise",
-                hint="use --preset ppsa-adapt",
+                advice="use --preset ppsa-adapt",
             )
 
     def _check_portraits(self) -> None:
@@ -367,7 +369,7 @@ class TrainingConfig:
         if self.privacy.active:
             raise ConfigError(
                 "a portrait generator cannot be trained with differential privacy: it learns to redraw each face",
-                hint="use --preset ppsa-adapt",
+                advice="use --preset ppsa-adapt",
             )
         if (
             len(families) > 1
@@ -378,7 +380,7 @@ class TrainingConfig:
         ):
             raise ConfigError(
                 "the portrait family has a fixed resolution, input and loss, and no attention at 4x4",
-                hint="use --preset portraits, and change only its widths, optimizer and lengths",
+                advice="use --preset portraits, and change only its widths, optimizer and lengths",
             )
 
     def _check_start(self) -> None:
@@ -388,7 +390,7 @@ class TrainingConfig:
             ).with_values(expected="64 hex digits, or nothing", got=self.start_sha256)
         if self.start_parts and hash_of_parts(self.start_parts) != self.start_sha256:
             raise ConfigError(
-                "start_sha256 is not the hash of start_parts", hint="let --from set both"
+                "start_sha256 is not the hash of start_parts", advice="let --from set both"
             ).with_values(expected="hashes that start_sha256 fits", got=self.start_parts)
         if not 0 <= self.discriminator_lead_images <= self.total_images:
             raise ConfigError(
@@ -451,7 +453,7 @@ def _check_resolution(resolution: int, doublings: int) -> None:
     if BASE_RESOLUTION << doublings != resolution:
         raise ConfigError(
             f"the widths give a resolution of {BASE_RESOLUTION << doublings}, not {resolution}",
-            hint="give one width per doubling",
+            advice="give one width per doubling",
         ).with_values(
             expected=f"widths that take {BASE_RESOLUTION} to {resolution}", got=f"{doublings} widths"
         )

@@ -23,7 +23,7 @@ from torch.nn import functional
 
 from facechain.gan.data.datasets import HALF_RANGE, Pixels
 from facechain.gan.errors import CheckpointError, MissingPackageError
-from facechain.media.system.install_hints import install_hint
+from facechain.media.system.install_advice import install_advice
 
 from .layers import RGB
 from .weights_cache import cached_weights_path
@@ -132,7 +132,7 @@ def weights_path() -> Path:
         raise MissingPackageError(
             f"the face embedding is not installed: neither {kept} nor the package face-recognition-models "
             "exists",
-            hint=install_hint("face"),
+            advice=install_advice("face"),
         ).with_values(expected=f"{kept}, or the package face-recognition-models")
     return Path(spec.submodule_search_locations[0]) / FILE
 

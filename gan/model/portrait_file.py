@@ -13,7 +13,7 @@ import torch
 
 from facechain.consensus.audit.model_terms import TRAINED_FROM
 from facechain.gan.errors import CheckpointError, MissingPackageError
-from facechain.media.system.install_hints import install_hint
+from facechain.media.system.install_advice import install_advice
 
 from .checkpoints import MAX_MODEL_BYTES, METADATA_KEY, LoadedGenerator
 from .config import from_json
@@ -27,7 +27,7 @@ UNITS_KEY: Final = "units"
 def require_onnx() -> None:
     """Raise `MissingPackageError` if onnx, which saves the networks, is missing. Call this before hours of training."""
     if importlib.util.find_spec("onnx") is None:
-        raise MissingPackageError("the package onnx is not installed", hint=install_hint("onnx"))
+        raise MissingPackageError("the package onnx is not installed", advice=install_advice("onnx"))
 
 
 def load_portrait_weights(path: Path) -> LoadedGenerator:

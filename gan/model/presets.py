@@ -283,6 +283,6 @@ def find_preset(name: str) -> TrainingConfig:
     """Return the preset with this name, or raise `ConfigError`."""
     if name not in PRESETS:
         raise ConfigError(
-            f"unknown preset {name}", hint=f"choose one of {', '.join(sorted(PRESETS))}"
+            f"unknown preset {name}", advice=f"choose one of {', '.join(sorted(PRESETS))}"
         ).with_values(expected=", ".join(sorted(PRESETS)), got=name)
     return PRESETS[name]

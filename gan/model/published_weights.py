@@ -12,7 +12,7 @@ from torch import Tensor
 
 from facechain.gan.errors import CheckpointError, MissingPackageError
 from facechain.media.files.hub_download import download_once
-from facechain.media.system.install_hints import install_hint
+from facechain.media.system.install_advice import install_advice
 
 FILE: Final = "model.safetensors"
 
@@ -42,7 +42,7 @@ class PublishedWeights:
         if digest != self.sha256:
             raise CheckpointError(
                 f"{path} is not {FILE} of {self.repository}: its SHA-256 is {digest}, not {self.sha256}",
-                hint=self.by_hand,
+                advice=self.by_hand,
             ).with_values(expected=self.sha256, got=digest)
         return load_file(path)
 
@@ -58,11 +58,11 @@ class PublishedWeights:
         except ImportError as error:
             raise MissingPackageError(
                 f"cannot download {self.network} without the package huggingface-hub ({error})",
-                hint=f"{self.by_hand}, or {install_hint('pretrained')}",
+                advice=f"{self.by_hand}, or {install_advice('pretrained')}",
             ).with_values(expected="the package huggingface-hub", got=str(error)) from error
         except (
             Exception
         ) as error:  # errors pass through from its HTTP library, which changes between releases
             raise CheckpointError(
-                f"cannot download {self.network}: {error!s:.300}", hint=self.by_hand
+                f"cannot download {self.network}: {error!s:.300}", advice=self.by_hand
             ).with_values(got=str(error)) from error

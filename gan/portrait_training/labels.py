@@ -117,7 +117,7 @@ def read_labels(run: Path) -> PortraitLabels | None:
             stored = {field.name: found[field.name] for field in fields(PortraitLabels)}
     except (OSError, EOFError, KeyError, ValueError, zipfile.BadZipFile) as error:
         raise CheckpointError(
-            f"cannot read the labels {path}: {error}", hint="delete the file, and training makes it again"
+            f"cannot read the labels {path}: {error}", advice="delete the file, and training makes it again"
         ) from error
     return PortraitLabels(**stored | {"digest": str(stored["digest"])})
 
@@ -141,7 +141,7 @@ def label_portraits(
         raise DatasetError(
             f"only {chosen.sum()} of the {len(faces):,} images of {faces.source} show a roughly frontal face from "
             f"close up, lit and in colour, but at least {FACES_MIN} are needed",
-            hint="train on FairFace with padding 0.25, or on the output of `facechain crop`",
+            advice="train on FairFace with padding 0.25, or on the output of `facechain crop`",
         )
     framing, rows, embeddings = _framing(measured.placement[chosen]), np.flatnonzero(chosen), []
     for start in range(0, len(rows), _EMBEDDED_AT_ONCE):

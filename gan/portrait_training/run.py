@@ -64,7 +64,7 @@ def open_labels(
         if not len(faces):
             raise DatasetError(
                 f"{data} has FairFace's labels, but none of the images that they name in a folder 'train'",
-                hint="unpack the images into the folder that holds the tables",
+                advice="unpack the images into the folder that holds the tables",
             )
     known = None if published is None else [image for image in published if image is not None]
     return label_portraits(faces, known, detector(), FaceEmbedding().to(device.torch_device), on_images)

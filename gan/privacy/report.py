@@ -49,7 +49,7 @@ from facechain.gan.provenance_records import (
 from facechain.gan.training.dp.person_guarantee import PEOPLE, PersonGuarantee, person_guarantee
 from facechain.gan.training.train_generator import DATASET_FILE
 from facechain.media.dataset.layout import STAGE_FILE
-from facechain.media.system.install_hints import install_hint
+from facechain.media.system.install_advice import install_advice
 
 from .attack_metrics import FALSE_POSITIVE_RATES, Attack, max_true_positive_rate
 from .face_verification import verify_faces
@@ -249,7 +249,7 @@ def _records_of(folder: Path) -> tuple[StageRecord, ...]:
     if trained is not None and trained.artifact != generator.digest:
         raise PrivacyError(
             f"{folder / STAGE_FILE} describes another generator than {generator.path}",
-            hint=f"to measure a checkpoint, name its own folder in {_run_of(folder) / 'checkpoints'}",
+            advice=f"to measure a checkpoint, name its own folder in {_run_of(folder) / 'checkpoints'}",
         )
     return stages
 
@@ -262,7 +262,7 @@ def _chosen_portraits(folder: Path, about: Mapping[str, str], faces: FaceSet) ->
     if labels is None:
         raise PrivacyError(
             f"{folder} does not say which photographs it was trained on: {LABELS_FILE} is missing",
-            hint="run `facechain train --resume` on it, which makes that file again",
+            advice="run `facechain train --resume` on it, which makes that file again",
         )
     return labels.portraits(faces)
 
@@ -277,7 +277,7 @@ def _check_data(folder: Path, about: Mapping[str, str], faces: FaceSet) -> None:
         epsilon = f", and its ε of {guarantee['dp_epsilon']} is too low" if guarantee else ""
         raise PrivacyError(
             f"{fault}{epsilon}",
-            hint="train it again with this release, into a new folder",
+            advice="train it again with this release, into a new folder",
         )
     if faces.digest != about["digest"]:
         raise PrivacyError(
@@ -339,7 +339,9 @@ def _verifier_facts(
     try:
         rates = verify_faces(generated, training, held_out, false_match_rate=options.false_match_rate)
     except MissingPackageError:
-        return {}, (f"face verifier: its weights are not installed; {install_hint('face', for_others=True)}",)
+        return {}, (
+            f"face verifier: its weights are not installed; {install_advice('face', for_others=True)}",
+        )
     except FilterError as error:
         return {}, (f"face verifier: {error}",)
     return rates.facts(), ()

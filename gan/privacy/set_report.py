@@ -127,12 +127,13 @@ def open_set(path: Path, data: Path, sheet: Path, *, folders_are_people: bool | 
     for place, harm in ((whole, "may be passed on with it"), (real, "would become part of that data set")):
         if sheet.resolve().is_relative_to(place):
             raise ConfigError(
-                f"the sheet {sheet} shows real people, and in {place} it {harm}", hint="name another --sheet"
+                f"the sheet {sheet} shows real people, and in {place} it {harm}",
+                advice="name another --sheet",
             )
     if real in images.parents or images in real.parents:
         raise ConfigError(
             f"one of {path} and {data} lies inside the other, so images would match themselves",
-            hint="name separate folders",
+            advice="name separate folders",
         )
     sheet.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     return folder

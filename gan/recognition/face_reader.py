@@ -85,7 +85,7 @@ def named_files(path: Path, names: Collection[str]) -> Iterator[File]:
             missing -= own
             yield file
     if missing:
-        raise DatasetError(f"{path} changed while it was read", hint="wait until it is complete")
+        raise DatasetError(f"{path} changed while it was read", advice="wait until it is complete")
 
 
 def sample_images(path: Path) -> Iterator[Pixels]:

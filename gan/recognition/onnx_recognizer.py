@@ -36,7 +36,7 @@ VECTOR_LENGTHS: Final = range(8, 4097)
 FILE_BYTES_MAX: Final = 2**31
 """The most that one file of Protocol Buffers, and so of ONNX, can have."""
 RGB: Final = 3
-FORM_HINT: Final = (
+FORM_ADVICE: Final = (
     "name an ONNX file that takes one aligned face of 112x112 pixels and returns one vector, as ArcFace does"
 )
 
@@ -137,7 +137,7 @@ class OnnxRecognizer:
             if not (self.path.parent / name).is_file():
                 raise ConfigError(
                     f"the recogniser {self.path} keeps weights in the file {name!r:.80}, which is missing",
-                    hint="put that file into the recogniser's folder",
+                    advice="put that file into the recogniser's folder",
                 )
         return [self.path.parent / name for name in names]
 
@@ -179,7 +179,7 @@ class OnnxRecognizer:
         return vector.astype(np.float32)
 
     def _refusal(self, reason: str) -> ConfigError:
-        return ConfigError(f"{self.path} is not a face recogniser: {reason}", hint=FORM_HINT)
+        return ConfigError(f"{self.path} is not a face recogniser: {reason}", advice=FORM_ADVICE)
 
 
 def _hash_of_all(content: bytes, files: Sequence[Path]) -> str:

@@ -77,7 +77,7 @@ def try_recognizer(reader: FaceReader, path: Path, faces: FaceSet) -> Trial:
     if len(pairs) < PAIRS_MIN:
         raise FilterError(
             f"a face is found in only {len(pairs)} of {len(found)} images that were tried of {faces.source}",
-            hint="name upright photographs of real people",
+            advice="name upright photographs of real people",
         )
     recognizer = reader.recognizer
     share = _set_best_form(recognizer, pairs).share_found
@@ -88,7 +88,7 @@ def try_recognizer(reader: FaceReader, path: Path, faces: FaceSet) -> Trial:
     if share < needed:
         raise FilterError(
             f"{recognizer.path} cannot tell the people of {faces.source} apart: {result}",
-            hint="name a trained face recogniser, and check that the data set's names or folders are people",
+            advice="name a trained face recogniser, and check that the data set's names or folders are people",
         )
     warning = (
         f"{recognizer.path} is weak on {faces.source}, and will miss people: {result}. It may expect another range of "

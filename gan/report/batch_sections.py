@@ -64,7 +64,7 @@ def placed_parts(receipt: Mapping[str, Any]) -> tuple[SubmittedPart, ...]:
         )
     except (KeyError, TypeError, ValueError) as error:
         raise ReportError(
-            f"the receipt is damaged ({error!r})", hint="use the output of submit --json"
+            f"the receipt is damaged ({error!r})", advice="use the output of submit --json"
         ).with_values(expected="what submit --json printed", got=repr(error)) from error
 
 

@@ -204,7 +204,7 @@ def find_run(name: Path) -> Path:
     if str(name) == CELEBA_32.name:
         return ASSETS
     raise ReportError(
-        f"there is no run folder {name}", hint=f"name the --out of `facechain train`, or {CELEBA_32.name}"
+        f"there is no run folder {name}", advice=f"name the --out of `facechain train`, or {CELEBA_32.name}"
     )
 
 
@@ -280,7 +280,7 @@ def _receipt(
     if receipt is None or document is None:
         return {}, ()
     if batch is None:
-        raise ReportError("--receipt needs the batch that it belongs to", hint="add --batch BATCH")
+        raise ReportError("--receipt needs the batch that it belongs to", advice="add --batch BATCH")
     try:
         content = _extract_receipt(document)
         items = {str(item["label"]): dict(item) for item in content["stages"] if item["id"] is not None}
@@ -291,7 +291,7 @@ def _receipt(
     except (KeyError, TypeError, ValueError, AttributeError) as error:
         raise ReportError(
             f"{receipt} is not a receipt ({error!r})",
-            hint="use the output of submit --json or produce --json for one batch",
+            advice="use the output of submit --json or produce --json for one batch",
         ).with_values(
             expected="what submit --json or produce --json printed of one batch", got=repr(error)
         ) from error

@@ -74,7 +74,7 @@ def check_evaluation(
     ):
         raise ReportError(
             f"{folder / REPORT_FILE} was written by an earlier release and lacks confidence intervals",
-            hint="run facechain evaluate again",
+            advice="run facechain evaluate again",
         )
 
 

@@ -48,7 +48,7 @@ class CollapseWatch:
             raise CollapseError(
                 f"the generator collapsed by image {images_seen}: its faces have only {share:.2%} of the "
                 f"variety of real ones, at {self._collapsed} checkpoints in a row",
-                hint="start a new run from an earlier checkpoint, with a lower learning rate or a higher penalty",
+                advice="start a new run from an earlier checkpoint, with a lower learning rate or a higher penalty",
             ).with_values(
                 expected=f"at least {COLLAPSED_SHARE:.0%} of the variety of real faces",
                 got=f"{share:.2%} at {self._collapsed} checkpoints in a row",

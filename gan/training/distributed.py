@@ -43,7 +43,7 @@ class ProcessGroup:
         """Return this process's slice of a global batch of size `batch`."""
         if batch % self.size:
             raise ConfigError(
-                f"a batch of {batch} cannot be shared evenly", hint=f"use a multiple of {self.size}"
+                f"a batch of {batch} cannot be shared evenly", advice=f"use a multiple of {self.size}"
             ).with_values(expected=f"a multiple of {self.size}", got=str(batch))
         part = batch // self.size
         return slice(self.rank * part, (self.rank + 1) * part)
@@ -100,7 +100,7 @@ def open_group(*, cuda: bool) -> Iterator[ProcessGroup]:
     except (KeyError, ValueError) as error:
         raise ConfigError(
             f"incomplete launch of several processes ({error})",
-            hint=f"use torchrun, which sets {', '.join(LAUNCHED)}",
+            advice=f"use torchrun, which sets {', '.join(LAUNCHED)}",
         ).with_values(
             expected=f"{', '.join(LAUNCHED)} in the environment, as torchrun sets them", got=str(error)
         ) from error

@@ -78,7 +78,7 @@ class StartingWeights:
             if private_digest in (*digests, (read_document(folder / DATASET_FILE) or {}).get("digest")):
                 raise PrivacyError(
                     f"the generator in {folder} was trained on this data set, so the stated ε would not protect it",
-                    hint="start from a generator that was trained on other, public faces",
+                    advice="start from a generator that was trained on other, public faces",
                 )
 
     def check(self, config: TrainingConfig) -> None:
@@ -96,13 +96,13 @@ class StartingWeights:
             raise ConfigError(
                 "the run cannot start from this generator, whose shape differs "
                 f"({differences(self.generator.config.generator, config.generator)})",
-                hint="choose its preset",
+                advice="choose its preset",
             ).with_values(expected=str(config.generator), got=str(self.generator.config.generator))
         if self.state is not None and config.discriminator != self.generator.config.discriminator:
             raise ConfigError(
                 "the run cannot start from this discriminator, whose shape differs "
                 f"({differences(self.generator.config.discriminator, config.discriminator)})",
-                hint="start from the run's generator.safetensors: then the discriminator starts from scratch",
+                advice="start from the run's generator.safetensors: then the discriminator starts from scratch",
             ).with_values(expected=str(config.discriminator), got=str(self.generator.config.discriminator))
 
 

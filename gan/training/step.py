@@ -103,7 +103,7 @@ class Trainer:
             raise ConfigError(
                 f"the loss of {self.config.preset} cannot be compiled, because its R1 and R2 penalties "
                 "differentiate twice",
-                hint="leave --compile out",
+                advice="leave --compile out",
             ).with_values(
                 expected="a loss without penalties: torch.compile does not differentiate twice",
                 got=f"{self.config.preset} with R1 and R2",
@@ -120,7 +120,7 @@ class Trainer:
         if start is None:
             if self.config.start_sha256:
                 raise ConfigError(
-                    "start_sha256 is set without weights to start from", hint="use --from, which sets it"
+                    "start_sha256 is set without weights to start from", advice="use --from, which sets it"
                 ).with_values(expected="--from, which sets it", got="none")
             return
         start.check(self.config)
@@ -284,7 +284,7 @@ class Trainer:
             raise TrainingDivergedError(
                 f"training diverged at image {self.images_seen}: {', '.join(broken)}, "
                 f"but losses must be finite and at most {MOMENT_MAX:g}",
-                hint="start a new run with a lower learning rate",
+                advice="start a new run with a lower learning rate",
             ).with_values(expected=f"finite losses up to {MOMENT_MAX:g}", got=", ".join(broken))
         for total in self._sums.values():
             total.zero_()
@@ -309,7 +309,7 @@ class Trainer:
         if before != self.config:
             raise CheckpointError(
                 f"the training state belongs to another configuration ({differences(before, self.config)})",
-                hint="start a new run folder, or drop the options that changed",
+                advice="start a new run folder, or drop the options that changed",
             ).with_values(
                 expected="the options that it was started with", got=differences(before, self.config)
             )

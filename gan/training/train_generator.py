@@ -244,7 +244,7 @@ class TrainingRun:
         if not self.heldout_images:
             raise PrivacyError(
                 "private training is monitored on held-out people only, but nobody is held out",
-                hint="raise the hold-out share",
+                advice="raise the hold-out share",
             )
         return variety(self.held_out.images[:VARIETY_IMAGES])
 
@@ -290,7 +290,7 @@ class TrainingRun:
             fault = describe_split_fault(known, self._faces)
             raise ConfigError(
                 f"the run was started on other data: it had {expected}, and now has {got}",
-                hint=f"{fault}; start a new one" if fault else "",
+                advice=f"{fault}; start a new one" if fault else "",
             ).with_values(expected=expected, got=got)
 
     def _dataset_facts(self) -> dict[str, object]:

@@ -228,8 +228,8 @@ class FolderRun:
         for twin in self.real_faces.twins():
             has_own_photograph = {twin.name, twin.twin} <= written
             if twin.is_against_decision and not has_own_photograph:
-                hint = "delete it, or cover the same there"
-                errors.setdefault(twin.name, RealFacesError(f"it {twin.problem}", hint=hint))
+                advice = "delete it, or cover the same there"
+                errors.setdefault(twin.name, RealFacesError(f"it {twin.problem}", advice=advice))
             else:
                 warnings.append(f"{location / twin.name} {twin.problem}")
         real_faces = (RefusedFile(source=str(location / name), error=error) for name, error in errors.items())
@@ -337,7 +337,7 @@ class FolderRun:
             for name in sorted(self.review.given.keys() - {image.output_name for image in self.images}):
                 error = ConfigError(
                     f"{self.review.given_file} has decisions about it, but it is not among the photographs",
-                    hint="use the name that its result has within the output folder",
+                    advice="use the name that its result has within the output folder",
                 )
                 yield RefusedFile(source=name, error=error)
 
@@ -347,12 +347,12 @@ def _explained(cause: MemoryError | WorkerDiedError) -> ExplainedError:
     if isinstance(cause, WorkerDiedError) and cause.crash_signal:
         return OutOfMemoryError(  # native code also crashes when it cannot allocate memory
             f"the worker process crashed on this image ({cause.crash_signal})",
-            hint="run the command again as `facechain --debug ...` to see its message",
+            advice="run the command again as `facechain --debug ...` to see its message",
         )
     died = "the worker process ended on this image, probably for lack of memory"
     return OutOfMemoryError(
         "there is not enough memory for this image" if isinstance(cause, MemoryError) else died,
-        hint="shrink the image or free some memory, and run the command again",
+        advice="shrink the image or free some memory, and run the command again",
     )
 
 

@@ -95,7 +95,7 @@ def anonymize_image(
     if stand_ins is not None and sha256(data) in stand_ins.file_hashes:
         raise ConfigError(
             "this photograph is also one of the stand-ins, so it could get its own face back",
-            hint="use only generated portraits as stand-ins",
+            advice="use only generated portraits as stand-ins",
         )
     full, rng = read_bare(data), rng or np.random.default_rng()
     image = OutputOptions(max_size=max_size, file_format=file_format, quality=quality).applied(full)

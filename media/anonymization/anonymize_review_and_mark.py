@@ -236,7 +236,7 @@ def mark_photograph(
     if obstacle:
         raise TargetExistsError(
             f"its result cannot be signed, because another program has {obstacle}",
-            hint="delete the result to make it again, or check it with --review and without --mark, which keeps "
+            advice="delete the result to make it again, or check it with --review and without --mark, which keeps "
             "changed pixels and removes added metadata",
         )
     if entry.replaced:
@@ -450,7 +450,7 @@ def _earlier_state(
     if lacks_mark and not job.may_rewrite:
         raise TargetExistsError(
             "its result already exists, and is not signed",
-            hint="give a `review_folder` to sign earlier results, or delete the result",
+            advice="give a `review_folder` to sign earlier results, or delete the result",
         )
     if state is not None:
         return replace(state, entry=entry_with(entry, state.areas), photograph_hash=photograph_hash)

@@ -159,7 +159,7 @@ def _check_arguments(images: Array, people: Sequence[str], k: int) -> None:
     if unknown := sum(not name for name in people):
         raise ConfigError(
             f"it is unknown who is in {unknown:,} of {len(people):,} images, so groups of different people cannot be formed",
-            hint="add a labels.csv with the columns file and identity that names every image",
+            advice="add a labels.csv with the columns file and identity that names every image",
         )
     if not 2 <= k <= len(set(people)):
         raise ConfigError(

@@ -62,7 +62,7 @@ def not_empty_error(folder: object) -> TargetExistsError:
     """Return the error for an output folder that has files, but no list of anonymised images."""
     return TargetExistsError(
         f"{folder} contains other files, which must not be mixed with the results",
-        hint="choose a new or empty folder for --out",
+        advice="choose a new or empty folder for --out",
     )
 
 
@@ -124,7 +124,7 @@ class RecordedFolder(ResultFolder):
             del self.entries[name]
             self._is_appending = False  # rewrite the record without it
             raise TargetExistsError(
-                f"another program has just created {self.path / name}", hint="choose another --out"
+                f"another program has just created {self.path / name}", advice="choose another --out"
             )
 
     def _discard_if_short(self, name: str) -> None:
@@ -172,7 +172,7 @@ class RecordedFolder(ResultFolder):
             raise TargetExistsError(
                 f"{self.location} contains results that were made with other options "
                 f"(detector: {earlier.detector}; steering: {'on' if earlier.is_steered else 'off'})",
-                hint="to anonymise the photographs again with the new options, choose another --out; to continue "
+                advice="to anonymise the photographs again with the new options, choose another --out; to continue "
                 "this folder, or to cover a missed face in it with --review, use the earlier options",
             )
         self.entries, self.deleted = dict(record.images), dict(record.deleted)

@@ -19,7 +19,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from facechain.media.errors import ConfigError
-from facechain.media.onnx_network import MODEL_HINT, read_model_file
+from facechain.media.onnx_network import MODEL_ADVICE, read_model_file
 
 from .background_fill import padded_without_face
 from .crop_geometry_and_attributes import CROP, PADDED_SIDE, SIDE, VALUES, Crops, Floats
@@ -88,7 +88,7 @@ class FacePainter:
             """The loaded networks. They are internal, and may change without notice."""
         except (zipfile.BadZipFile, EOFError, KeyError, TypeError, ValueError) as error:
             message = f"the anonymizer model in {folder} is damaged, or was made by a newer version"
-            raise ConfigError(message, hint=MODEL_HINT) from error
+            raise ConfigError(message, advice=MODEL_ADVICE) from error
 
     def replace(self, crops: Crops, *, blind: bool = False, rng: np.random.Generator | None = None) -> Crops:
         """Return the crops with each face replaced by a synthetic one. Pixels outside the face are unchanged.

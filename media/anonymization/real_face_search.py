@@ -84,7 +84,7 @@ class RealFaceSearch:
         for name in check.changed:
             if name in results and (problem := self._problem_of_changed(name)):
                 results.remove(name)
-                yield name, RealFacesError(problem, hint=MAKE_AGAIN)
+                yield name, RealFacesError(problem, advice=MAKE_AGAIN)
         others = [*check.other_files, *(name for name in check.changed if not entries[name].has_faces)]
         if not others:
             return
@@ -93,7 +93,7 @@ class RealFaceSearch:
         unknown = []
         for name in others:
             if (file_hash := self._folder.file_hash(name)) in originals:
-                yield name, RealFacesError(ORIGINAL, hint=MOVE_OUT)
+                yield name, RealFacesError(ORIGINAL, advice=MOVE_OUT)
             elif file_hash not in recorded:
                 unknown.append(name)
         yield from self._copies(unknown, results).items()
@@ -156,12 +156,12 @@ class RealFaceSearch:
             subject = "a thumbnail or preview in it" if number else "it"
             if copy is _Copy.ORIGINAL:
                 errors[name] = RealFacesError(
-                    f"{subject} shows real faces or boxes that {result} hides", hint=MOVE_OUT
+                    f"{subject} shows real faces or boxes that {result} hides", advice=MOVE_OUT
                 )
             elif copy is _Copy.DOUBTFUL:
                 errors[name] = RealFacesError(
                     f"{subject} looks like {result} except in the hidden areas, so it may be the original with real faces",
-                    hint=f"{MOVE_OUT}, or run the command with that photograph to compare the two",
+                    advice=f"{MOVE_OUT}, or run the command with that photograph to compare the two",
                 )
         return errors
 

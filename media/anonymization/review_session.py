@@ -255,7 +255,7 @@ def _version(file_hash: str, decisions: PhotographDecisions | None, photograph: 
 
 
 def _outdated(name: str) -> OutdatedViewError:
-    return OutdatedViewError(f"{name} has changed since it was shown", hint="look at it again")
+    return OutdatedViewError(f"{name} has changed since it was shown", advice="look at it again")
 
 
 def _for_browser(data: bytes, size: Size | None = None) -> tuple[bytes, str]:

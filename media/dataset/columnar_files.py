@@ -18,7 +18,7 @@ from facechain.media.errors import FileRejected, MissingPackageError
 from facechain.media.files.file_sources import FILES_MAX
 from facechain.media.files.zip_archive import MAX_NESTED_BYTES, ArchiveUnreadable
 from facechain.media.files.zip_bomb_limits import ADVICE, NestingBudget
-from facechain.media.system.install_hints import install_hint
+from facechain.media.system.install_advice import install_advice
 
 from .arrow_sizes import unpacked_sizes
 from .forms import ARROW_FILE_START, PARQUET_START
@@ -112,7 +112,7 @@ def _reading(what: str) -> Iterator[None]:
         import pyarrow as pa
     except ImportError as error:
         raise MissingPackageError(
-            f"{what} cannot be read without the package pyarrow", hint=install_hint("parquet")
+            f"{what} cannot be read without the package pyarrow", advice=install_advice("parquet")
         ) from error
     try:
         yield

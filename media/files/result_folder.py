@@ -50,7 +50,7 @@ class ResultFolder:
             held = acquire(self.path, FOLDER_FLAGS, wait=wait)
         except BlockingIOError:
             raise TargetExistsError(
-                f"another process is writing to {self.path}", hint="wait for it, or choose another --out"
+                f"another process is writing to {self.path}", advice="wait for it, or choose another --out"
             ) from None
         with held:
             yield
@@ -72,7 +72,7 @@ class ResultFolder:
         except (FileExistsError, NotADirectoryError) as error:
             raise TargetExistsError(
                 f"{target} cannot be written, because a file has the name of its folder",
-                hint="choose another --out",
+                advice="choose another --out",
             ) from error
         write_file(target, data, durability=durability)
         self._sources[image.output_name] = image.name
@@ -117,9 +117,9 @@ class ResultFolder:
         if self.is_taken_by_another(image):
             return TargetExistsError(
                 f"{target} is already the copy of {self._sources[name]}",
-                hint="rename one of the two images, or choose another --out",
+                advice="rename one of the two images, or choose another --out",
             )
         return TargetExistsError(
             f"{target} already exists, and is not the result of this image with these options",
-            hint="delete it, rename the image, or choose another --out",
+            advice="delete it, rename the image, or choose another --out",
         )

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from facechain.media.errors import ConfigError, FileRejected, MissingPackageError
 from facechain.media.formats.identification import MAX_FILE_BYTES
-from facechain.media.system.install_hints import install_hint
+from facechain.media.system.install_advice import install_advice
 
 from .file_names import is_system_file, system_prefix_of
 from .file_sources import FILES_MAX, HEAD_BYTES
@@ -59,7 +59,7 @@ def location_of(given: Path | S3Path | str) -> Path | S3Path:
         return Path(given)
     bucket, _, key = given.removeprefix(SCHEME).partition("/")
     if not bucket:
-        raise ConfigError(f"{given} names no bucket", hint="write s3://BUCKET or s3://BUCKET/PREFIX")
+        raise ConfigError(f"{given} names no bucket", advice="write s3://BUCKET or s3://BUCKET/PREFIX")
     return S3Path(bucket=bucket, key=key.rstrip("/"))
 
 
@@ -76,7 +76,7 @@ class S3Client:
             import s3fs
         except ImportError as error:
             raise MissingPackageError(
-                f"the package for S3 is not installed ({error})", hint=install_hint("s3")
+                f"the package for S3 is not installed ({error})", advice=install_advice("s3")
             ) from error
         self._files: Any = s3fs.S3FileSystem(
             config_kwargs=dict(options), use_listings_cache=False, skip_instance_cache=True

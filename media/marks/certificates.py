@@ -131,7 +131,7 @@ class Certificates:
 def check_not_expired(certificate: x509.Certificate) -> None:
     """Raise CertificateExpiredError if a signing certificate has expired."""
     if _has_expired(certificate):
-        raise CertificateExpiredError(_validity(certificate), hint=RENEW_ADVICE)
+        raise CertificateExpiredError(_validity(certificate), advice=RENEW_ADVICE)
 
 
 def _has_expired(certificate: x509.Certificate) -> bool:
@@ -159,12 +159,12 @@ def read_certificates(pem: bytes, source: str) -> Certificates:
         ) from error
     if len(missing) == 1 and _has_expired(chain[0]):
         raise CertificateExpiredError(
-            f"{source}: {_validity(chain[0])}, so it lacks {missing[0]}", hint=RENEW_ADVICE
+            f"{source}: {_validity(chain[0])}, so it lacks {missing[0]}", advice=RENEW_ADVICE
         ).with_values(expected=missing[0], got="one without")
     if missing:
         raise CertificateError(
             f"{source}: the certificate of {name_of(chain[0])} cannot sign marks, because it lacks {' and '.join(missing)}",
-            hint="ask its issuer for a certificate that signs C2PA claims",
+            advice="ask its issuer for a certificate that signs C2PA claims",
         ).with_values(expected=", ".join(missing), got="one without")
     _check_order(chain, source)
     return Certificates(chain=chain, algorithm=algorithm_of(chain[0]) or "")
@@ -196,7 +196,7 @@ def read_key(pem: bytes, certificates: Certificates, source: str) -> bytes:
     except TypeError:
         raise CertificateError(
             f"{source} is protected by a passphrase",
-            hint="use --sign-command with a program that can decrypt it",
+            advice="use --sign-command with a program that can decrypt it",
         ) from None
     except ValueError as error:
         raise CertificateError(f"{source} has no valid private key in PEM format ({error})").with_values(
@@ -344,7 +344,7 @@ def _check_order(chain: Sequence[x509.Certificate], source: str) -> None:
         if not _has_issued(above, below):
             raise CertificateError(
                 f"{source}: {name_of(above)} follows {name_of(below)} in the chain, but is not its issuer",
-                hint="put the signer's certificate first, then each issuer in turn",
+                advice="put the signer's certificate first, then each issuer in turn",
             ).with_values(
                 expected=f"the issuer of {name_of(below)} after its certificate", got=name_of(above)
             )

@@ -45,12 +45,12 @@ class Encoding:
         image_format = FORMATS.get(name.lower())
         if image_format is None:
             raise MarkError(
-                f"the format {name!a} is not supported", hint="choose png, jpeg or webp"
+                f"the format {name!a} is not supported", advice="choose png, jpeg or webp"
             ).with_values(expected="png, jpeg or webp", got=ascii(name))
         if quality is not None and image_format is PNG:
-            raise MarkError("a PNG has no quality", hint="leave it out, or choose jpeg or webp")
+            raise MarkError("a PNG has no quality", advice="leave it out, or choose jpeg or webp")
         if quality is not None and quality not in QUALITIES:
-            raise MarkError(f"the quality {quality} is out of range", hint="choose 1 to 100").with_values(
+            raise MarkError(f"the quality {quality} is out of range", advice="choose 1 to 100").with_values(
                 expected="1 to 100", got=str(quality)
             )
         return cls(format=image_format, quality=quality or DEFAULT_QUALITIES.get(image_format))
@@ -61,7 +61,7 @@ class Encoding:
         if self.format is PNG:
             return encode_png(image, icc_profile=profile)
         if self.format is JPEG and image.mode == "RGBA":
-            raise MarkError("a JPEG cannot hold the image's transparency", hint="choose png or webp")
+            raise MarkError("a JPEG cannot hold the image's transparency", advice="choose png or webp")
         try:
             return encoded(image, self.format.decoder, quality=self.quality, icc_profile=profile)
         except (OSError, ValueError) as error:  # such as a side that is too long for the format
@@ -83,7 +83,8 @@ def plain_image(given: object) -> Image.Image:
     check_size(*image.size)
     if image.mode.startswith(("I", "F")):
         raise MarkError(
-            f"an image of mode {image.mode} would lose precision", hint="save it as a PNG and pass the bytes"
+            f"an image of mode {image.mode} would lose precision",
+            advice="save it as a PNG and pass the bytes",
         )
     try:
         plain = image.convert("RGBA" if image.has_transparency_data else "RGB")

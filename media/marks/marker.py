@@ -166,7 +166,7 @@ class Marker:
         parent = None if earlier is None else data
         marked = self._sign(definition, image_format, written.data, parent=parent, sources=sources)
         if decode_image(marked) != pixels:  # some releases of the C2PA library damaged TIFF files
-            raise MarkError("signing changed the image's pixels", hint="convert it to PNG and mark that")
+            raise MarkError("signing changed the image's pixels", advice="convert it to PNG and mark that")
         if removal is not None:
             removal.check_gone(marked)
         return self._finish(
@@ -421,7 +421,7 @@ class Marker:
                 return marked
             indexed = with_index_of(data, aligned)
         raise MarkError(
-            "the index of its gain map or further images cannot be kept valid", hint="save it without them"
+            "the index of its gain map or further images cannot be kept valid", advice="save it without them"
         )
 
     def _describe(
@@ -483,12 +483,12 @@ def _markable_format(data: bytes, *, has_watermark: bool) -> Format:
     if image_format is GIF and has_watermark:
         raise MarkError(
             "a watermark cannot be set in a GIF, which has only 256 colours",
-            hint="mark it without a watermark, or convert it to PNG or WebP",
+            advice="mark it without a watermark, or convert it to PNG or WebP",
         )
     if image_format is None or image_format not in (*MARKABLE, GIF):
         kind = describe_bytes(data) if image_format is None else image_format.name
         raise MarkError(
             f"the file cannot be marked, because it is {kind}",
-            hint=f"use one of {', '.join(item.name for item in (*MARKABLE, GIF))}",
+            advice=f"use one of {', '.join(item.name for item in (*MARKABLE, GIF))}",
         ).with_values(expected=f"one of {', '.join(item.name for item in (*MARKABLE, GIF))}", got=kind)
     return image_format

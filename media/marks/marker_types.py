@@ -40,7 +40,7 @@ class MarkOptions:
         if self.watermark_strength not in (None, *WatermarkStrength):
             raise MarkError(
                 f"the watermark strength {self.watermark_strength!a} is not known",
-                hint=f"choose one of {', '.join(WatermarkStrength)}",
+                advice=f"choose one of {', '.join(WatermarkStrength)}",
             )
 
 

@@ -101,7 +101,7 @@ class PromptRemoval:
         if self._is_in(data) or any(self._is_in(block.content) for block in find_blocks(data)):
             raise MarkError(
                 "a copy of its prompt is in a field that facechain keeps",
-                hint="find and remove that field, for example with exiftool",
+                advice="find and remove that field, for example with exiftool",
             )
 
     def _is_in(self, data: bytes) -> bool:
@@ -138,7 +138,7 @@ class PromptRemoval:
         blocks = list(find_blocks(data))
         if len(blocks) == BLOCKS_MAX or not all(block.is_complete for block in blocks):
             raise MarkError(
-                "it has text that is damaged or too long to check for prompts", hint="remove its metadata"
+                "it has text that is damaged or too long to check for prompts", advice="remove its metadata"
             )
         known = without_unknown_parts(data)
         if known != data:

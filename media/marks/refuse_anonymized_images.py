@@ -49,5 +49,5 @@ def anonymized_image_error(reason: str) -> MarkError:
     """Return the error for an attempt to mark an anonymised photograph as a generated image."""
     return MarkError(
         f"{reason}, and this mark would let it be published as AI-generated",
-        hint="to mark photographs with replaced faces, run `facechain anonymize --mark` on the originals",
+        advice="to mark photographs with replaced faces, run `facechain anonymize --mark` on the originals",
     )

@@ -110,7 +110,7 @@ class Signer:
         if store is None or faults:
             raise SigningError(
                 f"the new manifest is not valid when it is read back: {', '.join(faults)}",
-                hint="check the certificate with 'facechain certificate check', and upgrade c2pa-python",
+                advice="check the certificate with 'facechain certificate check', and upgrade c2pa-python",
             )
         return dict(store.active.get("signature_info", {}))
 
@@ -176,7 +176,7 @@ class CommandKey:
         except SignCommandFailedError as error:
             # Ed25519 cannot sign a hash in place of the message, and many devices limit the message's length.
             if self._certificates.algorithm == "ed25519":
-                error.hint = (
+                error.advice = (
                     f"an Ed25519 key must sign all {len(data):,} bytes at once, which many HSMs and KMSs "
                     "cannot do; if that is the cause, use a certificate with a P-256 or RSA key"
                 )

@@ -119,12 +119,12 @@ def _check_declared(place: str, origin: Origin, term: str, declared: SourceType 
     if origin is Origin.CAMERA and declared != SourceType.COMPOSITE:
         raise MarkError(
             f"its {place} says that a camera took it ({term[:60]})",
-            hint="if the photograph was edited with a generator, add --source-type composite",
+            advice="if the photograph was edited with a generator, add --source-type composite",
         ).with_values(expected="a synthetic image", got=term)
     if origin is Origin.OTHER and declared is None:
         raise MarkError(
             f"its {place} says that it was made in another way ({term[:60]})",
-            hint="if that is wrong or incomplete, add --source-type generated or --source-type composite",
+            advice="if that is wrong or incomplete, add --source-type generated or --source-type composite",
         ).with_values(expected="a synthetic image", got=term)
 
 

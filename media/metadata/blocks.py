@@ -134,7 +134,7 @@ def apply_splices(data: bytes, splices: Sequence[Splice]) -> bytes:
     for splice in sorted(splices):
         if splice.start < at:
             raise MarkError(
-                "the file's blocks of metadata overlap", hint="save it again with an image editor"
+                "the file's blocks of metadata overlap", advice="save it again with an image editor"
             )
         parts += [data[at : splice.start], splice.new]
         at = splice.end

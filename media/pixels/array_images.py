@@ -32,12 +32,12 @@ def image_of(given: object) -> Image.Image:
         low, high = float(samples.min()), float(samples.max())
         if not -0.5 < low <= high < 1.5:  # decoders overshoot a little; other scales and NaN are mistakes
             raise MarkError(
-                f"the array's values are out of range ({low:g} to {high:g})", hint="scale them to 0 to 1"
+                f"the array's values are out of range ({low:g} to {high:g})", advice="scale them to 0 to 1"
             ).with_values(expected="0 to 1", got=f"{low:g} to {high:g}")
         samples = np.rint(samples.clip(0, 1).astype(np.float32) * 255).astype(np.uint8)
     if samples.dtype != np.uint8:
         raise MarkError(
-            f"the array's type {samples.dtype} is not supported", hint="use uint8 or floats"
+            f"the array's type {samples.dtype} is not supported", advice="use uint8 or floats"
         ).with_values(expected="uint8 or floats", got=str(samples.dtype))
     return Image.fromarray(np.ascontiguousarray(samples))
 
@@ -46,7 +46,7 @@ def _to_numpy(given: Any) -> NDArray[Any]:
     if not hasattr(given, "__array__"):
         raise MarkError(
             f"a value of type {type(given).__name__} cannot be marked",
-            hint="pass a PIL image, an array or the bytes of an image file",
+            advice="pass a PIL image, an array or the bytes of an image file",
         ).with_values(
             expected="a PIL image, an array or the bytes of an image file", got=type(given).__name__
         )
@@ -81,5 +81,5 @@ def _channels_last(samples: NDArray[Any]) -> NDArray[Any]:
 def _check_single(count: int) -> None:
     if count != 1:
         raise MarkError(
-            f"the input is not one image, but a batch of {count}", hint="mark each image by itself"
+            f"the input is not one image, but a batch of {count}", advice="mark each image by itself"
         ).with_values(expected="the shape (height, width, channels)", got=f"a batch of {count}")

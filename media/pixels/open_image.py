@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.base.errors import ConsensusError
 from facechain.media.formats.identification import AVIF, HEIC, Format, describe_bytes, format_of
-from facechain.media.system.install_hints import install_hint
+from facechain.media.system.install_advice import install_advice
 
 from .limits import describe_rejection
 
@@ -106,7 +106,9 @@ def _find_decoder(wanted: Format) -> None:
     try:
         package = importlib.import_module(wanted.package)
     except ImportError:
-        advice = install_hint("heic", for_others=True) if wanted is HEIC else "upgrade Pillow, or install it"
+        advice = (
+            install_advice("heic", for_others=True) if wanted is HEIC else "upgrade Pillow, or install it"
+        )
         raise ImageUnreadable(
             "image-library",
             expected=f"the Python package {wanted.package.replace('_', '-')}, which reads {wanted.name} files",

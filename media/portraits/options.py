@@ -52,7 +52,7 @@ class PortraitOptions:
         check_range("the number of images per person", self.per_person, 1, MAX_PER_PERSON)
         if self.variety not in SAMPLINGS:
             raise ConfigError(
-                f"there is no variety {self.variety!r:.80}", hint=f"choose from {', '.join(SAMPLINGS)}"
+                f"there is no variety {self.variety!r:.80}", advice=f"choose from {', '.join(SAMPLINGS)}"
             )
 
     @classmethod
@@ -68,14 +68,14 @@ class PortraitOptions:
             if name not in ATTRIBUTES:
                 raise ConfigError(
                     f"there is no attribute {name!r:.80}",
-                    hint=f"write NAME=VALUE,VALUE with one of the names {', '.join(ATTRIBUTES)}",
+                    advice=f"write NAME=VALUE,VALUE with one of the names {', '.join(ATTRIBUTES)}",
                 )
             groups = GROUPS.get(name, {})
             for value in map(str.strip, values.split(",")):
                 if value not in ATTRIBUTES[name] and value not in groups:
                     raise ConfigError(
                         f"{name} has no value {value!r:.80}",
-                        hint=f"choose from {', '.join([*ATTRIBUTES[name], *groups])}",
+                        advice=f"choose from {', '.join([*ATTRIBUTES[name], *groups])}",
                     )
                 chosen.setdefault(name, set()).update(groups.get(value, (value,)))
         allowed = tuple(
@@ -97,7 +97,7 @@ class PortraitOptions:
         if variety is None or not per_person.isdecimal():
             raise ConfigError(
                 "the registration does not state the portrait options in a form that this release knows",
-                hint="a later release of facechain may be able to read them",
+                advice="a later release of facechain may be able to read them",
             )
         return cls.parse(details.get("with", "").split(), per_person=int(per_person), variety=variety)
 

@@ -62,7 +62,7 @@ def checked_seed(provenance: Provenance, seed: bytes | None) -> bytes:
     if seed is None or seed_commitment(seed) != provenance.header.seed_commitment:
         raise CannotRegenerate(
             "the seed of the batch is not published" if seed is None else "this is not the seed of the batch",
-            hint="pass the author's seed with --seed",
+            advice="pass the author's seed with --seed",
         )
     return seed
 
@@ -79,7 +79,7 @@ def portrait_recipe(provenance: Provenance, seed: bytes | None) -> PortraitRecip
     if not names_portraits(provenance):
         raise CannotRegenerate(
             "the model is not the built-in `portraits`",
-            hint="give its file to `facechain audit` or `facechain verify` as --generator",
+            advice="give its file to `facechain audit` or `facechain verify` as --generator",
         )
     return _recipe(checked_seed(provenance, seed), generation_details(provenance))
 
@@ -112,12 +112,12 @@ def _recipe(seed: bytes, details: Mapping[str, str]) -> PortraitRecipe:
     if "sampling" not in details:
         raise CannotRegenerate(
             "the evidence does not show the options with which the batch was generated",
-            hint="ask another node",
+            advice="ask another node",
         )
     try:
         return PortraitRecipe(seed=seed, options=PortraitOptions.from_details(details))
     except ConfigError as error:
         raise CannotRegenerate(
             "this release does not know the sampling rules or options of the batch",
-            hint="a later release of facechain may be able to read them",
+            advice="a later release of facechain may be able to read them",
         ) from error

@@ -8,7 +8,7 @@ import shutil
 from pathlib import Path
 from typing import Final
 
-from .install_hints import ONNX_RUNTIME_GPU, installed_onnx_runtimes
+from .install_advice import ONNX_RUNTIME_GPU, installed_onnx_runtimes
 from .platforms import IS_POSIX
 
 CONTROL_DEVICE: Final = Path("/dev/nvidiactl")

@@ -32,9 +32,9 @@ class UnsupportedSystemError(ExplainedError):
 
     exit_code = REFUSED
 
-    def __init__(self, what: str, *, hint: str = "on Windows, run it in WSL") -> None:
+    def __init__(self, what: str, *, advice: str = "on Windows, run it in WSL") -> None:
         """Report that `what`, such as the name of a command, needs Linux or macOS."""
-        super().__init__(f"{what} needs Linux or macOS", hint=hint)
+        super().__init__(f"{what} needs Linux or macOS", advice=advice)
 
 
 def use_utf8_output() -> None:

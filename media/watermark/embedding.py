@@ -231,7 +231,7 @@ def _check_unmarked(light: LumaPlane, detail: LumaPlane, kept: Collection[bytes]
     if earlier is not None:
         error = AlreadyWatermarkedError(
             f"the image already has a watermark ({earlier.code.hex()})",
-            hint="mark it without a watermark, or add --keep-other-watermark to name that image as its source",
+            advice="mark it without a watermark, or add --keep-other-watermark to name that image as its source",
         )
         error.code = earlier.code
         raise error

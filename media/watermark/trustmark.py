@@ -26,7 +26,7 @@ from facechain.media.errors import (
 )
 from facechain.media.pixels.pixel_hashing import Pixels
 from facechain.media.system.command_lines import quote_program
-from facechain.media.system.install_hints import install_hint
+from facechain.media.system.install_advice import install_advice
 
 from .registration_code import TRUSTMARKED
 from .trustmark_payload import code_in, payload_of
@@ -71,7 +71,7 @@ class TrustMarks:
         if earlier is not None:
             raise MarkError(
                 f"the image already has a TrustMark ({earlier.hex()}), and a second one would make both unreadable",
-                hint="mark it without a watermark",
+                advice="mark it without a watermark",
             )
         image = pixels.to_pillow()
         for strength in STRENGTHS:
@@ -97,7 +97,7 @@ def open_trustmarks(folder: Path | None = None) -> TrustMarks:
     package = find_spec("trustmark")
     if package is None or package.origin is None:
         raise MissingPackageError(
-            "Adobe's package trustmark is not installed", hint=install_hint("trustmark")
+            "Adobe's package trustmark is not installed", advice=install_advice("trustmark")
         )
     models = folder or Path(package.origin).parent / "models"
     _check_present(models)  # before torch is loaded, which takes seconds
@@ -151,6 +151,6 @@ def _models_error(folder: Path, content: str) -> MarkError:
     return MarkError(
         "Adobe's TrustMark models were not found, and facechain does not download them automatically: "
         f"{folder} has {content}",
-        hint="name another folder with --trustmark-models, or have Adobe's package download them into its own: "
+        advice="name another folder with --trustmark-models, or have Adobe's package download them into its own: "
         f'{quote_program(sys.executable)} -c "{fetch}"',
     ).with_values(expected=f"{', '.join(MODELS)} in {folder}", got=content)

@@ -12,7 +12,7 @@ from contextlib import contextmanager, redirect_stdout
 from typing import Any, Final
 
 from facechain.media.errors import ConfigError, MissingPackageError
-from facechain.media.system.install_hints import install_hint
+from facechain.media.system.install_advice import install_advice
 
 _OWN_CLUSTER: Final = "local"
 """The address with which Ray starts a new cluster. Given none, it would join one that `ray start` left running."""
@@ -38,7 +38,7 @@ def connected(*, workers: int, address: str | None = None) -> Iterator[None]:
         import ray
     except ImportError as error:
         raise MissingPackageError(
-            f"Ray is not installed ({error})", hint=f"leave --engine out, or {install_hint('ray')}"
+            f"Ray is not installed ({error})", advice=f"leave --engine out, or {install_advice('ray')}"
         ) from error
     origin = "" if address else ", which RAY_ADDRESS names"
     address = address or os.environ.get("RAY_ADDRESS") or _OWN_CLUSTER
@@ -53,12 +53,12 @@ def connected(*, workers: int, address: str | None = None) -> Iterator[None]:
     except Exception as error:  # Ray raises a plain Exception when its processes take too long to start
         reason = str(error).partition("\n")[0] or type(error).__name__
         if type(error).__name__ == "AuthenticationError":  # older releases of Ray lack the class
-            raise ConfigError(f"Ray's authentication failed for {address}{origin}", hint=reason) from error
+            raise ConfigError(f"Ray's authentication failed for {address}{origin}", advice=reason) from error
         if address == _OWN_CLUSTER:
             raise ConfigError(f"no Ray cluster answers (started here: {reason})") from error
         raise ConfigError(
             f"no Ray cluster answers ({address}{origin}: {reason})",
-            hint=f"check the address, or start a cluster on this machine with --ray-address {_OWN_CLUSTER}",
+            advice=f"check the address, or start a cluster on this machine with --ray-address {_OWN_CLUSTER}",
         ) from error
     with redirect_stdout(sys.stderr), _unwinding_on_sigterm():
         try:

@@ -23,11 +23,11 @@ from facechain.consensus.base.exit_codes import ReportedError
 from facechain.media.files.image_finder import join_names
 from facechain.media.files.permissions import how_to_close
 from facechain.media.marks.signatures.certificate_files import CertificateFiles
-from facechain.media.system.install_hints import (
+from facechain.media.system.install_advice import (
     installed_onnx_runtimes,
     installed_opencv,
-    onnx_runtime_repair_hint,
-    opencv_repair_hint,
+    onnx_runtime_repair_advice,
+    opencv_repair_advice,
 )
 from facechain.media.system.resources import free_inodes
 from facechain.media.system.users import is_root
@@ -135,14 +135,14 @@ def examine_opencv() -> Iterator[DoctorFinding]:
     if installed := installed_opencv():
         loss = "images cannot be compared or anonymised"
         yield from _examine_packages(
-            "OpenCV", "cv2", installed, loss=loss, cure=opencv_repair_hint(installed)
+            "OpenCV", "cv2", installed, loss=loss, cure=opencv_repair_advice(installed)
         )
 
 
 def examine_onnx_runtime() -> Iterator[DoctorFinding]:
     """Check the same for ONNX Runtime, whose packages for the CPU and the GPU share their files."""
     if installed := installed_onnx_runtimes():
-        loss, cure = "portraits cannot be generated, nor photographs anonymised", onnx_runtime_repair_hint()
+        loss, cure = "portraits cannot be generated, nor photographs anonymised", onnx_runtime_repair_advice()
         yield from _examine_packages("ONNX Runtime", "onnxruntime", installed, loss=loss, cure=cure)
 
 
@@ -363,7 +363,7 @@ def _certificate(
     try:
         certificates, _ = find_files().read()
     except (OSError, ReportedError) as error:
-        advice = getattr(error, "hint", "") or "correct the files, or the settings that name them"
+        advice = getattr(error, "advice", "") or "correct the files, or the settings that name them"
         return failure(name, getattr(error, "message", str(error)), advice)
     if certificates.expires_soon:
         return warning(name, certificates.validity, RENEW_ADVICE)

@@ -8,7 +8,7 @@ from importlib import import_module
 from typing import Final
 
 from facechain.media.errors import MissingPackageError
-from facechain.media.system.install_hints import installed_onnx_runtimes, reinstall_hint
+from facechain.media.system.install_advice import installed_onnx_runtimes, reinstall_advice
 from facechain.media.system.platforms import IS_POSIX
 from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.shipped_units import SERVICE_DATA_DIR
@@ -58,7 +58,7 @@ def _broken_packages() -> Iterator[DoctorFinding]:
         try:
             import_module(module)
         except ImportError as error:
-            yield problem(package, f"it cannot be loaded: {error}", reinstall_hint(package))
+            yield problem(package, f"it cannot be loaded: {error}", reinstall_advice(package))
 
 
 def _onnx_runtime() -> DoctorFinding:
@@ -69,5 +69,5 @@ def _onnx_runtime() -> DoctorFinding:
     except MissingPackageError as error:
         report = problem if installed_onnx_runtimes() else warning
         return report(
-            "ONNX Runtime", "it cannot be loaded, so portraits cannot be generated or proven", error.hint
+            "ONNX Runtime", "it cannot be loaded, so portraits cannot be generated or proven", error.advice
         )

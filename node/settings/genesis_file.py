@@ -32,7 +32,7 @@ from facechain.consensus.params import (
 )
 from facechain.media.files.atomic_write import write_file
 from facechain.media.files.text_decoding import json_advice
-from facechain.media.system.trial_hint import QUICK_WAY
+from facechain.media.system.trial_advice import QUICK_WAY
 
 from .text_files import decode_text, unreadable_byte
 

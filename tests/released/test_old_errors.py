@@ -7,6 +7,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from facechain.cli.errors import describe
 from facechain.media.anonymization import ALIGNED, anonymize_files
 from facechain.media.errors import ExplainedError
 from facechain.node.client import ClientError
@@ -73,6 +74,17 @@ def test_an_error_keeps_its_values(path, arguments, expected, got, *, tmp_path, 
     from_worker = pickle.loads(pickle.dumps(caught.value))
     assert (from_worker.expected, from_worker.got) == (expected, got)
     assert f"expected {expected}" not in str(from_worker)
+
+
+def test_advice_is_still_given_read_and_changed_as_hint() -> None:
+    class OwnError(ExplainedError):
+        def __init__(self) -> None:
+            super().__init__("it failed", hint="try again")
+            self.hint += " later"
+
+    error = OwnError()
+    assert (error.hint, error.advice) == ("try again later", "try again later")
+    assert str(error) == describe(error) == "it failed; try again later"
 
 
 def test_a_failed_file_keeps_its_values(tmp_path) -> None:

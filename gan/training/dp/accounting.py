@@ -101,7 +101,7 @@ def sample_rate(*, batch: int, records: int) -> float:
         raise PrivacyError(
             f"too few records to train on privately: {records} of the {math.ceil(batch / MAX_SAMPLE_RATE)} "
             f"that a batch of {batch} needs",
-            hint="use more data or a smaller batch",
+            advice="use more data or a smaller batch",
         ).with_values(
             expected=f"at least {math.ceil(batch / MAX_SAMPLE_RATE)} for a batch of {batch}", got=str(records)
         )
@@ -138,7 +138,7 @@ def spending(mechanism: Mechanism, steps: int) -> Spending:
             prv = float(tight.get_epsilon(mechanism.delta, eps_error=EPSILON_ERROR))
         except ValueError as error:
             raise PrivacyError(
-                f"ε cannot be computed at δ = {mechanism.delta:g} ({error})", hint="raise --dp-delta"
+                f"ε cannot be computed at δ = {mechanism.delta:g} ({error})", advice="raise --dp-delta"
             ) from error
         rdp = float(loose.get_epsilon(mechanism.delta))
     if not prv <= rdp * (1 + DISAGREEMENT) + 2 * EPSILON_ERROR:
@@ -167,7 +167,7 @@ def least_noise(config: PrivacyConfig, *, rate: float, steps: int) -> float:
             )
         except ValueError as error:
             raise PrivacyError(
-                f"no noise level meets the privacy budget ({error})", hint="raise --dp-epsilon"
+                f"no noise level meets the privacy budget ({error})", advice="raise --dp-epsilon"
             ).with_values(got=str(error)) from error
     high, low = float(enough), float(enough) * RDP_LOOSENESS
     for _ in range(NOISE_HALVINGS):
@@ -195,7 +195,7 @@ def single_release_noise(*, epsilon: float, delta: float) -> float:
     if excess(MAX_NOISE) > 0:
         raise PrivacyError(
             f"ε = {epsilon:g} needs a noise multiplier above the limit of {MAX_NOISE:g}",
-            hint="raise --dp-epsilon",
+            advice="raise --dp-epsilon",
         )
     return _rounded_up(brentq(excess, LEAST_NOISE, MAX_NOISE))
 

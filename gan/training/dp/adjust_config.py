@@ -26,14 +26,14 @@ def private_recipe(config: TrainingConfig) -> TrainingConfig:
     if config.discriminator.family is not Family.DCGAN:
         raise ConfigError(
             f"a {config.discriminator.family} discriminator cannot be trained privately",
-            hint="use the dcgan family (ppsa-paper, ppsa-plus)",
+            advice="use the dcgan family (ppsa-paper, ppsa-plus)",
         ).with_values(
             expected="the dcgan family (ppsa-paper, ppsa-plus)", got=str(config.discriminator.family)
         )
     if config.start_sha256:
         raise ConfigError(
             "private training cannot start from trained weights, which may reveal faces",
-            hint="to start from a public generator, use --preset ppsa-adapt",
+            advice="to start from a public generator, use --preset ppsa-adapt",
         ).with_values(
             expected="random ones, which no face has touched", got=f"start_sha256={config.start_sha256}"
         )
@@ -70,7 +70,7 @@ def check_recipe(config: TrainingConfig) -> None:
         raise ConfigError(
             "this is not a configuration for private training "
             f"({'; '.join(changes(config)) or config.preset})",
-            hint="apply private_recipe first",
+            advice="apply private_recipe first",
         ).with_values(
             expected="one that private_recipe leaves as it is",
             got="; ".join(changes(config)) or config.preset,

@@ -62,7 +62,7 @@ class PrivateAdaptingTrainer(AdaptingTrainer):
         if noise < least:
             raise PrivacyError(
                 f"privacy.noise_multiplier={noise:g} is too little noise for ε = {privacy.epsilon:g}",
-                hint=f"leave it out, or set at least {least:g}",
+                advice=f"leave it out, or set at least {least:g}",
             )
         super().__init__(
             replace(config, privacy=replace(privacy, noise_multiplier=noise)), faces.images, device

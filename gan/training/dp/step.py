@@ -84,7 +84,7 @@ def records_of(faces: FaceSet, unit: PrivacyUnit) -> list[Indices]:
     if unnamed:
         raise PrivacyError(
             f"a guarantee per person needs the person of every image, but {unnamed} images have none",
-            hint="add their identities to labels.csv, or give each person a folder and add --folders-are-people",
+            advice="add their identities to labels.csv, or give each person a folder and add --folders-are-people",
         ).with_values(expected="an identity for each image in labels.csv", got=f"{unnamed} images without")
     people = faces.images_by_person()
     return [np.array(people[who]) for who in sorted(people)]
@@ -153,7 +153,7 @@ class PrivateTrainer(Trainer):
             raise PrivacyError(
                 f"a privacy budget of ε = {config.privacy.epsilon:g} is too small for one step, which costs "
                 f"{spending(self.mechanism, 1).prv:.3f}",
-                hint="raise the noise or the budget",
+                advice="raise the noise or the budget",
             ).with_values(
                 expected=f"at least {spending(self.mechanism, 1).prv:.3f}", got=f"{config.privacy.epsilon:g}"
             )
@@ -343,5 +343,5 @@ class PrivateTrainer(Trainer):
         known = state.get("dp_secret")
         if self._secret is not None and known and known != self._secret.fingerprint:
             raise CheckpointError(
-                "secret/noise.key is the secret of another run", hint="restore this run's key"
+                "secret/noise.key is the secret of another run", advice="restore this run's key"
             ).with_values(expected=str(known), got=self._secret.fingerprint)

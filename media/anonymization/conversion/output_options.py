@@ -50,12 +50,12 @@ class OutputOptions:
             raise ConfigError(f"the largest size must be at least {SIZE_MIN} pixels, not {self.max_size}")
         if self.file_format not in {None, *FORMATS}:
             raise ConfigError(
-                f"the format {self.file_format!a} is not known", hint=f"choose {', '.join(FORMATS)}"
+                f"the format {self.file_format!a} is not known", advice=f"choose {', '.join(FORMATS)}"
             )
         if self.quality is not None and not 1 <= self.quality <= 100:
             raise ConfigError(f"the quality must be from 1 to 100, not {self.quality}")
         if self.quality is not None and self.file_format == "png":
-            raise ConfigError("PNG is lossless, and has no quality", hint="choose jpeg, webp or avif")
+            raise ConfigError("PNG is lossless, and has no quality", advice="choose jpeg, webp or avif")
 
     def renamed(self, image: FoundImage) -> FoundImage:
         """Return `image`, with an output name that has the suffix of the chosen format."""

@@ -26,7 +26,7 @@ CONFIDENCES: Final = (0.3, COVER_CONFIDENCE, NO_RECHECK_CONFIDENCE - 0.01)
 They are chosen so that a face is covered from a score of 0.2, as in the program `deface`, and is replaced
 with a synthetic one only if YuNet confirms it.
 """
-_HINT: Final = "name the file centerface.onnx, which comes with the package deface"
+_ADVICE: Final = "name the file centerface.onnx, which comes with the package deface"
 
 
 class CenterFace:
@@ -44,9 +44,9 @@ class CenterFace:
             self._networks: dict[tuple[int, ...], cv2.dnn.Net] = {}
             self(np.zeros((2 * SIDE_MULTIPLE, SIDE_MULTIPLE, 3), np.uint8))
         except OSError as error:
-            raise ConfigError(f"cannot read {path}: {error.strerror}", hint=_HINT) from error
+            raise ConfigError(f"cannot read {path}: {error.strerror}", advice=_ADVICE) from error
         except (cv2.error, IndexError, ValueError) as error:
-            raise ConfigError(f"{path} is not the face detector CenterFace", hint=_HINT) from error
+            raise ConfigError(f"{path} is not the face detector CenterFace", advice=_ADVICE) from error
 
     def __getstate__(self) -> Array:
         return self._weights

@@ -18,7 +18,7 @@ from facechain.media.errors import ConfigError, MissingPackageError
 from facechain.media.files.atomic_write import write_file
 from facechain.media.files.hub_download import download_once
 from facechain.media.onnx_network import OnnxNetwork
-from facechain.media.system.install_hints import install_hint
+from facechain.media.system.install_advice import install_advice
 
 from .centerface import CenterFace
 from .search import FaceSearch, Sensitivity
@@ -86,7 +86,10 @@ def _read_checked(file: Path) -> bytes:
     digest = hashlib.sha256(weights).hexdigest()
     if digest != SHA256:
         raise ConfigError(
-            f"{file} is not the face detector YuNet", expected=f"SHA-256 {SHA256}", got=digest, hint=_BY_HAND
+            f"{file} is not the face detector YuNet",
+            expected=f"SHA-256 {SHA256}",
+            got=digest,
+            advice=_BY_HAND,
         )
     return weights
 
@@ -151,7 +154,7 @@ def _cached_or_downloaded() -> Path:
     except ImportError as error:
         raise MissingPackageError(
             "cannot download the face detector without the package huggingface-hub",
-            hint=f"{_BY_HAND}, or {install_hint('pretrained')}",
+            advice=f"{_BY_HAND}, or {install_advice('pretrained')}",
         ) from error
     cached = list(
         Path(constants.HF_HUB_CACHE, f"models--{REPOSITORY.replace('/', '--')}").glob(f"snapshots/*/{FILE}")
@@ -164,4 +167,4 @@ def _cached_or_downloaded() -> Path:
         return download_once(REPOSITORY, FILE, force_download=bool(cached))
     except Exception as error:  # those of its HTTP library pass through, and that changes between releases
         reason = str(error).strip().partition("\n")[0].removesuffix(": None.")
-        raise ConfigError(f"cannot download the face detector ({reason})", hint=_BY_HAND) from error
+        raise ConfigError(f"cannot download the face detector ({reason})", advice=_BY_HAND) from error

@@ -65,9 +65,9 @@ class Workers:
 
     def __post_init__(self) -> None:
         if self.engine not in {"local", "ray"}:
-            raise ConfigError(f"the engine {self.engine!a} is not known", hint="choose local or ray")
+            raise ConfigError(f"the engine {self.engine!a} is not known", advice="choose local or ray")
         if self.ray_address is not None and self.engine != "ray":
-            raise ConfigError("the address of a Ray cluster is used only by Ray", hint="add --engine ray")
+            raise ConfigError("the address of a Ray cluster is used only by Ray", advice="add --engine ray")
         if self.count is not None and self.count < 1:
             raise ConfigError(f"the number of workers must be at least 1, not {self.count}")
 
@@ -106,7 +106,7 @@ def draw_all(
         except WorkerStartError as error:
             raise ConfigError(
                 f"a worker process cannot load facechain or the face detector ({error})",
-                hint="every worker needs this version of facechain, and a detector of your own must be in a "
+                advice="every worker needs this version of facechain, and a detector of your own must be in a "
                 "module that it can import",
             ) from error
 
@@ -196,5 +196,5 @@ def _pickled(anonymizer: Anonymizer) -> bytes:
     except (AttributeError, TypeError, pickle.PicklingError) as error:
         raise ConfigError(
             f"the detector cannot be sent to worker processes ({error})",
-            hint="make it picklable, or leave out `workers` and `engine`",
+            advice="make it picklable, or leave out `workers` and `engine`",
         ) from error

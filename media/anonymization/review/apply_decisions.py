@@ -169,7 +169,7 @@ def decided_areas(areas: Sequence[Area], decisions: PhotographDecisions, size: S
         if item.action == Action.KEEP and decisions.photograph_hash is None:
             raise ConfigError(
                 f"the decisions keep a face at {list(item.box)}, but none was detected there",
-                hint='use the box that --json prints, or list a missed face under "boxes"',
+                advice='use the box that --json prints, or list a missed face under "boxes"',
             )
     drawn = (_clipped(item, size) for item in (*unmatched, *decisions.boxes) if item.action != DROP)
     boxes = {item.box: item for item in sorted(drawn, key=lambda item: item.hides)}
@@ -236,7 +236,7 @@ def _clipped(decision: Decision, size: Size) -> Decision:
     if left == right or top == bottom:
         raise ConfigError(
             f"the box {list(decision.box)} lies outside the photograph of {size[0]} x {size[1]} pixels",
-            hint="give boxes in pixels of the upright photograph",
+            advice="give boxes in pixels of the upright photograph",
         )
     return replace(decision, box=(left, top, right, bottom))
 

@@ -58,7 +58,7 @@ class ReviewFolder:
             if isinstance(out, Path) and path.resolve().is_relative_to(out.resolve()):
                 raise ConfigError(
                     f"{path} is private, and would be published with the results in {out}",
-                    hint="keep it outside that folder",
+                    advice="keep it outside that folder",
                 )
 
     def create_given_file(self) -> None:

@@ -221,7 +221,7 @@ def open_stand_ins(
         if len(images) > STAND_INS_MAX:
             raise ConfigError(
                 f"{path} has {len(images):,} images, but at most {STAND_INS_MAX:,} can be stand-ins",
-                hint="copy some of them into another folder",
+                advice="copy some of them into another folder",
             )
         for number, image in enumerate(images, 1):
             on_progress("stand-ins", number, len(images))
@@ -246,7 +246,7 @@ def open_stand_ins(
         reasons = "".join(f"; {reason}: {count:,}" for reason, count in skipped.items())
         raise ConfigError(
             f"stand-ins need at least {DIFFERENT_FACES_MIN} different faces, but {path} has {len(portraits)} usable ones{reasons}",
-            hint="add generated portraits, each with one large face",
+            advice="add generated portraits, each with one large face",
         )
     return StandIns(list(portraits.values()), list(portraits), skipped, _tight_warnings(tight))
 

@@ -29,7 +29,7 @@ def split_command(command: Sequence[str]) -> tuple[str, ...]:
         return tuple(split_words(command) if isinstance(command, str) else command)
     except ValueError as error:
         raise SigningError(
-            f"the signing command cannot be split into arguments ({error})", hint="check its quotes"
+            f"the signing command cannot be split into arguments ({error})", advice="check its quotes"
         ) from error
 
 

@@ -30,7 +30,7 @@ FIRST_RETRY_SECONDS: Final = 0.2
 BUSY_STATUSES: Final = frozenset({408, 429, 500, 502, 503, 504})
 ANSWER_BYTES_MAX: Final = 2**16
 
-_HINT: Final = "try again later, or name another authority"
+_ADVICE: Final = "try again later, or name another authority"
 _INVALID: Final = "answered with a time stamp that is not valid"
 _SEQUENCE: Final = 0x30
 _VERSION: Final = bytes.fromhex("020101")
@@ -109,12 +109,12 @@ class TimeStampAuthorities:
                     # The random share keeps threads that were refused together from returning together.
                     wait = max(error.wait_seconds, pause * (0.5 + secrets.randbelow(100) / 200))
                     due[authority] = time.monotonic() + wait
-        raise TimeStampError("; ".join(error.message for error in errors.values()), hint=_HINT)
+        raise TimeStampError("; ".join(error.message for error in errors.values()), advice=_ADVICE)
 
     def error(self, reason: str) -> TimeStampError:
         """Return an error that reads "the time stamp authority URL and URL `reason`"."""
         names = " and ".join(item.name for item in self._authorities)
-        return TimeStampError(f"the time stamp authority {names} {reason}", hint=_HINT)
+        return TimeStampError(f"the time stamp authority {names} {reason}", advice=_ADVICE)
 
 
 class TimeStampAuthority:
@@ -166,10 +166,10 @@ class TimeStampAuthority:
 
     def error(self, reason: str) -> TimeStampError:
         """Return an error that reads "the time stamp authority URL `reason`"."""
-        return TimeStampError(f"the time stamp authority {self.name} {reason}", hint=_HINT)
+        return TimeStampError(f"the time stamp authority {self.name} {reason}", advice=_ADVICE)
 
     def _busy(self, reason: str, retry_after: str = "") -> AuthorityBusyError:
-        error = AuthorityBusyError(self.error(reason).message, hint=_HINT)
+        error = AuthorityBusyError(self.error(reason).message, advice=_ADVICE)
         error.wait_seconds = float(retry_after) if retry_after.isdecimal() else 0.0
         return error
 

@@ -222,7 +222,9 @@ def _hash_attachments(
             try:
                 reason = why_not_attached(name, file)
             except (FileRejected, MissingPackageError) as error:
-                reason = f"it cannot be checked for images: {error.message}; {error.hint}"
+                reason = "; ".join(
+                    filter(None, (f"it cannot be checked for images: {error.message}", error.advice))
+                )
             if reason is not None:
                 refused.append(f"{source.describe(name)} ({reason})")
             file.seek(0)

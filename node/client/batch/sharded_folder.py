@@ -73,7 +73,7 @@ def open_shards(
             except BatchRejected:
                 raise
             except (FileRejected, MissingPackageError) as error:
-                raise BatchRejected(error.message, advice=error.hint or None) from error
+                raise BatchRejected(error.message, advice=error.advice or None) from error
             on_progress(done, len(shards))
         folder.names = tuple(sorted((*tree.names, *folder.packed, *folder.own_files)))
         yield folder

@@ -109,7 +109,7 @@ async def find_authors_folder(
         return await in_thread(AuthorsFolder, folder, batch, data, written)
     except FileRejected as error:
         raise CheckFailedError(
-            f"nothing is fetched, because {error.message}", advice=error.hint or None
+            f"nothing is fetched, because {error.message}", advice=error.advice or None
         ) from error
 
 

@@ -316,7 +316,7 @@ def _naming_bad_files() -> Iterator[None]:
     try:
         yield
     except FileRejected as error:
-        raise UsageError(error.message, advice=error.hint or "repair or delete that file") from error
+        raise UsageError(error.message, advice=error.advice or "repair or delete that file") from error
 
 
 async def _fill(

@@ -433,10 +433,10 @@ def _client_errors() -> Iterator[None]:
     except (SigningError, CertificateError) as error:
         raise _converted(RefusedError, error) from error
     except WatermarkImpossibleError as error:
-        advice = f"{error.hint}, or pass options=MarkOptions(watermark_optional=True)"
+        advice = f"{error.advice}, or pass options=MarkOptions(watermark_optional=True)"
         raise NoWatermarkError(error.message, advice=advice).with_values_of(error) from error
     except AlreadyWatermarkedError as error:
-        advice = error.hint.replace(
+        advice = error.advice.replace(
             "add --keep-other-watermark", "pass options=MarkOptions(keep_other_watermark=True)"
         )
         raise UsageError(error.message, advice=advice).with_values_of(error) from error
@@ -447,4 +447,4 @@ def _client_errors() -> Iterator[None]:
 
 
 def _converted(kind: type[UsageError | RefusedError], error: MarkError) -> UsageError | RefusedError:
-    return kind(error.message, advice=error.hint or None).with_values_of(error)
+    return kind(error.message, advice=error.advice or None).with_values_of(error)

@@ -17,7 +17,7 @@ from facechain.cli.errors import ExitCode
 from facechain.cli.main import COMMANDS, load
 from facechain.consensus.enums_and_permissions import Role
 from facechain.media.marks.mark_summary import read_marks
-from facechain.media.system.install_hints import ONNX_RUNTIME_WITH_CUDA
+from facechain.media.system.install_advice import ONNX_RUNTIME_WITH_CUDA
 from facechain.node.api.auth.named_tokens import Tokens
 from facechain.node.api.auth.token_file import load_or_create_token
 from facechain.node.api.middleware import OPEN_PATHS

@@ -301,7 +301,7 @@ async def _opened(path: Path) -> AsyncIterator[DataSet]:
             opening = open_data_set(path, error=BatchRejected) if shard is None else nullcontext(shard)
             yield await in_thread(stack.enter_context, opening)
         except MissingPackageError as error:
-            raise RefusedError(error.message, advice=error.hint) from error
+            raise RefusedError(error.message, advice=error.advice) from error
 
 
 def _check_limits(data_set: DataSet, *, is_strict: bool) -> None:

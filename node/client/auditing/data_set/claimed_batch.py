@@ -90,7 +90,7 @@ def named_in(folder: Contents) -> FolderRegistration | None:
     try:
         return None if text is None else parse_registration(text, folder.subject_prefix + name)
     except FileRejected as error:
-        raise UsageError(error.message, advice=error.hint) from error
+        raise UsageError(error.message, advice=error.advice) from error
 
 
 def records_in(folder: Contents) -> bytes:

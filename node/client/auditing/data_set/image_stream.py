@@ -96,7 +96,7 @@ def _read(entry: Entry) -> bytes | UsageError | None:
     except UsageError as error:  # the reader's own, which has its advice
         return error
     except FileRejected as error:
-        return UsageError(error.message, advice=error.hint or None)
+        return UsageError(error.message, advice=error.advice or None)
 
 
 def _named_files(prefix: str, group: _Group) -> list[tuple[str, bytes]]:

@@ -82,7 +82,7 @@ async def open_list_matcher(
             return await in_thread(partial(ListMatcher, contents, batch, FileList.of(data), subset=subset))
     except FileRejected as error:
         raise CheckFailedError(
-            f"{name} cannot be used: {error.message}", advice=error.hint or None
+            f"{name} cannot be used: {error.message}", advice=error.advice or None
         ) from error
     if _is_pointer(contents, OWN_LIST):
         raise UsageError(f"{name}: {POINTER}")

@@ -292,7 +292,7 @@ class Regenerator:
         try:
             load_portraits()
         except CannotRegenerate as error:
-            raise RefusedError(error.message, advice=error.hint) from error
+            raise RefusedError(error.message, advice=error.advice) from error
         return recipe
 
     async def _published_seed(self, provenance: Provenance) -> bytes | None:
@@ -308,7 +308,9 @@ class Regenerator:
     def _cannot(self, cause: ClientError | ExplainedError) -> Reproduction:
         """Return the result for an image that could not be checked. Its error never has the exit code of a forgery."""
         error = (
-            cause if isinstance(cause, ClientError) else UsageError(cause.message, advice=cause.hint or None)
+            cause
+            if isinstance(cause, ClientError)
+            else UsageError(cause.message, advice=cause.advice or None)
         )
         error.exit_code = ExitCode.UNVOUCHED if cause.exit_code == ExitCode.FAILED else cause.exit_code
         return Reproduction(

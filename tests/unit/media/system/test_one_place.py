@@ -50,7 +50,7 @@ def test_no_other_module_uses_what_a_system_may_lack() -> None:
 def test_no_other_module_writes_a_command_that_installs() -> None:
     assert [
         path.name for path in SOURCES if re.search(rb"pip install|facechain-node\[", path.read_bytes())
-    ] == ["v2.py"]  # a released card is a stored format, and must not follow the hints
+    ] == ["v2.py"]  # a released card is a stored format, and must not follow the advice
 
 
 def test_no_page_asks_a_package_index_for_facechain() -> None:

@@ -18,7 +18,7 @@ def test_a_step_samples_at_most_half_of_the_records():
     with pytest.raises(PrivacyError, match="15 of the 16 that a batch of 8 needs") as caught:
         accounting.sample_rate(batch=8, records=15)
     assert (caught.value.expected, caught.value.got) == ("at least 16 for a batch of 8", "15")
-    assert caught.value.hint == "use more data or a smaller batch"
+    assert caught.value.advice == "use more data or a smaller batch"
 
 
 def test_delta_must_be_below_the_share_of_one_record():

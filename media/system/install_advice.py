@@ -29,7 +29,7 @@ ONNX_RUNTIME_WITH_CUDA: Final = f"{ONNX_RUNTIME_GPU}[cuda,cudnn]"
 """The GPU package with NVIDIA's libraries. It is no extra of facechain, since an extra cannot remove the CPU package."""
 
 
-def install_hint(extra: str, *, for_others: bool = False) -> str:
+def install_advice(extra: str, *, for_others: bool = False) -> str:
     """Return advice on how to install an extra, such as `c2pa`. It ends with a command that does so.
 
     With `for_others`, it only names the extra. Use that for text which may leave this machine, such
@@ -41,7 +41,7 @@ def install_hint(extra: str, *, for_others: bool = False) -> str:
     return f"install the extra '{extra}' with: {_pip('install', *packages)}"
 
 
-def reinstall_hint(package: str) -> str:
+def reinstall_advice(package: str) -> str:
     """Return advice on replacing the files of a damaged package."""
     return f"run: {_pip('install', '--force-reinstall', package)}"
 
@@ -66,7 +66,7 @@ def _installed(names: tuple[str, ...]) -> dict[str, str]:
     return found
 
 
-def opencv_repair_hint(installed: dict[str, str]) -> str:
+def opencv_repair_advice(installed: dict[str, str]) -> str:
     """Return advice on repairing conflicting OpenCV packages: uninstall all of `installed`, then reinstall the first."""
     (name, version), *_ = installed.items()
     lowest = next(iter(_requirements(r"opencv-python-headless>=([\d.]+)")), version)
@@ -74,7 +74,7 @@ def opencv_repair_hint(installed: dict[str, str]) -> str:
     return f"run: {_pip('uninstall', *installed)} and then: {_pip('install', f'{name}=={version}')}"
 
 
-def onnx_runtime_repair_hint(*, for_gpu: bool = False) -> str:
+def onnx_runtime_repair_advice(*, for_gpu: bool = False) -> str:
     """Return advice on installing ONNX Runtime afresh: its GPU package if that is wanted or was installed."""
     installed = installed_onnx_runtimes()
     wanted = ONNX_RUNTIME_WITH_CUDA if for_gpu or ONNX_RUNTIME_GPU in installed else "onnxruntime"

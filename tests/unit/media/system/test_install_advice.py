@@ -13,7 +13,7 @@ import pytest
 from facechain.cli.main import run
 from facechain.media.errors import MissingPackageError
 from facechain.media.onnx_network import runtime_version
-from facechain.media.system.install_hints import install_hint
+from facechain.media.system.install_advice import install_advice
 from facechain.node.maintenance.doctor_checks import CheckSeverity, examine_onnx_runtime, examine_opencv
 
 ROOT = Path(__file__).parents[4]
@@ -36,15 +36,15 @@ def install(tmp_path, monkeypatch):
 def test_the_command_names_this_python_and_only_the_packages_of_the_extra(install, monkeypatch) -> None:
     install("facechain-node", "1", "rich>=13", "ray[data]>=2; extra == 'ray'", "b; extra == 'ray2'")
     monkeypatch.setattr(sys, "executable", "/my env/python")
-    command = install_hint("ray").partition("with: ")[2]
+    command = install_advice("ray").partition("with: ")[2]
     assert shlex.split(command) == ["/my env/python", "-m", "pip", "install", "ray[data]>=2"]
     monkeypatch.setitem(sys.modules, "pip", None)
-    assert install_hint("ray").endswith("with: uv pip install --python '/my env/python' 'ray[data]>=2'")
+    assert install_advice("ray").endswith("with: uv pip install --python '/my env/python' 'ray[data]>=2'")
 
 
-def test_a_hint_for_others_or_for_an_unknown_extra_only_names_the_extra() -> None:
-    assert install_hint("c2pa", for_others=True) == "install the extra 'c2pa'"
-    assert install_hint("unknown") == "install the extra 'unknown'"
+def test_advice_for_others_or_for_an_unknown_extra_only_names_the_extra() -> None:
+    assert install_advice("c2pa", for_others=True) == "install the extra 'c2pa'"
+    assert install_advice("unknown") == "install the extra 'unknown'"
 
 
 def test_the_page_on_installing_lists_every_extra() -> None:
@@ -93,4 +93,4 @@ def test_an_emptied_onnx_runtime_is_a_missing_package(install, monkeypatch) -> N
     assert finding.state is CheckSeverity.PROBLEM
     with pytest.raises(MissingPackageError) as caught:
         runtime_version()
-    assert caught.value.hint.endswith(finding.cure)
+    assert caught.value.advice.endswith(finding.cure)
