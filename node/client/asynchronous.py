@@ -555,8 +555,9 @@ class AsyncNodeClient:
     ) -> BatchPlan:
         """Check images as `submit` does, and return what it would register, without registering anything.
 
-        A warning says if the daily quota would hold the batch up. With `author`, the public key that will sign, it
-        counts what that key has used today. Without that and `replaces`, the node is only asked for the genesis file.
+        The plan has a warning if the daily quota would delay the batch. Pass the public key that will sign as
+        `author` to include what that key has used today. If neither `author` nor `replaces` is given, the
+        node is only asked for the genesis file.
         """
         folder = await in_thread(
             load_batch,
@@ -601,11 +602,13 @@ class AsyncNodeClient:
         dry_run: bool = False,
         on_progress: Progress = lambda _step, _done, _total: None,
     ) -> UploadedCopy:
-        """Give the node the files that it lacks of a registered batch. This needs its token, and signs nothing.
+        """Upload the files of a registered batch that the node lacks.
 
-        `copy` is a fetched folder or zip archive, or the author's own folder. `attach` and `register` have the patterns with which
-        that was published; they are needed only if some attached images equal registered ones. If the copy lacks
-        files too, no error is raised, so check the result's `exit_code`.
+        This needs the node's API token, and signs nothing. `copy` is a fetched folder or zip archive, or the
+        author's own folder. `attach` and `register` are the patterns with which the folder was published.
+        They are needed only if some attached images are identical to registered images.
+
+        No error is raised for files that the copy lacks too, so check the result's `exit_code`.
 
         Raises:
             NotFoundError: no batch on the node's chain has these images.
@@ -627,7 +630,7 @@ class AsyncNodeClient:
     async def _with_likely_mistakes(
         self, folder: BatchFolder, options: DraftOptions, attach: Sequence[str], register: Sequence[str]
     ) -> BatchFolder:
-        """Note in a batch what the command `submit` would ask about."""
+        """Return the batch with the warnings that the command `submit` would ask the user to confirm."""
         from .submitting.likely_mistakes import likely_mistakes, with_warnings
 
         return with_warnings(
@@ -692,11 +695,14 @@ class AsyncNodeClient:
 
         `target` is an image (a path, bytes or a hash), a batch, or a stage such as a registered model. With
         `record`, only the image at that position in the batch is withdrawn. `key` must be the author's or an
-        administrator's. A batch of several parts takes a statement for each, and the last one's status is returned.
+        administrator's. A batch of several parts needs one statement for each part, and the status of the
+        last statement is returned.
 
-        The author's other batches that lose images are logged as warnings. If there are any and the target has a
-        newer version, this raises `RefusedError`, unless `force` is set. With `keep_attached`, only the claim ends, and
-        the author's batches that attach the file keep it.
+        A warning is logged for each of the author's other batches that would lose images. If there are such
+        batches and the target has a newer version, this raises `RefusedError`, unless `force` is set.
+
+        With `keep_attached`, only the claim that the image is AI-generated is withdrawn. The author's batches
+        that have the file as an attachment keep it.
         """
         from .submitting.retraction import plan_retractions, send_retractions
 

@@ -64,9 +64,11 @@ def hash_of_file(path: Path) -> bytes:
 
 
 async def find_target(client: NodeApi, digest: bytes) -> HidingTarget:
-    """Return the whole batch, the other statement, the image or the marker of lost labels that has this id or hash.
+    """Look up what an id or hash refers to, so that it can be hidden.
 
-    Statements come first, because an author could register a batch's id as the hash of an image.
+    The target is a whole batch, another statement, an image, or the marker that stops the node from reporting
+    a batch's lost labels. Statements are looked up first, because an author could register a batch's id as
+    the hash of an image.
 
     Raises:
         NotFoundError: the node knows none of these.

@@ -117,9 +117,10 @@ async def check_approval(client: NodeApi, proposal: bytes) -> list[str]:
 async def check_quorum(
     client: NodeApi, *, proposed: Collection[RoleProposal] = (), approved: Collection[bytes] = ()
 ) -> list[str]:
-    """Return a warning if the quorum is no majority once these proposals, and those with the ids `approved`, are in force.
+    """Return a warning if role changes would leave a quorum that is not a majority of the administrators.
 
-    Decisions that only wait for a block count too.
+    The changes are the `proposed` ones and the open proposals whose ids are in `approved`. Decisions that are
+    only waiting for a block are included.
     """
     proposals = await client.proposals()
     listed = [
