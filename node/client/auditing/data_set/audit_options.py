@@ -37,7 +37,10 @@ class AuditListener:
 
     @property
     def needs_every_image(self) -> bool:
-        """If False, `image` may get only the first of a part's images that pass in the same way."""
+        """Whether the method `image` must be called for every image.
+
+        If False, the audit may report only the first of a part's images that pass with the same result.
+        """
         return self._on_image is not None or type(self).image is not AuditListener.image
 
     def proof(self, batch: RegisteredBatch, name: str) -> None:
@@ -64,7 +67,10 @@ class AuditListener:
         """Take the result for a batch folder, after those of its images."""
 
     def other_batch(self, text: str) -> None:
-        """Take the message that a data set is not the batch of the user's link. It comes before any result."""
+        """Receive the message that a data set is not the batch that the user's link names.
+
+        This is called before any result is reported.
+        """
 
     def note(self, text: str) -> None:
         """Take a message for the user."""

@@ -116,7 +116,7 @@ class _BatchCheck:
         self._tally = RegenerationTally()
         self._not_bare: list[str] = []
         self._passed: set[tuple[bytes, bool]] = set()
-        """The parts of which an unchanged file has passed, each with whether that file is a bare PNG."""
+        """The kinds of unchanged file that have passed, as pairs of the part's id and `is_bare_png`."""
         self._problems: defaultdict[ImageProblem, list[str]] = defaultdict(list)
 
     async def run(self) -> BatchAudit:
@@ -254,7 +254,11 @@ class _BatchCheck:
         return asked
 
     async def _check_or_count(self, job: _Job) -> Audited | None:
-        """Without a node or a generator, a part's unchanged files all get one result, so only the first is worded."""
+        """Check an image, or only count it and return None if an equivalent file has already passed.
+
+        Without a node or a generator, all unchanged files of a part get the same result. That result is
+        therefore built only for the first file.
+        """
         member, match = job.member, job.match
         if match is None or not _is_unchanged(match) or member.index in member.part.withdrawn:
             return await self._check(job)
@@ -370,7 +374,10 @@ class _BatchCheck:
 async def _map_in_turn(
     check: Callable[[_Job], Awaitable[Audited | None]], jobs: AsyncGenerator[_Job, None]
 ) -> AsyncGenerator[Audited | None, None]:
-    """Do what `map_ahead` does for checks that never wait, without the cost of two tasks for each."""
+    """Run the checks one after another, and yield their results.
+
+    This replaces `map_ahead` for checks that never wait, and saves its two tasks for each check.
+    """
     async with aclosing(jobs):
         async for job in jobs:
             yield await check(job)

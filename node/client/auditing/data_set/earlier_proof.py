@@ -1,4 +1,4 @@
-"""Keeps a node that lags from undoing the withdrawals and erasures that other proofs of a batch show."""
+"""Merges the withdrawals and erasures from several proofs, so that a lagging node cannot undo them."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def proofs_in_folder(trust: NodeAndNetwork, folder: Path) -> list[RegisteredBatc
 
 
 def with_removals_of(batch: RegisteredBatch, others: Sequence[RegisteredBatch]) -> RegisteredBatch:
-    """Return a batch with every further withdrawal and erasure that the other proofs show for it."""
+    """Return `batch` with the withdrawals and erasures added that only the `others` proofs show."""
     (merged,) = merge_proofs([batch], [other for other in others if removed_in(other) - removed_in(batch)])
     return merged
 

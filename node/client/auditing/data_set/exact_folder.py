@@ -46,9 +46,10 @@ if TYPE_CHECKING:
 def with_exactness(
     found: BatchAudit, folder: Contents, not_bare: list[str], proofs: ProofReader
 ) -> BatchAudit:
-    """Add to the audit of a batch folder whether it is exact and, if not, what would make it so. This blocks.
+    """Return a batch folder's audit with the result of the check for an exact folder. This blocks.
 
-    A folder is exact if it has the entries that `fetch` writes and no others, and if `_why_other_contents` finds nothing.
+    A folder is exact if it has exactly the entries that `fetch` writes, and `_why_other_contents` finds no
+    difference. If the folder is not exact, the result also says what would make it exact.
     """
     by_entries, by_contents = why_other_entries(folder), _why_other_contents(found, folder, not_bare, proofs)
     if by_entries is None and by_contents is None:
@@ -147,11 +148,14 @@ def _other_entries(folder: Path) -> list[str]:
 
 
 def _is_confirmed_by(unvouched: RegisteredBatch, trusted: RegisteredBatch) -> bool:
-    """Return whether a trusted proof confirms the statements of another, whose chain anybody could have made up.
+    """Return whether a trusted proof confirms the statements of a proof that has no trust anchor.
 
-    Of a long series of reports, a proof has the oldest and the newest, so a later report displaces one. Each series may
-    therefore have one further report, whose sequence number lies between the last two that are confirmed. Only the key
-    whose reports the trusted proof already carries can sign that.
+    Anybody could have made up the chain of such a proof, so its statements must be in the trusted proof too.
+
+    There is one exception. A proof includes only the oldest and the newest reports of a long series, so a
+    later report displaces an earlier one. Each series may therefore have one extra report, whose sequence
+    number lies between those of the last two confirmed reports. Only the key that signed the confirmed
+    reports can sign that extra report.
     """
     known = {statement.id: statement for statement in _statements(trusted)}
     others = {statement.id: statement for statement in _statements(unvouched) if statement.id not in known}

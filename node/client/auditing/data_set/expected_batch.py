@@ -26,7 +26,10 @@ class ExpectedBatch:
 
     link: BatchLink
     is_required: bool
-    """Whether another batch fails the check. Otherwise the link was given for its network, and the user is only told."""
+    """Whether the check fails if the data set is another batch.
+
+    If False, the link was given only to name the network, and a mismatch is only reported.
+    """
 
     def matches(self, batch: RegisteredBatch) -> bool:
         """Return whether a verified batch is the link's. A lone part matches only a link with its own id."""
@@ -40,16 +43,22 @@ class ExpectedBatch:
         return not batch.is_version and group_id(roots) == self.link.batch
 
     def doubt_about_author(self, batch: RegisteredBatch) -> str | None:
-        """Say that a matching batch may be another key's, if the link has the id of a group. That covers only the images."""
+        """Return a warning that a matching batch may be another key's, or None if the link rules that out.
+
+        The warning is for a link with the id of a group. Such an id identifies the images, but not their
+        author.
+        """
         if any(part.id == self.link.batch for part in batch.parts):
             return None
         author = _short(batch.provenance.author)
         return f"this link names the images, but not their author; compare key {author} with the one on the link's page"
 
     def compare(self, path: Path, batch: RegisteredBatch, *, subset: bool = False) -> str | None:
-        """Say that `path` has another batch than the link's, or return None. Raise CheckFailedError if `is_required`.
+        """Return a message if the batch found at `path` is not the link's batch, or else None.
 
-        A part that has the link's id passes only as a `subset`. One that merely names the link's group never does.
+        If `is_required` is set, a mismatch raises CheckFailedError instead. A single part with the link's id
+        then passes only if `subset` is set. A part that merely names the link's group in its header never
+        passes.
         """
         if self.matches(batch):
             is_part = len(batch.parts) < batch.provenance.header.part_count

@@ -214,9 +214,10 @@ class BatchMatcher:
             await self._labels.find_published(client, part.id, labels.published)
 
     def lacks_published_labels(self, labels: LabelCheck) -> bool:
-        """Return whether the author has published labels that are neither in the folder's table nor in their own file.
+        """Return whether the folder lacks the labels that the author has published.
 
-        Nodes give them up after an erasure, so that no folder can be expected to have them then.
+        The labels may be in the folder's table or in their own file. Nodes delete them when an image of the
+        batch is erased, so the result is False after an erasure.
         """
         if self._chain.published is None or any(part.erased for part in self._chain.parts):
             return False

@@ -30,7 +30,7 @@ GROUP_FILES: Final = 64
 GROUP_BYTES: Final = 2**24
 """Files are read in groups, because small PNGs decode faster together. A group ends at this size."""
 AHEAD_BYTES: Final = 2**26
-"""No further group is read while files of this size wait for the worker processes."""
+"""Reading pauses while more than this many bytes are waiting for the worker processes."""
 
 _Group: TypeAlias = "list[tuple[Entry, bytes | UsageError | None]]"
 
@@ -52,7 +52,7 @@ def decode_entries(entries: Iterator[Entry], prefix: str) -> Iterator[DecodedEnt
 
 
 def hash_entries(entries: Iterator[Entry], prefix: str) -> Iterator[DecodedEntry]:
-    """Do what `decode_entries` does on all cores, for a caller that needs no pixels."""
+    """Hash the entries on all cores. This replaces `decode_entries` for callers that need no pixels."""
     waiting: deque[tuple[_Group, int, Future[dict[int, dict[str, Any]]]]] = deque()
 
     def oldest() -> Iterator[DecodedEntry]:
@@ -100,7 +100,7 @@ def _read(entry: Entry) -> bytes | UsageError | None:
 
 
 def _named_files(prefix: str, group: _Group) -> list[tuple[str, bytes]]:
-    """Return each entry's path and bytes. An unread file has none, and neither has one that is too large to copy."""
+    """Return each entry's path and bytes. The bytes are empty if the file is unread or too large to copy."""
     return [
         (prefix + entry.name, data if isinstance(data, bytes) and len(data) <= GROUP_BYTES else b"")
         for entry, data in group

@@ -124,7 +124,10 @@ class LabelComparison:
                     self._from_node[recorded] = await in_thread(PublishedLabels.parse, data, recorded)
 
     def has_published(self, recorded: RecordedFile, found: LabelCheck) -> bool:
-        """Return whether the data set has the file of published labels, or a table with all that the node sent."""
+        """Return whether the data set has the published labels.
+
+        It has them if it includes their file, or a table with all label columns that the node sent.
+        """
         if recorded not in self._published:
             self._published[recorded] = self._read_published(recorded)
         if not isinstance(self._published[recorded], str):

@@ -202,10 +202,13 @@ class LooseCheck:
     async def _best_fit(
         self, regenerator: Regenerator, entry: Entry, provenances: Sequence[Provenance]
     ) -> tuple[Provenance, Fit]:
-        """Choose the registration with which an image's labels are compared. The first of `provenances` is the deciding one.
+        """Choose the registration with which an image's labels are compared.
 
-        Anybody can register the same pixels again. So another registration can only take the place of the first if it
-        covers at least the same labels, and if its seed, from which those follow, does not give another image.
+        The default is the first of `provenances`, which decides the image's result. Anybody can register the
+        same pixels again, so another registration replaces it only under two conditions. It must cover at
+        least the same labels. And its seed, from which the labels are derived, must not generate a different
+        image.
+
         Labels that another key has published on the node can explain a difference, but never cause one.
         """
         best, best_fit = provenances[0], await self._compare(entry, provenances[0], from_node=True)

@@ -116,7 +116,10 @@ class BatchAudit:
     causes: Mapping[str, str] = field(default_factory=dict)
     """Why files are foreign, unreadable or not checked, with the next step, by their paths."""
     attachments: int | None = None
-    """In a folder with a file list, how many attachments have their listed hashes. Nothing else is known of them."""
+    """The number of attachments whose hashes match the file list, in a folder that has such a list.
+
+    Nothing else about an attachment is checked.
+    """
     shards: int = 0
     """In such a folder, how many shards have their listed hashes."""
     unregistered_in_shards: int = 0
@@ -124,20 +127,23 @@ class BatchAudit:
     not_looked_into: tuple[str, ...] = ()
     """Its shards that were only hashed, such as RecordIO and LMDB files."""
     newer_version: NewerVersion | None = None
-    """The batch that replaces this one, on the node's word. It does not affect the result."""
+    """The batch that replaces this one, according to the node. It does not affect the result."""
     why_not_exact: str | None = "no files were compared"
     """The first way in which the folder differs from what `fetch` writes, or None if it is exact."""
     added: tuple[str, ...] = ()
     """The files beside the images that facechain did not write."""
     exact_without: tuple[str, ...] = ()
-    """What a system has left in the folder, such as `.DS_Store`, if deleting that makes the folder exact."""
+    """The system files, such as `.DS_Store`, whose deletion would make the folder exact."""
     is_exact_if_unpacked: bool = False
     lacks_file_list: bool = False
-    """Whether the author signed a list of paths and attachments, and the folder was compared with none."""
+    """Whether the author signed a file list, but the folder was not compared with it."""
     has_unknown_files: bool = False
-    """Whether a folder with a file list has hidden files that are neither litter nor the Hub's bookkeeping."""
+    """Whether a folder with a file list has unexplained hidden files.
+
+    System files such as `.DS_Store`, and the files that the Hugging Face Hub adds, do not count.
+    """
     is_list_removed: bool = False
-    """Whether the folder has `facechain.fcproof`, but not its file list. The audit fails then."""
+    """Whether the folder has `facechain.fcproof` but lacks its file list, which fails the audit."""
     lacks_published_labels: bool = False
     """Whether the author published labels, and the folder does not have their file."""
     cut_off: str | None = None
@@ -275,11 +281,14 @@ class LooseAudit:
     is_plain: bool = False
     """Whether there are only image files, without tables of labels and without shards."""
     is_list_removed: bool = False
-    """Whether there is a `facechain.fcproof` of a published folder without its file list. The audit fails then."""
+    """Whether a published folder has `facechain.fcproof` but no file list, which fails the audit."""
 
     @property
     def lacks_file_list(self) -> bool:
-        """Whether an author signed a list of paths and attachments for these images. Loose ones are compared with none."""
+        """Whether an author signed a file list for these images, which was not checked.
+
+        Images outside a batch folder are never compared with a file list.
+        """
         return self.is_list_removed or any(
             FILE_LIST_DETAIL in dict(share.batch.details) for share in self.shares
         )

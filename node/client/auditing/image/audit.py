@@ -167,7 +167,10 @@ async def audit_image(
 
 
 async def with_cut_off(client: NodeApi, audit: Audit) -> Audit:
-    """Return the audit of one image with its `cut_off_warning`. An image that was not found has its own reasons."""
+    """Return the audit of one image with a warning added if the node is cut off from its network.
+
+    The audit of an image that was not found is returned unchanged, because it gives its own reasons.
+    """
     from facechain.node.client.auditing.trust.cut_off import cut_off_warning
 
     return replace(audit, cut_off=await cut_off_warning(client)) if audit.claims else audit

@@ -69,7 +69,7 @@ class ImageProblem(StrEnum):
     DISPUTED = "disputed"
     UNVOUCHED = "unvouched"
     UNPROVEN = "unproven"
-    """Generating it again was required, and it could not be checked."""
+    """The caller required regeneration, but the image could not be checked that way."""
     MISSING = "missing"
 
     @property

@@ -1,8 +1,9 @@
-"""The result of generating an audited image again, and what it means for an audit and for a detection.
+"""The result of regenerating an audited image, and what it means for an audit and for a detection.
 
-There are three outcomes: the image matches, it differs, or it could not be checked. `outcome_of` decides between them
-once an image was generated. Only a difference fails an audit. A forger can bring about the third outcome, so that never
-passes either if the caller required a check.
+There are three outcomes: the image matches, it differs, or it could not be checked. `outcome_of` decides
+between them once an image was generated. Only a difference fails an audit. However, a forger can cause the
+third outcome. If the caller required regeneration, an image that could not be checked therefore does not pass
+either.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ class Reproduction:
     difference_levels: int | None = None
     """The largest difference of any value, in levels of 255, if it is known."""
     error: ClientError | None = None
-    """Why it could not be checked, if the caller required it."""
+    """Why the image could not be checked. Set only if the caller required regeneration."""
     refuted_authors: tuple[str, ...] = ()
     """The authors of other registrations of the image, whose model does not give it."""
     further_data: str | None = None
@@ -93,12 +94,14 @@ class Reproduction:
 
 
 def outcome_of(*, difference_levels: int | None, tolerance_levels: int, is_comparable: bool) -> bool | None:
-    """Return `Reproduction.regenerated` for an image that was generated again.
+    """Return True if a regenerated image matches, False if it differs, and None if that cannot be decided.
 
     Args:
-        difference_levels: 0 for the registered hash. None if the hash differs and no difference could be measured.
-        tolerance_levels: how far machines can round differently with this generator.
-        is_comparable: whether the registered pixels were at hand, with all that is needed to make them.
+        difference_levels: the pixel difference, which is 0 if the image has the registered hash. None if the
+            hash differs and no difference could be measured.
+        tolerance_levels: the largest difference that rounding on another machine can cause with this
+            generator.
+        is_comparable: whether the registered pixels were available, and everything needed to generate them.
     """
     if difference_levels is not None and difference_levels <= tolerance_levels:
         return True

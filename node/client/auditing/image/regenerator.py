@@ -224,7 +224,11 @@ class Regenerator:
     async def _compare_with_tolerance(
         self, compare: Compare, record: Record, image: AuditedImage | None, read: ReadFile
     ) -> Reproduction:
-        """Compare with the audited pixels, or else with the node's. Raise ClientError if that decides nothing."""
+        """Compare the regenerated image with the audited file, allowing for rounding differences.
+
+        If that is inconclusive, compare it with the node's copy. Raise ClientError if that is inconclusive
+        too.
+        """
         found = await self._compute(lambda: compare(record, _decoded(read) or image))
         if found.regenerated is None:
             async with self._downloading:
@@ -306,7 +310,10 @@ class Regenerator:
             ) from error
 
     def _cannot(self, cause: ClientError | ExplainedError) -> Reproduction:
-        """Return the result for an image that could not be checked. Its error never has the exit code of a forgery."""
+        """Return the result for an image that could not be checked.
+
+        The error's exit code is never `ExitCode.FAILED`, which would indicate a forgery.
+        """
         error = (
             cause
             if isinstance(cause, ClientError)

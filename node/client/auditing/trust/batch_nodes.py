@@ -1,7 +1,8 @@
-"""Goes from one node of a batch to the next: from a link's own node to its mirrors, and then to the user's node.
+"""Tries the nodes of a batch in order: the node in its link, then its mirrors, then the user's node.
 
-The next node is asked only if the previous one is unreachable, is no node of the batch's network, or lacks something.
-False evidence and withdrawals are answers, so they end the search. No node is contacted before it is needed.
+The next node is asked only if the previous one is unreachable, is not a node of the batch's network, or lacks
+the requested data. False evidence or a withdrawal ends the search, because it counts as an answer. No node is
+contacted before it is needed.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ _REDIRECTS: Final = range(300, 400)
 
 
 class NotPublished(RefusedError):
-    """The batch is private or encrypted. That is an answer, so no further node is asked."""
+    """The batch is private or encrypted. This answer is final, so no other node is asked."""
 
 
 class BatchNodes:
@@ -58,11 +59,18 @@ class BatchNodes:
         is_link: bool = False,
         origin: BatchSource | None = None,
     ) -> None:
-        """With `is_link`, the first node is the author's choice, so its refusal of strangers is final."""
+        """Prepare to ask the nodes of `sources` in order.
+
+        `is_link` means that the author chose the first node. If that node demands a token, no other node is
+        tried.
+        """
         self._trust, self._sources = trust, sources
         self._checks_network, self._is_link = checks_network, is_link
         self.origin = origin or sources[0]
-        """The source to remember. It differs from the first one if the user's own node is asked before the author's."""
+        """The source to remember for later audits.
+
+        This is the first of `sources`, unless the user's own node is asked before the author's.
+        """
         self._stack = AsyncExitStack()
         self._opened: dict[str, NodeAndNetwork] = {}
         self._errors: dict[str, ClientError] = {}
@@ -80,7 +88,10 @@ class BatchNodes:
         return self._sources[0]
 
     async def each(self) -> AsyncIterator[NodeAndNetwork]:
-        """Yield the nodes that answer for the batch's network. Only the user's own gets the user's token."""
+        """Yield each node that responds and belongs to the batch's network.
+
+        The user's token is sent only to the user's own node.
+        """
         for source in self._sources:
             if source not in self._sources:  # see `contact_no_more`
                 return
@@ -92,7 +103,10 @@ class BatchNodes:
     async def first(
         self, ask: Callable[[NodeAndNetwork], Awaitable[ResultT]]
     ) -> tuple[NodeAndNetwork, ResultT]:
-        """Return the first node that has an answer, with that answer. Raise `failure()` if none has."""
+        """Call `ask` with each node until one answers, and return that node and its answer.
+
+        Raise the error from `failure` if no node answers.
+        """
         async for there in self.each():
             try:
                 return there, await ask(there)
@@ -103,7 +117,7 @@ class BatchNodes:
         raise self.failure()
 
     def drop(self, there: NodeAndNetwork, error: ClientError) -> None:
-        """Ask a node no more, because of `error`."""
+        """Stop asking a node, and record `error` as the reason."""
         self._errors.setdefault(_address(there), error)
 
     def contact_no_more(self) -> None:
@@ -120,15 +134,21 @@ class BatchNodes:
         return any(node not in self._errors for node in nodes[nodes.index(_address(there)) + 1 :])
 
     def passed_over(self) -> list[str]:
-        """Say for each node that was dropped why it was."""
+        """Return a message for each dropped node that says why it was dropped."""
         return [_why_dropped(node, error) for node, error in self._errors.items()]
 
     def notes(self, there: NodeAndNetwork) -> list[str]:
-        """Say which node has answered in place of the first one, and why. There is nothing to say about the first."""
+        """Return messages that say which node answered in place of the first one, and why.
+
+        The list is empty if `there` is the first node.
+        """
         return [] if self.is_first(there) else [*self.passed_over(), f"the node at {there.node.api} answered"]
 
     def failure(self) -> ClientError:
-        """Return the error of the first node that was dropped, with a few words on the others. Call it only once."""
+        """Return the error of the first dropped node, with the other nodes' reasons added to its message.
+
+        Call this only once, because it modifies that error.
+        """
         (_, error), *others = self._errors.items()
         if others:
             reasons = "; ".join(_why_dropped(node, other) for node, other in others)
@@ -204,7 +224,10 @@ async def remembered_nodes(trust: NodeAndNetwork, batch: bytes, network: bytes |
 
 
 def _in_turn(trust: NodeAndNetwork, source: BatchSource, *, prefers_own: bool = False) -> list[BatchSource]:
-    """Return a source once for each node to try: its own, its mirrors, and the user's. `--api` allows only that one."""
+    """Return a copy of `source` for each node to try: the source's node, its mirrors and the user's node.
+
+    If the user has named a node with `--api`, only that node is tried.
+    """
     own, nodes = trust.node.api, [source.node, *filter(_is_valid, source.mirrors)]
     is_running = trust.data_dir is not None and trust.data_dir.run_file.exists()
     has_node = is_running or bool(os.environ.get(API_VARIABLE))

@@ -1,11 +1,13 @@
 """Decides which node is asked about a batch, and which network is trusted for it.
 
-A node or network that the user names for this call comes first. Then comes a link, or what was remembered when the
-batch was fetched, and last the environment and the data directory's genesis file.
+A node or network that the user names for this call takes precedence. Next comes a link, or what was
+remembered when the batch was fetched. The environment and the data directory's genesis file come last.
 
-The network of a link is trusted for that one batch, where a registration or a proof file names it. It never holds
-for other images, because anybody can register any hash on a network of their own.
-Only the user's own node gets the user's token. The module `batch_nodes` goes on to a link's mirrors.
+A link's network is trusted only for the link's batch, where a registration or a proof file names that batch.
+It is never trusted for other images, because anybody can register any hash on a network of their own.
+
+The user's token is sent only to the user's own node. The module `batch_nodes` handles the fallback to a
+link's mirrors.
 """
 
 from __future__ import annotations
@@ -66,7 +68,10 @@ class NodeAndNetwork:
         return FetchedBatches(None if self.data_dir is None else self.data_dir.fetched)
 
     def with_network_of(self, link: BatchLink) -> Self:
-        """Trust a link's network unless the user has named one. The caller must then accept no other batch than the link's."""
+        """Return a copy that trusts the link's network, unless the user has named a network.
+
+        The caller must then accept only the link's batch.
+        """
         if self.is_network_named or link.network in {None, self.trusted}:
             return self
         source = BatchSource(batch=link.batch, node=link.node, network=link.network, is_from_link=True)

@@ -48,7 +48,10 @@ class TrustStore:
         self._headers = folder / f"{network_id.hex()}.headers"
         self._cached_headers: tuple[tuple[int, int], LightClient] | None = None
         self._unsaved: dict[Path, bytes] = {}
-        """What could not be written, as in a read-only home. It holds for as long as this instance is used."""
+        """The contents of files that could not be written, for example in a read-only home directory.
+
+        This instance uses them in place of the files for as long as it lives.
+        """
 
     def own(self, genesis: Genesis | None = None) -> TrustAnchors:
         """Load what earlier audits verified: the newest checkpoint and, if `genesis` is given, the block headers."""
