@@ -62,7 +62,7 @@ class Connector:
         return self._proxy is not None and not self._prefers_direct
 
     async def bypass_proxy(self) -> bool:
-        """Stop using the proxy if the server can be reached directly, and return whether it can."""
+        """Try a direct connection, and stop using the proxy if it works. Return whether it worked."""
         try:
             _, writer = await self._directly()
         except OSError:

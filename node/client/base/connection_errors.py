@@ -50,9 +50,10 @@ class NoRoute(OSError):
 
 
 def unreachable(api: str, error: Exception, *, was_reached: bool) -> UnreachableError:
-    """Return the error for a user, given that of a socket or of the HTTP parser.
+    """Convert an error of a socket or of the HTTP parser into an error for the user.
 
-    Unless the node `was_reached` before, a wrong address is likelier than a bad line.
+    `was_reached` says whether the node was reached before. If it was not, a wrong address is more likely than
+    a bad connection, and the advice reflects that.
     """
     reason = _reason(error)
     message = f"could not reach the node at {api}: {reason}"
@@ -91,7 +92,10 @@ def _code_of(error: BaseException | None) -> str:
 
 
 def has_local_remedy(error: ClientError) -> bool:
-    """Return whether an error's advice is about the line, the proxy or a certificate, and so must not be replaced."""
+    """Return whether an error's advice is about the connection, the proxy or a certificate.
+
+    Callers must not replace such advice with their own.
+    """
     return error.advice == CHECK_THE_LINE or isinstance(
         error.__cause__, ssl.SSLCertVerificationError | NoRoute
     )

@@ -17,9 +17,10 @@ def default_address(data_dir: DataDir) -> str:
 
 
 def address_and_data_dir(address: str | None, data_dir: Path | None) -> tuple[str, DataDir | None]:
-    """Return the URL that a client asks, and the data directory that it uses, if any.
+    """Return the URL of the node that a client asks, and the data directory that it uses, if any.
 
-    The platform's data directory is used unasked only for the node that runs in it, so that its token goes to no other.
+    If no data directory is named, the platform's default is used only when the URL belongs to the node
+    running in it. This keeps that node's token from being sent to another node.
     """
     if folder := data_dir or os.environ.get(DATA_DIR_VARIABLE):
         named = DataDir(root=Path(folder).expanduser())

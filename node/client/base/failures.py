@@ -18,7 +18,7 @@ class Failure(StrEnum):
     DROPPED = "dropped"
     """A connection was made and then broke. The request is repeated."""
     UNANSWERED = "unanswered"
-    """The node is away, or the line has stalled. The request is repeated if the node has answered before."""
+    """The node is unreachable, or the connection stalled. Retried only if the node has answered before."""
     UNAVAILABLE = "unavailable"
     """The node cannot work now. The transfer has failed, and a later one may succeed."""
     REFUSED = "refused"
@@ -59,7 +59,7 @@ LINE_FAILURES: Final = frozenset({Failure.DROPPED, Failure.UNANSWERED})
 FILE_REFUSALS: Final = frozenset({Failure.FILE_REFUSED, Failure.TOO_LARGE, Failure.ERASED, Failure.WITHDRAWN})
 """The failures that concern one file of a request, so that the others can still be sent."""
 LASTING_REFUSALS: Final = frozenset({Failure.TOO_LARGE, Failure.BLOCKED})
-"""The failures that only a change of the node's or a proxy's settings cures."""
+"""The failures that persist until the settings of the node or of a proxy are changed."""
 
 
 def failure_of(error: ClientError) -> Failure:

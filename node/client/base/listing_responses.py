@@ -87,7 +87,7 @@ class ImageStatus:
     file_author: bytes | None = None
     """The key that first registered the image's file."""
     attached_by: tuple[bytes, ...] = ()
-    """Some batches for which the node hands out the file with this hash as an attachment."""
+    """Some of the batches for which the node serves this file as an attachment."""
 
     @classmethod
     def of(cls, fields: Fields) -> Self:

@@ -56,9 +56,10 @@ class NodeApi(NodeSession):
         return {}
 
     def persistent(self) -> Self:
-        """Return a view of this open client that repeats a request after the line has dropped or stalled.
+        """Return a view of this open client that retries a request after a dropped or stalled connection.
 
-        Statements and files are not sent again, because their sender must first ask what has arrived.
+        Uploads of statements and files are not retried, because the caller must first ask the node what has
+        arrived.
         """
         view = super().persistent()
         view.last_accepted = self.last_accepted
@@ -442,7 +443,11 @@ class NodeApi(NodeSession):
     async def _download_files(
         self, path: str, digests: Sequence[bytes], query: Mapping[str, str] | None = None
     ) -> list[bytes]:
-        """Download files in bulk. After a drop, return those that have arrived, or finish the first one by itself."""
+        """Download several files in one request.
+
+        If the connection drops, return only the files that arrived in full. If none did, download the rest of
+        the first file in a separate request, and return that file.
+        """
         from facechain.node.wire.length_prefixed_files import split_cut_objects, split_objects
 
         retries, download = retries_of(self), Download()
@@ -503,9 +508,10 @@ class NodeApi(NodeSession):
     async def missing_attachments(
         self, batch: bytes, files: Sequence[RecordedFile]
     ) -> dict[bytes, int | None]:
-        """Return the hashes of those files that a batch lacks on the node, each with the offset at which to go on.
+        """Ask which of a batch's files the node lacks. Return the offset to resume each upload at, by hash.
 
-        The offset is None for a file that the node would refuse if it is an image.
+        The offset is None if the node withholds images with that hash. It then refuses the file if the file
+        is an image.
         """
         path, body = (
             f"/v1/batches/{batch.hex()}/attachments/missing",

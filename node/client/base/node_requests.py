@@ -43,7 +43,10 @@ EVENT_SECONDS: Final = 45.0
 RETRY_SECONDS_MIN: Final = 0.5
 """Shortest delay before a retry, even if `Retry-After` asks for less."""
 DROP_DELAYS_SECONDS: Final = (0.0, 0.25, 0.5, 1.0, 4.0, 8.0, 10.0, 10.0, 10.0)
-"""The pauses after which a persistent session repeats a request that makes no progress. Then it gives up."""
+"""The pauses before each retry of a request that makes no progress.
+
+A persistent session gives up when it has used them all.
+"""
 COMMAND_PATIENCE_SECONDS: Final = 10.0
 """How long a command keeps retrying a request that a reverse proxy answered with `Retry-After`."""
 MAX_ANSWER_BYTES: Final = 64 * 2**20
@@ -121,7 +124,8 @@ class NodeSession:
     ) -> None:
         """Set up requests to the node whose base URL is `api`. Raise UsageError if the URL is invalid.
 
-        A request fails if it stalls for a minute. If `request_seconds` is given, that limits its whole length instead.
+        By default, a request fails if it stalls for a minute. If `request_seconds` is given, the request
+        fails when its total duration exceeds that instead.
 
         A busy node answers with a `Retry-After` header, and the request is then retried for up to
         `patience_seconds`. If that answer comes from a reverse proxy instead, the limit is the larger of
@@ -161,7 +165,7 @@ class NodeSession:
         return persistent_for(self, seconds)
 
     def retries(self) -> Retries:
-        """Return the repetitions for one transfer. There are none unless the session is persistent."""
+        """Return a new retry budget for one transfer. Only a persistent session allows retries."""
         return retries_of(self)
 
     @cached_property
@@ -227,8 +231,9 @@ class NodeSession:
     ) -> Any:
         """Send a request, and return the parsed JSON, or the raw body if `octets` is true.
 
-        It is sent again after `Retry-After`. A persistent session also repeats it after a failure of the line, unless
-        the caller does that and turns `is_repeated` off. Every session continues a GET that was well under way.
+        The request is retried after a response with `Retry-After`. A persistent session also retries it after
+        a connection failure. A caller that handles such failures itself sets `is_repeated` to False. Any
+        session, persistent or not, resumes an interrupted GET that has made progress.
         """
         media, request = OCTETS if octets else "application/json", f"{method} {self.api}{path}"
         clock, download = asyncio.get_running_loop().time, download or Download()
@@ -271,7 +276,11 @@ class NodeSession:
         return REQUEST_SECONDS if self._request_seconds is None else None
 
     async def _waited_as_told(self, error: ClientError, waited_seconds: float) -> bool:
-        """Wait for the time in `Retry-After`. Return False if there is none, or if the patience does not last."""
+        """Sleep for the time that the error's `Retry-After` asks for, and return True.
+
+        Return False at once if there is no such time, or if waiting would exceed the session's patience
+        limit.
+        """
         if not isinstance(error, NodeBusy | NodeRefused) or error.retry_after_seconds is None:
             return False
         seconds = max(error.retry_after_seconds, RETRY_SECONDS_MIN)
@@ -361,7 +370,7 @@ def persistent_for(session: SessionT, seconds: float) -> SessionT:
 
 
 def retries_of(session: NodeSession) -> Retries:
-    """Return the repetitions for one transfer. There are none unless the session is persistent."""
+    """Return a new retry budget for one transfer. Only a persistent session allows retries."""
     return Retries(line_of(session), session._drop_delays_seconds)  # noqa: SLF001 - this module's own class
 
 
@@ -371,7 +380,7 @@ def line_of(session: NodeSession) -> LineState:
 
 
 async def _read(url: str, answer: HttpResponse, content: bytearray, stall_seconds: float | None) -> bytes:
-    """Append a response's body to `content`, which so keeps what has arrived if the connection breaks."""
+    """Read a response's body into `content`, which keeps the received bytes if the connection breaks."""
     async with stall_limit(stall_seconds, lambda: len(content)):
         async for chunk in answer.chunks():
             content += chunk

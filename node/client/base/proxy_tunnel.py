@@ -22,7 +22,7 @@ from .node_url import is_local_link
 
 _PORTS: Final = {"http": 80, "https": 443}
 _ANSWER_BYTES: Final = 2**20
-"""More than a stream's buffer holds, so that nothing from the proxy stays behind in it."""
+"""The read size for the proxy's answer. It exceeds a stream's buffer, so a read leaves nothing buffered."""
 
 
 def proxy_for(host: str, port: int) -> str | None:

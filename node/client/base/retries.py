@@ -13,13 +13,16 @@ from .errors import ClientError
 from .failures import Failure, failure_of, is_line_failure
 
 OUTAGE_SECONDS: Final = 60.0
-"""A request that timed out is not repeated if the transfer has made no progress for this long since it first failed."""
+"""How long requests that time out are retried, counted from the first failure since the last progress."""
 QUICK_RETRIES: Final = 4
-"""The most repetitions for a node that has not answered yet, since its address may simply be wrong."""
+"""The maximum number of retries if the node has not answered yet, since its address may simply be wrong."""
 PROGRESS_BYTES: Final = 2**14
 """A broken download has made progress if it got this much further than before."""
 TARGET_SECONDS: Final = 5.0
-"""How long a request should take: many round trips, and little to lose when the line drops."""
+"""How long a request should take.
+
+This is long enough to span many round trips, and short enough that a dropped connection loses little.
+"""
 
 pause = asyncio.sleep
 """The sleep function used before a repetition, which tests replace."""
@@ -33,11 +36,11 @@ class LineState:
         self.was_reached = False
         """Whether any server has answered at the address, be it the node or a proxy in front of it."""
         self.has_answered = False
-        """Whether the node itself has answered since a request last gave up."""
+        """Whether the node itself, not a proxy, has answered since retries were last given up."""
 
 
 class Retries:
-    """The repetitions that are left for one transfer."""
+    """The retry budget of one transfer."""
 
     def __init__(self, line: LineState, delays_seconds: Sequence[float]) -> None:
         self._line, self.delays_seconds = line, delays_seconds
@@ -48,7 +51,10 @@ class Retries:
         self._failures = 0
 
     async def pause_or_raise(self, error: ClientError) -> None:
-        """Wait until a failed request may be repeated. Raise `error` if that cannot help, or has not helped."""
+        """Sleep until a failed request may be retried.
+
+        Raise `error` if a retry cannot help with this kind of error, or if the retries are used up.
+        """
         if not self.delays_seconds or not is_line_failure(error):
             raise error
         if not self._failures:
@@ -77,7 +83,10 @@ class RequestSize:
 
     @contextmanager
     def measuring(self, amount: int) -> Iterator[None]:
-        """Adapt the size to how the request in the block fares, which carries `amount`."""
+        """Time the request in the `with` block, and adapt the size to its speed or failure.
+
+        `amount` is the number of bytes or files that the request carries.
+        """
         began = time.monotonic()
         try:
             yield
@@ -118,7 +127,7 @@ class Download:
             raise ConnectionAbortedError("the server sent another range than the requested one")
 
     def has_advanced(self) -> bool:
-        """Return whether the download has made progress since this was last true."""
+        """Return whether the download has grown by `PROGRESS_BYTES` since this method last returned True."""
         if len(self.content) < self._furthest_bytes + PROGRESS_BYTES:
             return False
         self._furthest_bytes = len(self.content)

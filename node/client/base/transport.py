@@ -21,7 +21,11 @@ from .connecting import READ_BYTES, Connector
 HEAD_BYTES_MAX: Final = 2**16
 """Largest accepted size of a response's status line and headers."""
 BUFFERED_BYTES_PER_SECOND: Final = 2**15
-"""A proxy may take a whole body at once, and pass it on unseen. The answer is awaited as if it did so at this rate."""
+"""The rate at which a buffering proxy is assumed to forward a request's body.
+
+A proxy may accept the whole body at once, so the client cannot see the upload progress. The wait for the
+answer is extended by the time that the body takes at this rate.
+"""
 REPEATABLE: Final = frozenset({b"GET", b"PUT", b"DELETE"})
 """Idempotent methods, which are sent again if the server has just closed a keep-alive connection."""
 PATH_CHARACTERS: Final = "/%:@!$&'()*+,;=~"
@@ -114,7 +118,10 @@ class HttpTransport:
         return connection, await connection.ask(request, body, stall_seconds)
 
     async def bypass_proxy(self) -> bool:
-        """Send later requests directly, and not through the user's proxy. Return False if the server is not reached so."""
+        """Send later requests directly, not through the user's proxy.
+
+        Return False, and keep the proxy, if the server cannot be reached directly.
+        """
         return await self._connector.bypass_proxy()
 
     async def close(self) -> None:

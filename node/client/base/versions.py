@@ -35,7 +35,10 @@ async def versions_of(client: NodeApi, batch: bytes) -> Fields:
 
 
 async def newer_version(client: NodeApi | None, batch: bytes) -> NewerVersion | None:
-    """Return the newest version of the batch that has the part `batch`. None if there is none, or no answer."""
+    """Return the newest version of the batch that includes the part with the id `batch`.
+
+    Return None if there is no newer version, or if the node does not answer.
+    """
     with suppress(ClientError):
         if client is not None and (later := (await versions_of(client, batch)).objects("later")):
             newest, title = later[-1].hash("id"), safe_title(later[-1].optional_text("title") or "")
