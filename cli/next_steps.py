@@ -69,7 +69,7 @@ class _Situation:
         return self._get_access(error)
 
     def _get_access(self, error: BaseException) -> str | None:
-        """Return the step after an error that is about a key, a role or a token."""
+        """Return advice for an error about a key, a role or a token, or None for any other error."""
         if isinstance(error, KeyNotFound) and self._command in _WRITERS:
             return self._get_key()
         if isinstance(error, NodeRefused) and error.code == NO_ROLE and self._command in _WRITERS:
@@ -130,13 +130,16 @@ class _Situation:
         return None
 
     def _lacks_first_node(self) -> bool:
-        """Return whether the user wants to join a node at this machine's default port, but has never made a network."""
+        """Return whether the user is trying to join a local node without having created a network.
+
+        This applies only if `--peers` names the default port on this machine.
+        """
         if self._command != "node" or self._typed("--peers") not in _DEFAULT_PEERS:
             return False
         return not DataDir(root=default_data_dir()).genesis_file.exists()
 
     def _run_own_server(self) -> str:
-        """Return the first two commands of a single server. They use the data directory that the user typed."""
+        """Return the first two commands for setting up a single server, with the user's `--data-dir`."""
         return re.sub(r"(`facechain [^`]*)`", lambda found: f"{found[1]}{self._same_data_dir()}`", OWN_SERVER)
 
     def _use_test_network(self) -> str:

@@ -132,7 +132,8 @@ def open_key(data_dir: DataDir, key: str, passphrases: Passphrases) -> LedgerKey
     """Load and decrypt the signing key with the given name or path.
 
     Raises KeystoreError if the key cannot be loaded, and UnsafePermissions if other users can read its file.
-    A wrong passphrase in a credential of systemd is a UsageError, after which the units do not start again.
+    Raises UsageError if a systemd credential contains the wrong passphrase, so that systemd does not restart
+    the unit.
     """
     from facechain.consensus.base.signing import LedgerKey
     from facechain.node.keys.keystore import KeyRefused, read_key_file
@@ -149,7 +150,7 @@ def open_key(data_dir: DataDir, key: str, passphrases: Passphrases) -> LedgerKey
 
 
 def _blame_passphrase_file(error: Exception, file: Path | None, key: str) -> None:
-    """Raise an error that names the passphrase's file, if its content is the reason why a key did not open."""
+    """Raise an error that names the passphrase file, if the key failed to load because of that file."""
     from facechain.node.keys.keystore import KeyRefused
     from facechain.node.keys.pkcs8 import WrongPassphrase
     from facechain.node.settings.shipped_units import explain_passphrase

@@ -87,7 +87,10 @@ def is_typed(parameter: str) -> bool:
 
 
 def is_default(parameter: str) -> bool:
-    """Return whether a parameter of the running command is neither from the command line nor from a variable."""
+    """Return whether a parameter of the running command has its default value.
+
+    A value from the command line or from an environment variable never counts as the default.
+    """
     context = click.get_current_context(silent=True)
     source = None if context is None else context.get_parameter_source(parameter)
     return source is click.core.ParameterSource.DEFAULT
@@ -245,7 +248,7 @@ def api_option(command: Command) -> Command:
 
 
 def unnamed_api() -> str:
-    """Return the URL that the running command asks if neither `--api` nor a variable names one."""
+    """Return the node URL to use when neither `--api` nor its environment variable is set."""
     context = click.get_current_context(silent=True)
     own: str | None = None if context is None else context.meta.get(_OWN_API)
     return own or DEFAULT_API

@@ -47,7 +47,8 @@ def show_json(content: Any, *, indent: int | None = None) -> None:
 def say(line: str, *, is_warning: bool = False) -> None:
     """Print a message on stderr: wrapped on a terminal, and as one line for logs and scripts.
 
-    systemd's journal takes it as an error or a warning if it begins with that word, or if it `is_warning`.
+    In the systemd journal, a message that begins with "error:" or "warning:" gets that priority. `is_warning`
+    gives any message the priority of a warning.
     """
     priority = _PRIORITIES.get("warning" if is_warning else line.partition(":")[0], Priority.INFO)
     # A progress bar replaces sys.stderr to keep messages above it. Without `file`, click would bypass that.

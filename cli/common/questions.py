@@ -28,7 +28,9 @@ yes_option = click.option("--yes", "-y", is_flag=True, help="Ask no question, an
 
 
 def confirm_signing(question: str, *, is_waived: bool) -> None:
-    """Ask before signing what has just been warned of, unless nobody can be asked or the question `is_waived`.
+    """Ask the user to confirm signing, after a warning has been printed.
+
+    The question is skipped if `is_waived` is true or there is no terminal.
 
     Raises:
         RefusedError: the answer is no.

@@ -110,7 +110,10 @@ force_option = click.option(
 
 
 def loss_guard(question: str, *, instead: Sequence[str], force: bool, is_waived: bool) -> LossGuard:
-    """Return the guard that warns of the batches that lose images, and asks `question`. `instead` is advice for a whole batch."""
+    """Return a guard that warns which batches would lose images, and then asks `question`.
+
+    `instead` lists alternative commands. They are printed only if the target is a whole batch.
+    """
     from facechain.node.client.submitting.shared_images import LossGuard
 
     def before_loss(is_image: bool) -> None:  # noqa: FBT001 - a callback

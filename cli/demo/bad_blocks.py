@@ -29,9 +29,10 @@ REFUSE_SECONDS: Final = 30.0
 
 
 async def send_bad_blocks(node: NodeRecord, producer: LedgerKey) -> tuple[str, str]:
-    """Return why `node` refuses a block with a wrong nonce, and one that a stranger signed in the producer's name.
+    """Send `node` two invalid blocks, and return its reason for rejecting each.
 
-    Raises CheckFailedError if the node does not refuse one of them.
+    The first block has a wrong nonce. The second names the producer, but is signed with another key. Raises
+    CheckFailedError if the node does not reject one of them.
     """
     async with NodeApi(str(node.url)) as client:
         status = await client.status()
@@ -44,13 +45,16 @@ async def send_bad_blocks(node: NodeRecord, producer: LedgerKey) -> tuple[str, s
 
 
 def _with_other_nonce(header: Header, *, is_mined: bool) -> Header:
-    """Return the header with the first other nonce whose hash meets the target, or misses it."""
+    """Return the header with another nonce, so that its hash meets the target only if `is_mined`."""
     others = (header.with_nonce(nonce) for nonce in count() if nonce != header.nonce)
     return next(other for other in others if meets_target(other.hash, other.bits) == is_mined)
 
 
 async def _refusal(peer: Endpoint, network_id: bytes, block: SealedHeader) -> str:
-    """Announce a block, and return the reason with which the node disconnects. The node bans the key, so it is new."""
+    """Announce a block, and return the reason that the node gives for disconnecting.
+
+    Each call uses a new node key, because the node bans the sender's key.
+    """
     local = LocalNode(
         key=NodeKey(Ed25519PrivateKey.generate()), network_id=network_id, user_agent="facechain demo"
     )

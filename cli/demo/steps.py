@@ -296,7 +296,10 @@ class Demonstration:
         )
 
     def _stop_producer(self, registered: DemoBatch) -> None:
-        """Stop the producer's node for good, once the mirror has the batch's files and a checkpoint that covers it."""
+        """Wait until the mirror can serve the batch, then stop the producer's node permanently.
+
+        The mirror needs the batch's files, and a checkpoint that covers the batch.
+        """
         producer, mirror = self.network.nodes[0], self.network.nodes[MIRROR]
         self.say(f"8/8 stopping the producer's {producer.name} for good; {mirror.name} is its mirror")
         self.network.wait(
@@ -379,7 +382,7 @@ async def _wait_for_batch(url: str, face: bytes) -> DemoBatch:
 
 
 def _can_stand_in(view: NodeSnapshot, height: int) -> bool:
-    """Return whether a mirror has a whole data set, and a checkpoint at `height` or above."""
+    """Return whether a mirror has a complete data set and a checkpoint at `height` or above."""
     if view.status is None:
         return False
     sets, checkpoint = view.status.content.get("data_sets"), view.status.content.get("checkpoint")

@@ -179,8 +179,8 @@ def backup(*, out: Path, data_dir: DataDir, as_json: bool, with_keys: bool = Fal
     --with-keys. The command lists what it copied and what it left out. If it is interrupted, run it again: the
     unfinished backup is recognised and replaced.
 
-    If a backup named `latest` or `previous` lies beside --out, uploads that the node has lost are taken from there,
-    unless they were erased or given up.
+    Uploads that the node has lost are copied from a backup named `latest` or `previous` next to --out, unless
+    they were erased or given up.
     """
     from facechain.node.maintenance.backups.backup import back_up
     from facechain.node.maintenance.unique_reader_pid import take_free_id

@@ -133,7 +133,7 @@ def start(*, config: Path | None, passphrase_file: Path | None, print_config: bo
 
 @tuned_interpreter()  # already for the imports, which take a tenth less time
 def _run(config: NodeConfig, passphrases: Passphrases, *, named: Container[str]) -> None:
-    """Run the node. `named` has the names of the settings that do not come from the defaults."""
+    """Run the node. `named` lists the settings that the user set explicitly."""
     from facechain.node.client.joining import obtain_genesis
     from facechain.node.node_logs import flush_log, start_logging
     from facechain.node.run import run_node
@@ -158,7 +158,10 @@ def _run(config: NodeConfig, passphrases: Passphrases, *, named: Container[str])
 
 
 def _approves(genesis: Genesis) -> bool:
-    """Return whether the user wants to join the network that the peers name. Raise UsageError if nobody can be asked."""
+    """Return whether the user agrees to join the peers' network.
+
+    Raises UsageError if the user must be asked and there is no terminal.
+    """
     from facechain.node.client.joining import is_users_network
 
     if is_users_network(genesis.network_id, os.environ):

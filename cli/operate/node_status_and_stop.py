@@ -57,7 +57,10 @@ def status(*, api: str, data_dir: DataDir, as_json: bool, verbose: bool = False)
 
 
 def _check_running(data_dir: DataDir) -> None:
-    """Raise UnreachableError if the directory's node is stopped, because another node may have its address by now."""
+    """Raise UnreachableError if the node of this data directory is not running.
+
+    Its address must not be queried then, because another node may be using it by now.
+    """
     from facechain.node.client.base.connection_errors import START_THE_NODE
     from facechain.node.client.base.errors import UnreachableError
     from facechain.node.maintenance.find_and_stop_node import process_using_store

@@ -365,7 +365,7 @@ def _other_registrations(audit: Audit) -> Iterator[str]:
 
 
 def cut_off_lines(warning: str | None) -> list[str]:
-    """Return the line that says what a node which is cut off cannot know, or no line."""
+    """Format the warning that the node may lack the newest blocks. Return no lines if it is None."""
     return [] if warning is None else [f"Caution: {warning}."]
 
 

@@ -34,7 +34,10 @@ GONE: Final = "gone"
 GONE_HEADLINE: Final = "this file is no longer there, or is no longer a fault"
 
 FOLDER_EXACT: Final = "folder_exact"
-"""The field of an image's line that says whether its folder is exact. `exact` is about the image's own pixels."""
+"""The JSON key, in an image's output line, that says whether the image's folder is exact.
+
+The key `exact` refers to the pixels of the image itself.
+"""
 
 COLUMNS: Final = (
     *("subject", "result", "exit_code", "headline", "pixel_hash", "file_hash", "network", "author", "batch"),
@@ -56,7 +59,7 @@ class ResultRow:
 
 
 _OF_LISTED_FILES: Final = frozenset({"changed", "added", "misplaced", "missing"})
-"""The problems that a file list shows, without an audit of the file."""
+"""The problems that are found by comparing a file with the file list, without auditing the file."""
 
 
 def row_of(item: Audited) -> ResultRow:

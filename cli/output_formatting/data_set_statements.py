@@ -100,14 +100,17 @@ def brief_proof_lines(found: BatchAudit | LooseAudit, *, proven: str | None) -> 
 
 
 def _is_worth_naming(name: str) -> bool:
-    """Return whether a file is neither facechain's own nor a system's litter."""
+    """Return False for facechain's own files and for clutter that an operating system leaves behind."""
     file = posixpath.basename(name)
     is_own = name in PRODUCED_FILES or file in _OWN_NAMES or file.endswith(".fcproof")
     return not is_own and (not is_litter(file) or file.lower() in SYSTEM_FOLDER_NAMES)
 
 
 def _by_kind(names: Sequence[str]) -> list[str]:
-    """Replace the names of many files with one suffix by their number, as in `1,000 .cls files`. Large kinds come first."""
+    """Shorten a list of file names by counting those with a frequent suffix, as in `1,000 .cls files`.
+
+    The counts come first, in descending order, followed by the remaining names.
+    """
     kinds: dict[str, list[str]] = {}
     for name in filter(_is_worth_naming, names):
         kinds.setdefault(posixpath.splitext(name)[1].lower(), []).append(name)
@@ -119,7 +122,7 @@ def _by_kind(names: Sequence[str]) -> list[str]:
 
 
 def missing_list_lines(found: BatchAudit | LooseAudit) -> Iterator[str]:
-    """Yield that the author's file list was not compared, and what to do if that fails the audit."""
+    """Yield a line if the author's file list was not compared, and advice if that fails the audit."""
     if found.lacks_file_list:
         yield NO_LIST
     if found.is_list_removed:
@@ -127,14 +130,20 @@ def missing_list_lines(found: BatchAudit | LooseAudit) -> Iterator[str]:
 
 
 def not_exact_line(added: Sequence[str], why: str | None = None) -> str:
-    """Say in brief why a data set is not exact. Files that facechain did not write go before any other reason."""
+    """Return one line that says why a data set is not exact.
+
+    If there are `added` files, which facechain did not write, the line names them instead of `why`.
+    """
     if added:
         return f"Not exact: facechain did not write {_few_names(added)}."
     return NOT_EXACT if why is None else f"Not exact: {printable_name(why)}."
 
 
 def unchecked_text(count: int, reasons: Sequence[str]) -> str:
-    """Say that images could not be checked by generating them again, and why if there is one reason."""
+    """Return a sentence saying that `count` images could not be checked by regenerating them.
+
+    The reason is included only if there is exactly one.
+    """
     cause = f", because {reasons[0].partition(';')[0]}" if len(reasons) == 1 else ""
     return f"{images_text(count)} could not be checked{cause}"
 

@@ -100,7 +100,7 @@ def public_folder_rows(folder: FolderSummary, *, is_uploaded: bool) -> Iterator[
 
 
 def registered_row(counted: Sequence[tuple[str, int]]) -> tuple[str, str]:
-    """Say which images of a folder carry the author's claim."""
+    """Return the output row that says which images of a folder are registered as AI-generated."""
     from facechain.media.dataset.image_groups import describe_groups
 
     return "claim", f"registered as AI-generated: {describe_groups(counted)}"

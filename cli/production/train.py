@@ -64,7 +64,10 @@ SETTINGS = (
 """The command-line options that affect the trained weights. With `--resume`, their saved values are used instead."""
 
 LINE_SECONDS = 30.0
-"""Without a terminal, the first progress report after this long is printed. Reports come at least every 20 seconds."""
+"""The minimum time between progress lines when there is no terminal, except at checkpoints.
+
+A line is printed at the next progress report, and those come at least every 20 seconds.
+"""
 
 PRESETS = (
     "ppsa-plus",

@@ -24,7 +24,10 @@ _UNKNOWN_START: Final = "GENERATOR"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TrainingAdvice:
-    """The options of a run that its configuration does not record, from which the next command is built."""
+    """Builds the command that the user can run after a training run.
+
+    It holds the run's configuration, and the options that the configuration does not record.
+    """
 
     config: TrainingConfig
     data: Path
@@ -38,12 +41,12 @@ class TrainingAdvice:
 
     @property
     def _named_out(self) -> Path:
-        """The run folder, spelled with its name even if the user gave `.`."""
+        """The run folder, resolved if the user gave `.` or `..`, so that the path ends in a name."""
         return self.out.resolve() if self.out.name in {"", ".."} else self.out
 
     @contextmanager
     def after_failure(self) -> Iterator[None]:
-        """Give a divergence, a collapse or a lack of memory in the `with` block a command as its next step."""
+        """Add a suggested command to the error if training diverges, collapses or runs out of memory."""
         from facechain.gan.errors import CollapseError, TrainingDivergedError
         from facechain.gan.training import next_run
 
@@ -80,7 +83,7 @@ class TrainingAdvice:
         return None if plan is None else f"to train further, {self._run(plan)}"
 
     def generate(self) -> str:
-        """Return how to see faces of the trained generator."""
+        """Return advice with a command that generates faces from the trained generator."""
         faces = _unused(self._named_out.with_name(f"{self._named_out.name}-faces"))
         words = ["generate", "--generator", _as_path(self.out), "--count", "64", "--out", str(faces)]
         return f"to make faces, run `{join_words(['facechain', *words])}`"
@@ -97,7 +100,7 @@ class TrainingAdvice:
         return f"start {where} {how}{remark}: {self._run(plan)}"
 
     def _run(self, plan: NextRun) -> str:
-        """Return the advice to run the plan's command, which explains the placeholder if the command has one."""
+        """Return advice to run the plan's command. If the command has a placeholder, explain it too."""
         step = f"run `{self._command(plan)}`"
         if plan.start is None and self._original_start() == (_UNKNOWN_START,):
             return f"{step}, where {_UNKNOWN_START} is the file from which this run began, with SHA-256 {self.config.start_sha256}"
@@ -130,7 +133,11 @@ class TrainingAdvice:
         return join_words([*(several if self.processes > 1 else ["facechain"]), *words])
 
     def _original_start(self) -> tuple[str, ...]:
-        """Return the values of --from with which this run began. A resumed run knows only their hash."""
+        """Return the `--from` values with which this run began.
+
+        A resumed run knows only the hash of its starting weights. The result is then the built-in generator
+        with that hash, or a placeholder.
+        """
         from facechain.gan.faces.load_generator import find_built_in
 
         if not self.config.start_sha256:
@@ -142,7 +149,10 @@ class TrainingAdvice:
 
 @contextmanager
 def explaining_lack_of_memory() -> Iterator[None]:
-    """Explain a lack of memory while the networks and all faces are loaded, which no smaller batch cures."""
+    """Turn an out-of-memory error while loading the networks and faces into an error with advice.
+
+    The advice does not suggest a smaller batch, which would not help at this point.
+    """
     try:
         yield
     except (MemoryError, RuntimeError) as error:
@@ -155,7 +165,10 @@ def explaining_lack_of_memory() -> Iterator[None]:
 
 
 def _lack_of_memory(error: Exception) -> str | None:
-    """Return a sentence on which memory ran out, or None for another error. PyTorch raises RuntimeError for both."""
+    """Return a message that says whether GPU or main memory ran out, or None for any other error.
+
+    PyTorch raises RuntimeError in both cases, so they are told apart by the error's text.
+    """
     detail = ". ".join(str(error).strip().partition("\n")[0].split(". ")[:2]).rstrip(".")
     if re.search(GPU_OUT_OF_MEMORY, str(error)):
         return f"the GPU is out of memory ({detail})"
@@ -165,13 +178,13 @@ def _lack_of_memory(error: Exception) -> str | None:
 
 
 def _unused(folder: Path) -> Path:
-    """Return `folder` if it does not exist, and else its name with the first free number."""
+    """Return a path that does not exist yet: `folder`, or `folder` with a suffix such as `-2`."""
     numbered = (folder.with_name(f"{folder.name}-{number}") for number in itertools.count(2))
     return next(path for path in itertools.chain((folder,), numbered) if not path.exists())
 
 
 def _as_path(folder: Path) -> str:
-    """Return a folder's name so that it is not taken for that of a built-in generator."""
+    """Return the folder's path, prefixed with `./` if it is also the name of a built-in generator."""
     from facechain.gan.faces.load_generator import BUILT_IN
     from facechain.gan.training.starting_weights import EMBEDDED
 

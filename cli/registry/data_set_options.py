@@ -32,7 +32,10 @@ def exact_choice(regenerate: bool | None, *, exact: bool) -> bool | None:  # noq
 
 
 def expected_batch(batch: str | None, network: str | None) -> ExpectedBatch | None:
-    """Return the batch that `--batch` requires, or else the one that a link in `--trust-network` names."""
+    """Return the batch that the data set is expected to be, or None if no option names one.
+
+    A batch named by `--batch` is required. Without that option, a link in `--trust-network` is used.
+    """
     from facechain.media.dataset.link import is_web_address
     from facechain.node.client.auditing.data_set.expected_batch import ExpectedBatch
     from facechain.node.client.base.links import read_link

@@ -35,14 +35,14 @@ def erase(
 ) -> None:
     """Delete the files of registered images from all nodes.
 
-    Name one image, or a whole batch by its link or id. This cannot be undone. Nodes delete the file, its thumbnail, its C2PA
-    manifest and the small copy used to recognise edits of it. They never accept or fetch the file again. The
-    registration stays valid, and audits say that the file was erased. Sign with the key that first registered
-    the file, or with an administrator's key. Other batches with the same files lose them too. Those of the same
-    author are named first, and at a terminal you are then asked.
+    Name one image, or a whole batch by its link or id. This cannot be undone. Nodes delete the file, its
+    thumbnail, its C2PA manifest and the small copy used to recognise edits of it. They never accept or fetch
+    the file again. The registration stays valid, and audits say that the file was erased. Sign with the key
+    that first registered the file, or with an administrator's key. Other batches with these files lose them
+    too. The command lists those by the same author and, at a terminal, asks you first.
 
-    An image that still waits in the outbox of the data directory is never uploaded. It is registered all the
-    same, and the erasure request is sent with it.
+    An image that still waits in the outbox of the data directory is never uploaded. It is registered anyway,
+    and the erasure request is sent with it.
     """
     from facechain.node.client.marking.manage_queued_images import queued_images
     from facechain.node.client.submitting import erasure

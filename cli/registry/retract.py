@@ -87,8 +87,8 @@ def retract(
     stays on the chain, and audits report that it was withdrawn, and why. Nodes stop serving the file. To
     delete a file and keep its registration valid, use `facechain erase`.
 
-    Later batches with the same images lose them too. Those of the same author are named first, and at a
-    terminal you are then asked.
+    Later batches with these images lose them too. The command lists those by the same author and, at a
+    terminal, asks you first.
     """
     from facechain.node.client.submitting.outbox import Outbox
     from facechain.node.client.submitting.retraction import send_retractions
@@ -122,7 +122,7 @@ def _plan(
     reason: str,
     keep_attached: bool,
 ) -> list[Retract]:
-    """Return the unsigned withdrawals of what the arguments name, and print the warnings about them."""
+    """Return an unsigned withdrawal for each target in the arguments, and print any warnings."""
     from facechain.node.client.submitting.attachment_erasure import attachment_warnings
     from facechain.node.client.submitting.outbox import Outbox
     from facechain.node.client.submitting.retraction import plan_image_retractions, plan_retractions

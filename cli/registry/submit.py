@@ -260,7 +260,11 @@ def _send(
 
 
 def _check_upload_only(batch: Path | None, options: DraftOptions, *, resume: bool) -> Path:
-    """Return the copy to upload. The options that describe a batch may stay, so that the first command can be reused."""
+    """Check the options given with `--upload-only`, and return the path of the copy to upload.
+
+    Options that describe a batch, such as `--title`, are accepted and ignored, so that the user can reuse the
+    original command.
+    """
     if batch is None or resume:
         raise UsageError(
             "--upload-only needs --batch with a copy of the files, and cannot be used with --resume"
@@ -345,7 +349,7 @@ def _plan(
 
 
 def _author(key: str | None, target: SubmissionTarget) -> bytes | None:
-    """Return the public key that would sign, if there is one. A dry run needs none."""
+    """Return the public key that would sign the batch, or None. A dry run works without a key."""
     with suppress(ReportedError, OSError):
         if (name := key or usual_key(target.data_dir)) is not None:
             return ledger_key_info(target.data_dir, name).public

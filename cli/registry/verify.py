@@ -137,9 +137,9 @@ def verify(
 ) -> int:
     """Check a proof file or a signed result offline.
 
-    PROOF is a file from `facechain audit --proof`, which proves that IMAGE is registered or that it is not.
-    With the proofs of its batches, a DATA_SET is checked as `audit` does, and only then are images generated again.
-    A folder from `fetch` holds its proof already, which also works for copies of its images.
+    PROOF is a file from `facechain audit --proof`, which proves that IMAGE is registered or that it is not. A
+    DATA_SET is checked against its batches' proofs, as in `audit`. Images are regenerated only for a
+    DATA_SET. A folder from `fetch` holds its proof already, which also works for copies of its images.
     ROLE_PROOF is a file from `facechain role prove`. You need a trust anchor: the network's genesis file, and
     either a checkpoint in the proof or headers of your own.
 
