@@ -29,7 +29,10 @@ ERASURE_TAG: Final = "facechain-erase/1"
 _ERASURE: Final = re.compile(rf"{ERASURE_TAG} ([0-9a-f]{{64}})(?: (0|[1-9][0-9]{{0,6}}))?")
 
 KEEP_ATTACHED_TAG: Final = " [facechain-keep-attached/1]"
-"""Ends the reason of a withdrawal after which nodes still serve the file as an attachment of the author's batches."""
+"""A suffix for the reason of a withdrawal.
+
+It asks nodes to keep serving the withdrawn file where it is an attachment of the author's batches.
+"""
 
 
 class Publication(StrEnum):

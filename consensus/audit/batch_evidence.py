@@ -164,12 +164,19 @@ class RegisteredBatch:
 
     @property
     def id(self) -> bytes:
-        """The id in the batch's link: that of the group, or that of the first part if it is alone or `is_version`."""
+        """The id in the batch's link.
+
+        This is the id of the first part if the batch has only one part or `is_version` is true. Otherwise it
+        is the id of the group.
+        """
         return self.parts[0].id if self.is_version else self.plain_id
 
     @property
     def plain_id(self) -> bytes:
-        """The id of the only part, or else that of the group. Releases up to 0.8.0 call a version by it too."""
+        """The id of the batch's only part, or the id of its group if it has several parts.
+
+        Releases up to 0.8.0 use this id even if `is_version` is true.
+        """
         return self.parts[0].id if len(self.parts) == 1 else self.provenance.header.group
 
     @property

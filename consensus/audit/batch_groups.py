@@ -25,7 +25,7 @@ class GroupMember:
     stages: tuple[bytes, ...] = ()
     """The ids of its model's and its clustering's stage, which tell one author's registrations apart."""
     version: str = ""
-    """Its `version_key`. Parts of different versions are never combined."""
+    """The part's `version_key`. Parts of different versions are never combined."""
 
 
 def choose_parts(

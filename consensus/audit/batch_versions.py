@@ -1,10 +1,11 @@
-"""Reads what makes a batch a version of a data set: its predecessor, its number and its file list.
+"""Reads the version information of a batch: its predecessor, its version number and its file list.
 
-All three are details of the clustering stage, which no proof can leave out. The predecessor is never an input of that
-stage, because its withdrawal would then count against the new version. No consensus rule checks these details.
+All three are stored in the details of the clustering stage, which every proof includes. The predecessor is
+never an input of that stage, because withdrawing it would then affect the new version too. No consensus rule
+checks these details.
 
-Two versions may have the same images, and so the same group. A batch with a predecessor or a file list is therefore
-known by the id of its first part, however many parts it has.
+Two versions may have the same images, and therefore the same group id. For that reason, a batch with a
+predecessor or a file list is identified by the id of its first part, however many parts it has.
 
 Source: ``docs/formats.md``, section "Versions".
 """
@@ -16,11 +17,15 @@ from collections.abc import Iterable
 from typing import Final
 
 REPLACES_DETAIL: Final = "replaces"
-"""Has the id of the predecessor's first part, in hex."""
+"""The key of the stage detail that holds the id of the predecessor's first part, in hex."""
 NUMBER_DETAIL: Final = "data_set_version"
 FILE_LIST_DETAIL: Final = "file_list_sha256"
 MODEL_FILE_DETAIL: Final = "model_file_sha256"
-"""A published generator counts like a file list, so that an author can add it to images that are registered already."""
+"""The key of the stage detail that holds the hash of a published generator.
+
+Like a file list, it makes the batch a separate version. An author can therefore publish the generator of
+images that are already registered.
+"""
 
 Details = Iterable[tuple[str, str]]
 
@@ -38,7 +43,10 @@ def version_number(details: Details) -> int:
 
 
 def version_key(details: Details) -> str:
-    """Return a text that tells versions of the same images apart. It is empty without a predecessor and a file list."""
+    """Return a key that distinguishes versions with the same images.
+
+    The key is empty if the batch has no predecessor, no file list and no published generator.
+    """
     stated = dict(details)
     predecessor, file_list = predecessor_in(stated.items()) or b"", stated.get(FILE_LIST_DETAIL, "")
     file_list += stated.get(MODEL_FILE_DETAIL, "")

@@ -31,16 +31,26 @@ PORTRAITS_GENERATOR: Final = "40d597bca7c3a23dba01c08144614a6441faa3c528d883af53
 FROM_PORTRAITS_TERMS: Final = (
     "credit FairFace (Kärkkäinen and Joo 2021, CC BY 4.0), because the model was trained from portraits"
 )
-"""Unlike the terms of `portraits`, these allow nothing, because the author's own training data has terms too."""
+"""The terms that a model inherits when it is trained from `portraits`.
+
+Unlike the terms of `portraits` itself, they grant no permission, because the author's own training data has
+terms too.
+"""
 BUILT_IN_NAMES: Final = dict.fromkeys(CELEBA_GENERATORS, "celeba-32") | {PORTRAITS_GENERATOR: "portraits"}
 """The name of each built-in generator, by its SHA-256."""
 TRAINED_FROM: Final = "trained_from"
-"""The detail of a training stage that names a built-in ancestor which `start_sha256` does not show."""
+"""The key of the training stage detail that names the built-in generator from which a model descends.
+
+It is needed when `start_sha256` does not identify that generator.
+"""
 _ALSO_STATES: Final = "; the author also states: "
 
 
 def trained_from(weights: str | None, details: Mapping[str, str]) -> str | None:
-    """Return the name of the built-in generator from which another model descends, given its training stage."""
+    """Return the name of the built-in generator from which a model descends, or None.
+
+    `weights` and `details` come from the model's training stage. A built-in model itself gives None.
+    """
     return None if weights in BUILT_IN_NAMES else min(_ancestors(details), default=None)
 
 
@@ -54,7 +64,7 @@ def _ancestors(details: Mapping[str, str]) -> set[str]:
 
 
 def without_inherited_credit(terms: str | None) -> str | None:
-    """Return the terms as releases up to 0.8.0 read them, which passed on nothing from `portraits`."""
+    """Return `terms` without the credit inherited from `portraits`, as releases up to 0.8.0 read them."""
     return _without(FROM_PORTRAITS_TERMS, terms)
 
 
@@ -72,9 +82,9 @@ def _without(binding: str, terms: str | None) -> str | None:
 def model_terms(weights: str | None, details: Mapping[str, str]) -> str | None:
     """Return the terms of use of a model's images, or None if they are unknown.
 
-    `weights` is the hash that the training stage names, in hex, and `details` are that stage's. Whatever it
-    states, the terms of `celeba-32` apply to that generator and to any whose training started from it. A model that was trained
-    from `portraits` keeps its credit.
+    `weights` is the model's hash in hex, and `details` are the details of its training stage. The terms of
+    `celeba-32` always apply to that generator and to any model trained from it, whatever the stage states. A
+    model trained from `portraits` inherits the duty to credit FairFace.
     """
     stated = details.get(TERMS)
     if weights in CELEBA_GENERATORS or "celeba-32" in _ancestors(details):

@@ -45,13 +45,16 @@ NOT_ESTABLISHED: Final = (
 )
 
 REFERENCE: Final = "reference"
-"""The detail of a filter stage that has a `FilterReference`. Releases up to 0.8.0 did not record it."""
+"""The key of the filter stage detail that holds a `FilterReference`.
+
+Releases up to 0.8.0 did not record it.
+"""
 REFERENCE_LACKS: Final = "reference_does_not_cover"
 START_DATA: Final = "the data of the model that training started from"
 
 
 class FilterReference(StrEnum):
-    """With which real faces a release filter compared."""
+    """The real faces against which a release filter compared the generated ones."""
 
     ALL = "all of the training data"
     PART = "a part of the training data"

@@ -1,7 +1,8 @@
-"""Gives the properties of characters on which stored texts depend, in the same way under every supported Python.
+"""Provides Unicode character properties that are the same under every supported Python version.
 
-Python 3.11 knows Unicode 14.0, and each later Python knows more characters. The tables have what was added since, as
-ranges of code points. Versions are written without their dot: 151 is Unicode 15.1.
+Stored texts depend on these properties. Python 3.11 knows Unicode 14.0, and each later Python knows more
+characters. The tables list the characters added since 14.0, as ranges of code points. Versions are written
+without their dot: 151 is Unicode 15.1.
 
 Source: the Unicode Character Database, versions 14.0 to 17.0.
 """
@@ -48,7 +49,10 @@ _ADDED_SYMBOLS: Final = (
     "1FA8E-1FA8F 1FAAD-1FAAF 1FABB-1FABF 1FAC6 1FAC8 1FACD-1FACF 1FADA-1FADC 1FADF 1FAE8-1FAEA 1FAEF "
     "1FAF7-1FAF8 1FBCB-1FBEF 1FBFA"
 )
-"""The added characters that are no letters, marks or numbers, or that NFKC replaces."""
+"""The characters added since Unicode 14.0 that do not count as word characters.
+
+Either they are not letters, marks or numbers, or NFKC normalisation replaces them.
+"""
 _CONTROLS: Final = (
     "0-1F 7F-9F AD 600-605 61C 6DD 70F 890-891 8E2 180E 200B-200F 202A-202E 2060-2064 2066-206F D800-F8FF "
     "FEFF FFF9-FFFB 110BD 110CD 13430-1343F 1BCA0-1BCA3 1D173-1D17A E0001 E0020-E007F F0000-FFFFD "
@@ -69,7 +73,7 @@ def version_of(letter: str) -> int:
 
 
 def is_control(letter: str, version: int = NEWEST) -> bool:
-    """Return whether a version knows a character as one for control, formatting or private use."""
+    """Return whether `letter` is a control, format or private-use character in this Unicode version."""
     return _is_in(_CONTROLS, letter) and version_of(letter) <= version
 
 
