@@ -31,7 +31,10 @@ from .batch.unfinished_run import stopped_description
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProducerSetup:
-    """All that says how batches are made. `BatchProducer` explains the fields that it has too."""
+    """The settings that determine how batches are made.
+
+    Fields that `BatchProducer` also has are documented there.
+    """
 
     source: BatchSource
     options: ProduceOptions
@@ -44,7 +47,7 @@ class ProducerSetup:
     """Whether the micro-batch may be lowered to the size of a small batch."""
     predicts_expressions: bool = False
     open_marker: Callable[[], AbstractContextManager[Mark]] | None = None
-    """Opens what adds Content Credentials to each image, if the batch is to have them."""
+    """Opens the marker that adds Content Credentials to each image. None if the batch is not marked."""
     watermarks: Watermarks | None = None
     is_on_ray: bool = False
     ray_address: str | None = None
@@ -102,7 +105,10 @@ class ProducerSetup:
             )
 
     def _annotator(self) -> Callable[[Path], object]:
-        """Return what predicts the facial expression of each image in a batch folder, and saves them there."""
+        """Return a function that predicts facial expressions for the images in a batch folder.
+
+        The function also saves the predictions in that folder.
+        """
         if not self.predicts_expressions:
             return lambda _: None
         from .device import open_device

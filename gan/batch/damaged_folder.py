@@ -1,7 +1,8 @@
-"""Repairs a batch folder whose files a power cut has emptied. Releases up to 0.8.0 did not sync them.
+"""Repairs a batch folder whose files were emptied or truncated by a power cut.
 
-The batch is made again from its seed, beside the folder. If the result is the same batch, its files take the place of
-the empty and short ones, so the registration and the link stay valid. No other file is changed.
+Releases up to 0.8.0 did not flush these files to disk. The batch is generated again from its seed, next to
+the folder. If the result is the same batch, its files replace the damaged ones, so the registration and the
+link stay valid. No other file is changed.
 """
 
 from __future__ import annotations
@@ -35,11 +36,11 @@ from .seed_store import SeedStore
 
 
 class CannotRepair(BatchFolderError):
-    """A batch folder is damaged, and the command does not make that batch again."""
+    """A batch folder is damaged, and the running command cannot reproduce its batch."""
 
 
 class Submitted(Protocol):
-    """What the outbox keeps of a batch."""
+    """The fields of a batch in the outbox that a repair needs."""
 
     @property
     def seed(self) -> bytes | None: ...
@@ -62,7 +63,11 @@ class DamagedFolder:
 
     @classmethod
     def find(cls, path: Path, submitted: Callable[[Path], Submitted | None]) -> DamagedFolder | None:
-        """Return None unless `path` is damaged. If its `batch.json` is lost too, `submitted` is asked about it."""
+        """Return the damaged batch folder at `path`, or None if it is not damaged.
+
+        If its `batch.json` is unreadable, the callback `submitted` is used to look the batch up in the
+        outbox.
+        """
         if not is_damaged(path):
             return None
         with suppress(*UNREADABLE):
@@ -84,7 +89,11 @@ class DamagedFolder:
         )
 
     def check_command(self, *, public: bool, marks: bool) -> None:
-        """Raise `CannotRepair` if the command cannot give the same files, or would change the batch's privacy."""
+        """Raise `CannotRepair` if the command's options rule out a repair.
+
+        They do if the command marks the images, which gives different files each time, or if it would change
+        whether the batch is public.
+        """
         if marks:
             raise self._refusal("--mark gives other files each time", "copy it from a backup")
         was_public = (self.path / PERCEPTUAL_FILE).exists()
@@ -103,9 +112,10 @@ class DamagedFolder:
 
     @contextmanager
     def repairing(self, store: ImageStore | None) -> Iterator[Path]:
-        """Provide a folder in which to build the batch again. At the end, its files replace the damaged ones.
+        """Yield a folder in which to rebuild the batch. On exit, its files replace the damaged ones.
 
-        Its images go into `store` only then, because no folder would name those of another batch.
+        The images are added to `store` only once the batch has proved to be the same. Otherwise the store
+        would keep images that no folder refers to.
 
         Raises:
             CannotRepair: the new batch is another one. The damaged folder is then unchanged.

@@ -159,7 +159,10 @@ def write_predecessor(folder: Path, batch: bytes | None) -> None:
 def _write_detail(
     folder: Path, name: str, value: str | None, before: Callable[[], None] = lambda: None
 ) -> None:
-    """Set or remove a detail of the clustering stage. If that changes it, call `before` first."""
+    """Set a detail of the clustering stage, or remove it if `value` is None.
+
+    If this changes the stage, `before` is called before the file is written.
+    """
     if not (folder / BATCH_FILE).is_file():
         return
     batch = read_batch_file(folder / BATCH_FILE)

@@ -153,7 +153,10 @@ def building_path(path: Path) -> Path:
 
 
 def start_building(path: Path) -> Path:
-    """Create and return the folder in which the batch `path` is built, in place of that of a stopped run."""
+    """Create and return the temporary folder in which the batch `path` is built.
+
+    A temporary folder left by an interrupted run is deleted first.
+    """
     building = building_path(path)
     shutil.rmtree(building, ignore_errors=True)
     make_folders(path.parent)

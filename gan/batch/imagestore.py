@@ -94,7 +94,10 @@ class ImageStore:
             ).with_values(got=f"{self.url}: {error}") from error
 
     def put(self, data: bytes) -> bytes:
-        """Store bytes and return their SHA-256. A damaged file of that name is replaced. Only `put_all` syncs."""
+        """Store `data` under its SHA-256 and return that hash, replacing a damaged file of that name.
+
+        Unlike `put_all`, this does not flush the file to disk.
+        """
         if len(data) > MAX_OBJECT_BYTES:
             raise ImageStoreError(
                 f"an image of {len(data)} bytes is too large to store; the limit is {MAX_OBJECT_BYTES}"
@@ -144,7 +147,10 @@ class ImageStore:
         self._sync(listed)
 
     def _sync(self, names: Sequence[bytes]) -> None:
-        """Sync the local files with these hashes, or their deletion."""
+        """Flush the files with these hashes to disk, if the store is local.
+
+        For a file that was deleted, this makes the deletion durable.
+        """
         if not self._is_local or not Path(self._root).is_dir():
             return
         try:

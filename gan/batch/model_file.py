@@ -15,9 +15,10 @@ from facechain.media.dataset.published_model import PublishedModel
 
 
 def add_model_file(folder: Path, loaded: AnyGenerator) -> PublishedModel:
-    """Give a new batch folder the generator's file, as a hard link if a batch beside it has that already.
+    """Copy the generator's file into a new batch folder.
 
-    The original is never linked, because an exporter may overwrite it in place.
+    If a neighbouring batch folder already has a copy, that copy is hard-linked instead. The original is never
+    linked, because an exporter may overwrite it in place.
 
     Raises:
         CheckpointError: the generator's file has changed since it was loaded.

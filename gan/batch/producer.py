@@ -60,7 +60,7 @@ class BatchProducer:
     was_submitted_privately: Callable[[bytes], bool] = lambda _: False
     """Says of a seed's commitment whether the author has submitted it with private batches only."""
     find_submitted: Callable[[Path], Submitted | None] = lambda _: None
-    """Looks a batch folder up in the outbox, so that it can be repaired without its own description."""
+    """Looks up a batch folder in the outbox, so that it can be repaired even if `batch.json` is lost."""
     names_folder: Path | None = None
     """Where to keep the names that a private batch from a folder omits."""
     draws_seeds: bool
@@ -158,7 +158,11 @@ class BatchProducer:
         return replace(batch, seed=seed if self.has_seed else None)
 
     def _first_seed(self, damaged: DamagedFolder | None, *, is_drawn: bool) -> bytes:
-        """Return the seed of a run that does not continue a stopped one."""
+        """Return the seed for a new run, as opposed to a resumed one.
+
+        If `is_drawn`, this is a random seed, or the original seed of the `damaged` folder. Otherwise it is
+        the seed in the options.
+        """
         if not is_drawn:
             return self.description.options.seed
         return secrets.token_bytes(SEED_BYTES) if damaged is None else damaged.find_seed(self.seeds)

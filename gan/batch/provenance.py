@@ -82,7 +82,7 @@ class ProduceOptions:
     title: str | None = None
     """The batch's public name. It does not affect the images, so a stopped run may continue with another."""
     publish_model: bool = False
-    """Whether the author's node is to hand out the generator's file. It has no effect for a built-in one."""
+    """Whether the author's node should serve the generator's file. Ignored for a built-in generator."""
 
     def __post_init__(self) -> None:
         if self.title is not None:

@@ -12,7 +12,10 @@ from facechain.gan.data.datasets import FaceSet, people_of
 from .release_filter import MAX_FALSE_MATCH_RATE, MIN_IDENTITIES, TooFewFacesError
 
 _DEVIATIONS: Final = 2.5
-"""A hash of each name decides who is held out, so the advice allows for this many standard deviations of bad luck."""
+"""The safety margin in the advised number of faces, in standard deviations.
+
+It is needed because a hash of each name decides who is held out, so the size of that set varies.
+"""
 _PEOPLE_MAX: Final = 10**9
 
 
@@ -20,7 +23,10 @@ _PEOPLE_MAX: Final = 10**9
 def advising_on_size(
     split: tuple[FaceSet, FaceSet], *, share: float, rate: float, has_recognizer: bool = False
 ) -> Iterator[None]:
-    """Add to a `TooFewFacesError` how many faces these options need, and how many the most lenient ones need."""
+    """Add advice to any `TooFewFacesError` that the `with` block raises.
+
+    The advice says how many faces the current options need, and how many the most lenient options need.
+    """
     try:
         yield
     except TooFewFacesError as error:

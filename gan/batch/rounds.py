@@ -226,9 +226,10 @@ class ProducerNode(Generic[ReceiptT]):
                     gc.collect()  # a round's charts are reference cycles, and the tuned collector seldom runs
 
     def _repair_earlier(self, delivered: int) -> None:
-        """Repair the folders that a power cut has emptied, or warn of them. Releases up to 0.8.0 did not sync them.
+        """Repair the folders of earlier rounds that a power cut has damaged, or warn if that fails.
 
-        Only the last delivered round is searched image by image, so that a start does not get slow as rounds add up.
+        Releases up to 0.8.0 did not flush these folders to disk. Individual images are checked only in the
+        last delivered round, so that starting does not get slower as rounds add up.
         """
         for number in self.folder.numbers():
             out = self.folder.of_round(number)

@@ -79,7 +79,7 @@ class SeedStore:
         return self.private_seed(seed_commitment(seed)) is not None
 
     def note_use(self, seed: bytes, use: SeedUse) -> None:
-        """Note a batch of this seed on the disk, if the folder can be written."""
+        """Record on disk that a batch uses this seed. Do nothing if the folder cannot be written."""
         path = self.seed_file(seed).with_suffix(".used")
         with suppress(OSError):
             self._create()

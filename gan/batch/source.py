@@ -45,9 +45,11 @@ class BatchSource:
         terms: str | None = None,
         is_published: bool = False,
     ) -> Self:
-        """Return a generator as a source. The user may declare the name and terms of any but a built-in one.
+        """Return a source that takes its images from a generator.
 
-        A generator that `is_published` always gets a record with its hash, because readers check its file by that.
+        `model` and `terms` declare the generator's name and terms of use. They are refused for a built-in
+        generator. If `is_published`, the source always has a provenance record with the generator's hash,
+        because readers check the published file against it.
         """
         stages = records_naming(loaded, stages) if is_published else stages
         if (model is not None or terms is not None) and find_built_in(loaded.digest):
@@ -119,7 +121,10 @@ class BatchSource:
         )
 
     def _training_run(self) -> Path | None:
-        """Return the folder of the generator's run. Another generator that only lies in a run's folder has none."""
+        """Return the folder of the training run that produced the generator, or None.
+
+        A generator that was merely placed in a run's folder gives None.
+        """
         if (generator := self.generator) is None:
             return None
         folder, record = run_folder(generator.path), training_record(self.stages)

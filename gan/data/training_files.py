@@ -44,7 +44,10 @@ class Coverage:
         return [self.text] if self.reference in {FilterReference.PART, FilterReference.OTHER} else []
 
     def facts(self) -> dict[str, str]:
-        """Return the details for the filter's stage. They have no count, which could tell something about one image."""
+        """Return the details to record in the release filter's stage.
+
+        They include no counts, because a count could reveal something about a single image.
+        """
         has_gap = self.is_fine_tuned and self.reference is FilterReference.ALL
         return {REFERENCE: self.reference.value} | ({REFERENCE_LACKS: START_DATA} if has_gap else {})
 
@@ -59,7 +62,11 @@ def write_training_list(run: Path, training: FaceSet) -> None:
 
 
 def coverage_of(faces: FaceSet, *, run: Path | None, digest: str | None, is_fine_tuned: bool) -> Coverage:
-    """Compare reference faces with the list in a `run` folder, or else with the `digest` that the model's records state."""
+    """Work out how much of the generator's training data the reference faces include.
+
+    The faces are compared with the list of training images in the folder `run`. Without such a list, only the
+    hash of the whole data set can be compared. `digest` is that hash, as the model's records state it.
+    """
     digests = {digest, None if run is None else _plain_digest(run)} - {None}
     text = "the reference has all of the training data"
     text += f" of this run; {START_DATA} is not covered" if is_fine_tuned else ""
@@ -86,14 +93,20 @@ def _pixel_hashes(faces: FaceSet) -> list[bytes]:
 
 
 def _plain_digest(run: Path) -> str | None:
-    """Return the data's digest, of which the records of a differentially private run have only a salted hash."""
+    """Return the unsalted digest of the training data from the run's `dataset.json`, or None.
+
+    The provenance records of a differentially private run contain only a salted hash of this digest.
+    """
     with suppress(OSError, KeyError, ProducerError):
         return str((read_document(run / DATASET_FILE) or {})["digest"])
     return None
 
 
 def _read_list(run: Path) -> list[bytes]:
-    """Return both hashes of each image. A missing or damaged list has none."""
+    """Return one row for each training image, with its file hash and its pixel hash.
+
+    The result is empty if the list is missing or damaged.
+    """
     with suppress(OSError):
         data, size = (run / LIST_FILE).read_bytes(), 2 * _HASH_BYTES
         rows = data[len(_FORMAT) + size :]

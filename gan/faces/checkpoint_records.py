@@ -1,9 +1,11 @@
 """Derive the provenance records of a checkpoint from those of its training run.
 
-A run's `stage.json` names the run's last generator. An earlier checkpoint learned from the same data, from the same
-starting weights and on the same terms, so it keeps those. It gets its own hash and length, and none of the
-evaluations and privacy measurements, which were made of other weights. The data set is named only if the run still has
-a checkpoint with the same hash, because another run may have had the same settings and other faces.
+A run's `stage.json` describes the run's final generator. An earlier checkpoint has the same training data,
+starting weights and terms, so its records copy these. The hash and the training length are the checkpoint's
+own. Evaluations and privacy measurements are left out, because they were made with other weights.
+
+The data set is named only if the run still has a checkpoint with the same hash. Otherwise the file could come
+from another run with the same settings but different faces.
 """
 
 from __future__ import annotations
@@ -30,19 +32,23 @@ CONFIG_FILE: Final = "config.json"
 _DATA_FACTS: Final = (
     *("images", "identities", "training_images", "heldout_images", "heldout_share", "resolution", "resizer"),
 )
-"""The fields of a run's `dataset.json` that the record of its data set states."""
+"""The fields that are copied from a run's `dataset.json` into the provenance record of its data set."""
 _OF_THE_RUN: Final = frozenset(
     {TERMS, TRAINED_FROM, "config_sha256", "generator_parameters", "discriminator_parameters"}
 )
-"""The details of a run's training record that hold for each of its checkpoints, beside those in their files."""
+"""The details of a run's training record that also apply to each of its checkpoints.
+
+They supplement the details stored in the checkpoint's own file.
+"""
 
 
 def records_of_checkpoint(
     loaded: LoadedGenerator, run: Path, stages: tuple[StageRecord, ...]
 ) -> tuple[StageRecord, ...]:
-    """Return the records of a generator that came from the folder `run`, or none if it came from elsewhere.
+    """Return the provenance records of a checkpoint of `run`, or () if it belongs to another run.
 
-    `stages` are the run's records, which name another generator. A run that has never ended has none.
+    `stages` are the run's own records, which describe a different generator. They are empty if the run has
+    never finished.
     """
     saved = _saved_digest(run, loaded.images_seen)
     is_saved_there = saved == loaded.digest
@@ -68,7 +74,7 @@ def records_of_checkpoint(
 
 
 def training_facts(loaded: LoadedGenerator) -> dict[str, object]:
-    """Return the details of a training record that a generator's file states by itself."""
+    """Return the details for a training record that can be read from the generator's file alone."""
     config = loaded.config
     start = {
         "start_sha256": config.start_sha256,
@@ -92,13 +98,16 @@ def model_name(preset: str) -> str:
 
 
 def _covers(recorded: dict[str, str], loaded: LoadedGenerator) -> bool:
-    """Return whether a run's record is at least as late as a checkpoint, so that its privacy guarantee covers it."""
+    """Return whether the run's record describes at least as much training as the checkpoint had.
+
+    If so, the privacy guarantee in the record also covers the checkpoint.
+    """
     seen = recorded.get("images_seen", "")
     return seen.isdecimal() and int(seen) >= loaded.images_seen
 
 
 def _saved_digest(run: Path, images_seen: int) -> bytes | None:
-    """Return the hash of the run's checkpoint of this length, or None if that is gone."""
+    """Return the hash of the checkpoint saved after `images_seen` images, or None if it is missing."""
     with suppress(OSError):
         return hashlib.sha256((checkpoint_folder(run, images_seen) / GENERATOR_FILE).read_bytes()).digest()
     return None
@@ -113,7 +122,10 @@ def _has_settings_of(run: Path, loaded: LoadedGenerator) -> bool:
 def _of_unfinished_run(
     loaded: LoadedGenerator, run: Path, *, is_saved_there: bool
 ) -> tuple[StageRecord, ...]:
-    """Return the records of a checkpoint whose run was killed or still goes on. Private data is not named."""
+    """Return the records of a checkpoint whose run was killed or is still running.
+
+    The data set of a differentially private run is not named.
+    """
     data = _data_record(run) if is_saved_there and not loaded.config.privacy.active else ()
     name, source = model_name(loaded.config.preset), data[0].label if data else None
     training = make_record(

@@ -93,7 +93,11 @@ def open_any_generator(
 
 
 def records_naming(loaded: AnyGenerator, stages: tuple[StageRecord, ...]) -> tuple[StageRecord, ...]:
-    """Return `stages` if they name the generator's hash, and otherwise one record with what its file says."""
+    """Return provenance records that contain the generator's hash.
+
+    These are `stages` if they contain it. Otherwise a single training record is built from the generator's
+    file.
+    """
     if _names(stages, loaded.digest):
         return stages
     printable = "".join(filter(str.isprintable, loaded.path.stem)).encode()[:MAX_NAME_BYTES]
@@ -110,7 +114,11 @@ def file_format(loaded: AnyGenerator) -> str:
 
 
 def run_folder(generator: Path) -> Path:
-    """Return the folder whose files say how a generator was trained: its own or, for a checkpoint, that of the run."""
+    """Return the folder that holds a generator's training records.
+
+    For a checkpoint, this is the folder of its run. For any other file, it is the folder that contains the
+    file.
+    """
     folder = generator.resolve().parent
     return folder.parent.parent if folder.parent.name == "checkpoints" else folder
 

@@ -45,7 +45,10 @@ WATERMARK_MEAN_LEVELS: Final = 4
 """An invisible watermark changes the values by less than this on average. Another face differs by tens of levels."""
 WATERMARK_BLOCK_PIXELS: Final = 32
 WATERMARK_BLOCK_LEVELS: Final = 16
-"""The same limit for each square of that side, so that a pasted region is not taken for a watermark."""
+"""A watermark changes each square of `WATERMARK_BLOCK_PIXELS` by less than this on average.
+
+This limit keeps a pasted region from being mistaken for a watermark.
+"""
 
 
 class OtherModelError(ConfigError):
@@ -78,9 +81,11 @@ class Regeneration:
     is_exact_everywhere: bool = False
     """Whether the generator is the built-in one whose pixels do not depend on the machine."""
     may_be_watermark: bool = False
-    """Whether a watermark, which no stage records, could explain the difference.
+    """Whether a watermark could explain the difference. No stage records whether one was embedded.
 
-    Its models may not be at hand, or rounding may have led to another strength."""
+    A watermark cannot always be reproduced: its models may be unavailable, or rounding may have led to a
+    different strength.
+    """
     tolerance_levels: int = ROUNDING_LEVELS
 
     @property

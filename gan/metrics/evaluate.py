@@ -52,7 +52,7 @@ RECORDED_METRICS = (
     "density",
     "coverage",
 )
-"""How the names of the metrics begin that an evaluation's provenance record states."""
+"""The name prefixes of the metrics that are included in an evaluation's provenance record."""
 NO_DISCRIMINATOR = "no training state beside the generator"
 
 OnProgress = Callable[[str, int, int], None]

@@ -243,7 +243,11 @@ def _run_of(folder: Path) -> Path:
 
 
 def _records_of(folder: Path) -> tuple[StageRecord, ...]:
-    """Return the records of the folder's generator. Raise `PrivacyError` if saving them would replace another's."""
+    """Return the provenance records of the generator in `folder`.
+
+    Raises `PrivacyError` if the folder's `stage.json` describes a different generator, because saving the
+    records would overwrite it.
+    """
     generator, stages = open_any_generator(folder)
     trained = training_record(read_stages(folder / STAGE_FILE))
     if trained is not None and trained.artifact != generator.digest:

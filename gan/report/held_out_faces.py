@@ -45,7 +45,11 @@ def pick_held_out_faces(run: Path, open_faces: Callable[[int], FaceSet]) -> Pixe
 
 
 def _recorded_data(run: Path) -> dict[str, str]:
-    """Return what the records of a generator without its run say about its data, unless they hide the digest."""
+    """Return the details and digest of the training data from `stage.json`.
+
+    This serves generators whose training run is not available. The result is empty if the records name no
+    data set, or have only a salted commitment to its digest.
+    """
     for record in read_stages(run / STAGE_FILE):
         details = dict(record.details)
         if record.stage_type is StageType.DATASET and "artifact" not in details:

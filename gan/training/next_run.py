@@ -1,7 +1,8 @@
-"""Plan the run that follows one which diverged, collapsed, ran out of memory or is finished.
+"""Plan the next training run after one has diverged, collapsed, run out of memory or finished.
 
-A resumed run keeps its settings, so other settings need a new run. That starts from the last checkpoint that looks
-sound. A differentially private run starts from its original weights again, because its own are not public.
+A resumed run keeps its settings, so changing them requires a new run. The new run starts from the last
+checkpoint that looks healthy. A differentially private run starts from its original weights again, because
+the weights that it has trained are not public.
 """
 
 from __future__ import annotations
@@ -22,11 +23,14 @@ from .step import MOMENTS
 from .train_generator import VARIETY_FILE, read_stats
 
 SOUND_MOMENT_MAX: Final = 100.0
-"""Once a loss or score has exceeded this, later checkpoints are no place to start from."""
+"""The largest magnitude of a loss or score that counts as healthy.
+
+Checkpoints written after this was first exceeded are not used to start a new run.
+"""
 LEAD_IMAGES: Final = 15_000
-"""The number of images for which a new discriminator trains alone, unless a tenth of the run is less."""
+"""The number of images for which a new discriminator trains alone, capped at a tenth of the run."""
 _NOT_ASSIGNED: Final = frozenset({"preset", "total_images", "seed", "start_sha256", "start_parts", "people"})
-"""The fields that `facechain train` takes through options of their own."""
+"""The configuration fields that `facechain train` sets with dedicated options instead of `--set`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -56,7 +60,11 @@ def after_divergence(run: Path, config: TrainingConfig) -> NextRun:
 
 
 def after_collapse(run: Path, config: TrainingConfig) -> NextRun:
-    """Plan a run with a lower learning rate. If the faces were never varied, first undo the changes to the recipe."""
+    """Plan the run that follows a mode collapse, normally with a lower learning rate.
+
+    If there is no healthy checkpoint and the user changed the preset's recipe, the plan restores that recipe
+    instead.
+    """
     plan = _from_sound_checkpoint(run, config)
     if plan.start is None and _with_preset_recipe(config) != config:
         return NextRun(config=_with_preset_recipe(config))
@@ -76,7 +84,11 @@ def after_lack_of_memory(run: Path, config: TrainingConfig, *, processes: int) -
 
 
 def after_end(run: Path, config: TrainingConfig) -> NextRun | None:
-    """Plan as long a run again, or the preset's length if that is more. A private run has spent its budget."""
+    """Plan further training after a run has finished.
+
+    The new run is as long as the finished one, or covers the rest of the preset's length if that is more.
+    Returns None for a differentially private run, which has spent its privacy budget.
+    """
     if config.privacy.active:
         return None
     length = max(config.total_images, _preset(config).total_images - config.total_images)
@@ -93,7 +105,7 @@ def _with_noise_unset(config: TrainingConfig) -> TrainingConfig:
 
 
 def _with_preset_recipe(config: TrainingConfig) -> TrainingConfig:
-    """Return `config` with the preset's values for how the networks learn. Their shapes stay."""
+    """Return `config` with the preset's training settings. The networks' architectures are unchanged."""
     preset = _preset(config)
     fits = preset.discriminator.family is config.discriminator.family and not config.privacy.active
     return replace(
@@ -107,7 +119,7 @@ def _with_preset_recipe(config: TrainingConfig) -> TrainingConfig:
 
 
 def _slower(config: TrainingConfig, *, than: TrainingConfig) -> TrainingConfig:
-    """Return `config` with half the learning rates of `than`, and with at most the preset's."""
+    """Return `config` with half the learning rates of `than`, capped at the preset's rates."""
     failed, usual = than.optimizer, _preset(config).optimizer
     optimizer = replace(
         config.optimizer,
@@ -118,7 +130,10 @@ def _slower(config: TrainingConfig, *, than: TrainingConfig) -> TrainingConfig:
 
 
 def _from_sound_checkpoint(run: Path, config: TrainingConfig) -> NextRun:
-    """Plan the rest of a run from its last checkpoint with moderate losses and varied faces, or else all of it."""
+    """Plan to continue from the last checkpoint that has moderate losses and varied faces.
+
+    If there is none, or the run is differentially private, plan the whole run again.
+    """
     if config.privacy.active:
         return NextRun(config=config)
     wild = (
@@ -135,7 +150,10 @@ def _from_sound_checkpoint(run: Path, config: TrainingConfig) -> NextRun:
 
 
 def _continued(run: Path, config: TrainingConfig, checkpoint: Path) -> NextRun:
-    """Plan the images that remain after a checkpoint. Only the run's newest one brings its discriminator along."""
+    """Plan a run that starts from `checkpoint` and trains for the remaining number of images.
+
+    The discriminator is carried over only if this is the run's newest checkpoint.
+    """
     length = max(config.total_images - int(checkpoint.name), config.batch)
     newest = newest_state(run)
     is_newest = newest is not None and newest.parent == checkpoint

@@ -66,7 +66,7 @@ def read_resumed_settings(run: Path) -> ResumedSettings | None:
 
 
 def read_finished_settings(run: Path) -> ResumedSettings | None:
-    """Return the settings of the run in a folder if its newest checkpoint is its last, and else None."""
+    """Return the settings of the run in the folder `run` if it has finished, and None otherwise."""
     newest = newest_state(run)
     if newest is None or not newest.parent.name.isdecimal():
         return None

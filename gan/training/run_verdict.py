@@ -12,16 +12,22 @@ from statistics import fmean
 from typing import Final, Self
 
 LOW_VARIETY: Final = 0.4
-"""Faces are far less varied than real ones below this share. One face drawn 64 times had 0.17, and real ones have 1."""
+"""The variety below which faces count as too uniform.
+
+Real faces score 1. One face drawn 64 times scored 0.17.
+"""
 LOSSES: Final = {"d_loss": "discriminator loss", "g_loss": "generator loss"}
 """The losses in a run's statistics, and what messages call them. A run may lack the first."""
 PARTS: Final = 5
-"""The last of this many parts of a run is compared with the part before it."""
+"""The number of equal parts into which a run is divided. The losses of the last two are compared."""
 REPORTS_MIN: Final = 2
 """Each of those two parts needs this many progress reports."""
 SETTLED_SHARE: Final = 0.1
 SETTLED_DIFFERENCE: Final = 0.02
-"""A loss has settled if its mean changed by at most `SETTLED_SHARE` of its size or, near zero, by at most this."""
+"""The absolute change in a loss's mean that always counts as settled, for losses near zero.
+
+A larger change counts as settled if it is at most `SETTLED_SHARE` of the earlier mean.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -31,7 +37,7 @@ class RunVerdict:
     variety: float
     """How much the generated faces differ from each other, as a share of how much real faces do."""
     losses: Mapping[str, tuple[float, float]]
-    """Each loss's mean in the last part but one, and in the last part. Empty if the run is too short for that."""
+    """The mean of each loss in the run's second-to-last and last part. Empty if the run is too short."""
 
     @classmethod
     def of(cls, variety: float, stats: Sequence[Mapping[str, float]]) -> Self:
@@ -51,7 +57,7 @@ class RunVerdict:
 
     @property
     def is_varied(self) -> bool:
-        """Whether the faces are not far less varied than real ones."""
+        """Whether the variety of the faces is at least `LOW_VARIETY`."""
         return self.variety >= LOW_VARIETY
 
     @property

@@ -53,7 +53,7 @@ class StartingWeights:
     folders: tuple[Path, ...] = ()
     """The folders that the weights came from. Files in them may say which data set the weights were trained on."""
     ancestor: str | None = None
-    """The built-in generator from which these weights were trained in their turn."""
+    """The built-in generator from which these weights descend, if any."""
 
     @property
     def sha256(self) -> str:
@@ -125,7 +125,10 @@ def open_start(*names: str) -> StartingWeights:
 
 
 def keep_ancestor(run: Path, start: StartingWeights | None) -> None:
-    """Note the built-in ancestor of a new run's starting weights, because a resumed run no longer has those."""
+    """Save the name of the built-in generator from which a new run's starting weights descend.
+
+    A resumed run needs this file, because it no longer has the starting weights.
+    """
     if start is not None and start.ancestor is not None:
         content = {"format": ANCESTOR_FORMAT, "start_sha256": start.sha256, TRAINED_FROM: start.ancestor}
         write_file(run / ANCESTOR_FILE, canonical_json(content))

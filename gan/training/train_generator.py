@@ -375,7 +375,10 @@ class TrainingRun:
         write_file(folder / VARIETY_FILE, canonical_json({"share_of_real_faces": self._variety}))
 
     def verdict(self) -> RunVerdict:
-        """Judge the run by its last checkpoint and its statistics. Only the first process can, after `run`."""
+        """Judge the run by its last checkpoint and its statistics.
+
+        Call this after `run`. If several processes train together, call it only in the first.
+        """
         return RunVerdict.of(self._variety, read_stats(self.folder))
 
     def _samples(self) -> Pixels:
