@@ -1,7 +1,8 @@
-"""Describes the generators that ship with the package. A model is recognised by its hash, since anybody can use a name.
+"""Describes the generators that ship with the package.
 
-The hashes stand in `consensus`, which needs them for the terms of use. A released writer of cards does not ask this
-table, because its text must never change.
+A model is recognised by its hash, because anybody can use a name. The hashes are defined in `consensus`,
+which needs them for the terms of use. The released wordings of data cards do not use this table, because
+their text must never change.
 """
 
 from __future__ import annotations
@@ -17,15 +18,15 @@ _ASSETS: Final = Path(__file__).parents[1] / "gan" / "assets"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BuiltInGenerator:
-    """One row of the table."""
+    """A generator that ships with the package."""
 
     name: str
     hashes: frozenset[str]
     """The SHA-256 of each released version of its file, in hex."""
     file: Path
-    """Its current version."""
+    """The path of the current version of the generator's file."""
     is_provable: bool
-    """Whether anybody gets the same pixels from the chain alone, on any machine and with any micro-batch.
+    """Whether the chain's data suffices to regenerate the same pixels, on any machine and micro-batch.
 
     Only then does an audit say "Proven", and only then may `--keep` delete files that were never uploaded.
     """

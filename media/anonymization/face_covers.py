@@ -112,7 +112,10 @@ class CoverArea:
 
 
 def oval_size_around(box: Box, points: Array) -> float:
-    """Return the size, as a multiple of `box`, at which its oval is opaque at all `points`, given as rows of x and y."""
+    """Return how large the oval around `box` must be to cover all `points` with full opacity.
+
+    The size is a multiple of the box's size. `points` has one row of x and y for each point.
+    """
     low, high = np.array(box[:2]), np.array(box[2:])
     offsets = np.abs(2 * points - (low + high - 1)) / np.maximum(high - low, 1)
     return 0.001 + float((offsets**OVAL_EXPONENT).sum(axis=1).max(initial=0) ** (1 / OVAL_EXPONENT))

@@ -128,7 +128,10 @@ class RecordedFolder(ResultFolder):
             )
 
     def _discard_if_short(self, name: str) -> None:
-        """Delete a recorded result that a power cut has emptied or shortened. A user's edit still decodes, and stays."""
+        """Delete a recorded output file if a power cut has emptied or truncated it.
+
+        A file that the user has edited is kept. It is recognised by the fact that it still decodes.
+        """
         path = self.path / name
         if not path.is_file() or not may_be_short(path.stat().st_size):
             return

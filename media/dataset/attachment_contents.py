@@ -1,7 +1,7 @@
-"""Finds what an author must not publish in an attachment by mistake: a private key, or packed images.
+"""Detects private keys and packed images in an attachment, so that they are not published by mistake.
 
-Images inside an archive or a table would not be registered, so nobody could audit or erase one of them. This guards
-against accidents. It is no search for data that somebody has hidden.
+Images inside an archive or a table would not be registered, so nobody could audit or erase them individually.
+The check guards against accidents. It does not find data that was hidden on purpose.
 """
 
 from __future__ import annotations
@@ -61,14 +61,14 @@ _IMAGES_IN_TABLE: Final = (
     re.compile(rb"\x89PNG\r\n\x1a\n"),
     re.compile(rb"\xff\xd8\xff[\xe0\xe1]..(?:JFIF|Exif)\x00", re.DOTALL),
 )
-"""Match an image in base64 or as it is. Each begins with fixed bytes, which makes the search fast."""
+"""Patterns for an image in base64 or as raw bytes. Each has a fixed prefix, which speeds up the search."""
 _PREVIEWS: Final = ("docProps/thumbnail.", "Thumbnails/thumbnail.")
 """Where office programs keep the preview of a document."""
 _DOCUMENT_MARKS: Final = frozenset(("[Content_Types].xml", "META-INF/manifest.xml"))
 """A zip archive with one of these files is a document of Microsoft Office or LibreOffice."""
 _ILLUSTRATIONS: Final = ("word/media/", "ppt/media/", "xl/media/", "Pictures/")
 ILLUSTRATIONS_MAX: Final = 100
-"""A document may have so many logos and figures. With more, it counts as an archive of images."""
+"""The most logos and figures that a document may contain. With more, it counts as an image archive."""
 _ARCHIVE_ERRORS: Final = (
     *(zipfile.BadZipFile, tarfile.TarError, zlib.error, lzma.LZMAError),
     *(EOFError, OSError, RuntimeError, ValueError),
@@ -150,7 +150,10 @@ def _zip_members(file: IO[bytes]) -> Iterator[tuple[str, IO[bytes]]]:
 
 
 def _illustrations(names: list[str]) -> set[str]:
-    """Return the files that may be the logos and figures of a document. Any other archive has none."""
+    """Return the archive members that may be logos and figures of an office document.
+
+    The result is empty for any other kind of archive, and if there are more than `ILLUSTRATIONS_MAX`.
+    """
     if _DOCUMENT_MARKS.isdisjoint(names):
         return set()
     found = {name for name in names if name.startswith(_ILLUSTRATIONS)}

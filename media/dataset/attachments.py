@@ -1,7 +1,8 @@
-"""Says which files a batch has attached besides its images, and in which pieces they travel.
+"""Describes the files attached to a batch besides its images, and how they are split for transfer.
 
-The batch's clustering stage records the hash and size of at most one file of each `AttachmentKind`. A file list names
-further attachments. Only mirrors, and the nodes to which the author uploads these files, have them.
+The batch's clustering stage records the hash and size of at most one file of each `AttachmentKind`. A file
+list names further attachments. Attachments are stored only by mirrors and by the nodes to which the author
+uploads them.
 
 Source: ``docs/formats.md``, section "Attachments".
 """
@@ -25,11 +26,14 @@ ItemT = TypeVar("ItemT")
 ATTACHMENT_BYTES_MAX: Final = 2**31
 """Size limit of one attachment, which a node must hash within the time of one request."""
 PIECE_BYTES: Final = 2**22
-"""A larger file travels in pieces of this size. Smaller ones share a request."""
+"""The size of the pieces in which a large file is transferred. Smaller files share a request."""
 FILES_PER_REQUEST: Final = 1_024
 PACKED_BYTES: Final = HASH_BYTES + 8
 ATTACHMENTS_RECORD: Final = 9_999_999
-"""In an erasure request, this position means the batch's attachments. No image has it, so older nodes erase none."""
+"""The record position that stands for a batch's attachments in an erasure request.
+
+No image has this position, so older nodes erase nothing when they see it.
+"""
 
 _READ_BYTES: Final = 2**18
 
@@ -99,7 +103,7 @@ def recorded_files(details: Iterable[tuple[str, str]]) -> dict[AttachmentKind, R
 
 
 def recorded_list(provenance: Provenance) -> RecordedFile | None:
-    """Return the file list of the batch that a verified proof is about, or None if it has none."""
+    """Return the hash and size of the file list of a verified batch, or None if it has no list."""
     fact = provenance.stage(provenance.header.clustering)
     return None if fact is None else RecordedFile.in_stage(fact.stage.details, AttachmentKind.FILE_LIST)
 
@@ -113,7 +117,10 @@ def pieces_of(file: IO[bytes]) -> Iterator[bytes]:
 def in_requests(
     files: Iterable[ItemT], size_of: Callable[[ItemT], int], max_bytes: int = PIECE_BYTES
 ) -> Iterator[list[ItemT]]:
-    """Group files for one request each. A file of more than `max_bytes` is alone in its group."""
+    """Split `files` into groups that each fit into one request.
+
+    A file larger than `max_bytes` gets a group of its own.
+    """
     group, size_bytes = list[ItemT](), 0
     for file in files:
         if group and (len(group) == FILES_PER_REQUEST or size_bytes + size_of(file) > max_bytes):

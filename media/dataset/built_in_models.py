@@ -1,4 +1,7 @@
-"""What the explorer says about the built-in generators: the sentences of the newest card, and measured figures."""
+"""Provides the explorer's texts about the built-in generators.
+
+They consist of sentences from the newest data card, and of measured figures.
+"""
 
 from __future__ import annotations
 

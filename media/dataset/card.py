@@ -96,7 +96,7 @@ class DataCard(CardContents):
 
     version: int = CARD_VERSION
     unicode: int = NEWEST
-    """See `Wording2.unicode`."""
+    """The Unicode version with which the texts are written. See `Wording2.unicode`."""
 
     @property
     def facts(self) -> ModelFacts | None:

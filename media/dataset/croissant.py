@@ -63,7 +63,10 @@ class Published:
     link: str | None
     version: int = 1
     cited_link: str | None = None
-    """The link with its mirrors, for the citation on a page. The files of a folder have only the plain one."""
+    """The link including its mirrors, used in the citation on a batch's page.
+
+    The files in a folder use the link without mirrors.
+    """
 
     def citation(self, title: str, credit: str | None, *, prints_url: bool = False) -> dict[str, object]:
         """Return the properties that say how to cite the batch. `credit` is what its model's licence asks for."""

@@ -27,7 +27,7 @@ Place = TypeVar("Place", str, int)
 
 FORMAT: Final = "facechain-file-list-1"
 FORMAT_WITH_SHARDS: Final = "facechain-file-list-2"
-"""Only a list that has shards is written in this format, so that earlier releases read all others."""
+"""The format of a list with shards. Other lists keep the older format, which earlier releases read."""
 FILES_MAX: Final = 2**21
 """Most files in one list: the images of a full batch, and an attachment for each."""
 LIST_BYTES_MAX: Final = 2**29
@@ -81,7 +81,10 @@ class ListedFile(NamedTuple):
         return RecordedFile(digest=self.digest, size_bytes=self.size_bytes)
 
     def checksum_line(self) -> bytes:
-        """Return the file's line for `sha256sum -c`, to which a bare `-` would mean standard input."""
+        """Return the file's line for `sha256sum -c`.
+
+        A file named `-` is written as `./-`, because a bare `-` would mean standard input.
+        """
         return f"{self.digest.hex()}  {'./-' if self.path == '-' else self.path}\n".encode()
 
 
@@ -90,7 +93,7 @@ class FolderSummary:
     """What a file list makes public."""
 
     files: int
-    """The number of paths, of images, attachments and shards together. A shard counts as one."""
+    """The total number of images, attachments and shards. A shard counts as one file."""
     size_bytes: int
     attachments: int
     attachment_bytes: int
@@ -101,7 +104,10 @@ class FolderSummary:
 
 
 class FileList:
-    """A file list whose hash the caller has checked. Every use reads it anew, blocks, and may raise FileRejected."""
+    """A file list whose hash the caller has already checked.
+
+    Every use reads the list again, with blocking I/O, and may raise FileRejected.
+    """
 
     def __init__(self, open_file: Callable[[], IO[bytes]]) -> None:
         self._open_file = open_file
@@ -141,7 +147,9 @@ class FileList:
         return summarize(self)
 
     def image_paths(self, file_hashes: Iterable[bytes]) -> list[str]:
-        """Return the path of each record, given the file hashes of all. Equal files take their paths in order.
+        """Return the path of each record of a batch, given the records' file hashes in order.
+
+        Records with the same hash are assigned the matching paths in the order of the list.
 
         Raises:
             FileRejected: the list is malformed, or its images are not exactly these.
@@ -156,7 +164,7 @@ class FileList:
 
 
 def shard_holding(path: str, shards: Container[str]) -> str | None:
-    """Return the one of these shards that a path leads into, or None."""
+    """Return the shard in `shards` that contains `path`, or None."""
     while path := path.rpartition("/")[0]:
         if path in shards:
             return path
@@ -164,7 +172,11 @@ def shard_holding(path: str, shards: Container[str]) -> str | None:
 
 
 def in_record_order(images: Iterable[tuple[bytes, Place]], file_hashes: Iterable[bytes]) -> list[Place]:
-    """Do what `FileList.image_paths` does, given each listed image's hash and its path or the offset of its line."""
+    """Return the location of each listed image, in the order of the records' `file_hashes`.
+
+    `images` pairs each image's hash with its location, which is a path or the offset of its line in the list.
+    Duplicates and errors are handled as in `FileList.image_paths`.
+    """
     first: dict[bytes, Place] = {}
     further: dict[bytes, list[Place]] = {}
     for digest, place in images:
@@ -230,9 +242,13 @@ def _parse(pattern: re.Pattern[str], line: bytes, number: int) -> ListedFile:
 
 
 def _check_place(file: ListedFile, earlier: list[ListedFile]) -> None:
-    """Check the order, that no file is also a folder, and that exactly the packed images are inside shards.
+    """Check a file's path against the entries before it in the list.
 
-    `earlier` has the last file, and those whose paths begin its path.
+    Paths must be in ascending order, and no path may be both a file and a folder. A packed image must be
+    inside a shard, and no other file may be.
+
+    `earlier` holds the previous entry and the entries whose paths are prefixes of its path. It is updated in
+    place.
     """
     path = file.path
     if earlier and path <= earlier[-1].path:

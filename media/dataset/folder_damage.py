@@ -37,7 +37,10 @@ _ENDING_BYTES: Final = 4
 
 
 def has_short_description(folder: Path) -> bool:
-    """Return whether a file that describes a batch is empty or short. These are written last, and so are lost first."""
+    """Return whether any of the files that describe a batch is empty or truncated.
+
+    These files are written last, so they are the first to be lost in a power cut.
+    """
     if not all((folder / name).is_file() for name in _REQUIRED):
         return False
     with (folder / MANIFEST_FILE).open("rb") as manifest:  # it can have 150 MiB

@@ -4,8 +4,9 @@ from facechain.consensus.base.hashing import sha256
 
 
 def given_up_marker(batch: bytes) -> bytes:
-    """Return the hash that an operator hides so that a batch's missing labels are no longer reported.
+    """Return the hash that an operator hides to stop reports about a batch's missing labels.
 
-    It is not the hash of the labels, because their author could state that of somebody else's image or batch.
+    The hash of the labels is not used for this. The batch's author chooses that value, and could set it to
+    the hash of somebody else's image or batch.
     """
     return sha256(b"facechain-given-up-1" + batch)

@@ -1,6 +1,6 @@
-"""Summarises what a model's author claims about its privacy, for audits, cards and pages.
+"""Summarises what a model's author claims about the model's privacy, for audits, cards and pages.
 
-Cards of writer 3 have these sentences, so another wording needs a new writer.
+Version 3 of the data card includes these sentences, so changing them requires a new card version.
 """
 
 from __future__ import annotations
@@ -38,9 +38,10 @@ def privacy_rows(model: ModelRecord | None, reports: Sequence[ModelRecord]) -> I
 
 
 def own_reports(stages: Iterable[StageFact], *, model: bytes, author: bytes) -> tuple[StageFact, ...]:
-    """Pick the privacy reports on a model that its author or the batch's `author` has signed and not withdrawn.
+    """Return the privacy reports on a model that the model's author or the batch's `author` signed.
 
-    Any submitter can report on any model, and such text does not belong on another author's card.
+    Withdrawn reports are left out. Reports by other keys are too, because any submitter can report on any
+    model, and such text does not belong on another author's card.
     """
     known = tuple(stages)
     authors = {author, *(fact.author for fact in known if fact.id == model)}
@@ -51,7 +52,10 @@ def own_reports(stages: Iterable[StageFact], *, model: bytes, author: bytes) -> 
 
 
 def card_reports(stages: Sequence[StageFact], *, model: bytes, author: bytes) -> tuple[StageFact, ...]:
-    """Pick the reports for a fetched card. One of `portraits` has none, so that later reports leave its folder exact."""
+    """Return the privacy reports to show on the card of a fetched batch.
+
+    A card for `portraits` shows none, so that a report published later does not make the folder inexact.
+    """
     if any(fact.id == model and built_in_generator(fact.stage.artifact) is PORTRAITS for fact in stages):
         return ()
     return own_reports(stages, model=model, author=author)

@@ -1,4 +1,7 @@
-"""Defines what a card reads of a stage, so that producers and readers of a proof can both write one."""
+"""Defines the fields of a stage that a data card needs.
+
+A card can thus be written both by a producer, from unsigned records, and by a reader, from a proof.
+"""
 
 from typing import Protocol
 

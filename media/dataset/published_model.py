@@ -42,7 +42,11 @@ class PublishedModel:
 
     @classmethod
     def in_stage(cls, details: Iterable[tuple[str, str]], weights: bytes | None = None) -> Self | None:
-        """Read a clustering stage. Return None unless it names a valid file, and one with the hash `weights` if given."""
+        """Return the generator file that the details of a clustering stage name, or None.
+
+        The result is also None if the entry is invalid, or if `weights` is given and differs from the file's
+        hash.
+        """
         stated = dict(details)
         name, content = (
             stated.get(NAME_DETAIL, ""),
@@ -64,7 +68,7 @@ class PublishedModel:
 
     @property
     def entry(self) -> ListedFile:
-        """The file, as one to upload or download."""
+        """The file as a `ListedFile`, for uploading or downloading."""
         return ListedFile(self.name, self.content.digest, self.content.size_bytes, is_image=False)
 
     def details(self) -> dict[str, str]:

@@ -523,9 +523,10 @@ class DataSet:
         )
 
     def only_batch(self) -> Contents:
-        """Return the contents of a data set that the caller takes for a single batch.
+        """Return the contents of this data set, treated as a single batch.
 
-        If one batch folder has all the files apart from litter, use it. Otherwise treat the top level as the batch.
+        If one batch folder contains all files, apart from operating system clutter, that folder is the batch.
+        Otherwise the top level is.
         """
         first = self.batches[0] if self.batches else None
         if first is None or not all(
@@ -536,7 +537,10 @@ class DataSet:
 
 
 def open_one_shard(path: Path, *, error: type[FileRejected] = FileRejected) -> DataSet | None:
-    """Return a shard that lies in its published folder, with that folder's own files. Return None for any other path."""
+    """Open a shard inside a published folder as a data set, or return None if `path` is not one.
+
+    The data set also includes the folder's `facechain.*` files.
+    """
     if (folder := folder_of_shard(path)) is None:
         return None
     name = path.absolute().relative_to(folder.absolute()).as_posix()
@@ -544,7 +548,7 @@ def open_one_shard(path: Path, *, error: type[FileRejected] = FileRejected) -> D
 
 
 class _OneShard(FolderSource):
-    """A published folder that shows only one shard, and the files `facechain.*`."""
+    """A view of a published folder that lists only one shard and the `facechain.*` files."""
 
     def __init__(self, folder: Path, shard: str, error: type[FileRejected]) -> None:
         self._shard = shard

@@ -19,7 +19,11 @@ from .table import read_text
 
 FORMAT: Final = "facechain-registration-1"
 FORMAT_WITH_SHARDS: Final = "facechain-registration-shards-1"
-"""Has the same fields. Release 0.9.0 stops at it and asks for an update, before it can fail the folder for its list."""
+"""The format of the registration file of a folder with shards. Its fields are those of `FORMAT`.
+
+Release 0.9.0 does not know this format and asks for an update. It would otherwise fail the folder's audit
+because of the file list.
+"""
 FILE_BYTES_MAX: Final = 2**23
 
 

@@ -80,7 +80,11 @@ def files_in_table(what: str, open_file: OpenFile) -> Iterator[tuple[str, bytes]
 
 
 def _suffix(path: str, data: bytes) -> str:
-    """A damaged image keeps the suffix of its stored path, so that it is reported."""
+    """Return the suffix for a binary value in a table: that of its image format, or "" for other data.
+
+    If the format is not recognised but `path` has an image suffix, that suffix is returned, so that a damaged
+    image is reported.
+    """
     if (found := format_of(data)) is not None:
         return f".{found.media_type.partition('/')[2]}"
     suffix = posixpath.splitext(path)[1].lower()

@@ -1,8 +1,8 @@
-"""Writes a zip archive piece by piece, for a reader who gets it while it is made.
+"""Writes a zip archive as a stream, so that a client can download it while it is being built.
 
-Python's `zipfile` keeps an object for each entry, and on a stream it puts an entry's size after its data, which some
-programs cannot read. Here the directory waits in memory in compressed form. It comes last, so no
-program takes an archive that was cut short for a whole one.
+Python's `zipfile` keeps an object in memory for each entry. On a stream, it also writes an entry's size after
+its data, which some programs cannot read. This module keeps the central directory in memory in compressed
+form. The directory is written last, so no program mistakes a truncated archive for a complete one.
 
 Source: PKWARE's APPNOTE.TXT 6.3, sections 4.3 and 4.5.3.
 """
@@ -58,7 +58,7 @@ class DeflatedFile:
 
 
 class ZipStream:
-    """Returns the bytes of an archive in order. Each file has less than 4 GiB."""
+    """Builds a zip archive, whose bytes its methods return in order. Each file must be under 4 GiB."""
 
     def __init__(self, time_ms: int) -> None:
         """All files get the time `time_ms`, in UTC."""

@@ -36,7 +36,7 @@ class Durability(IntEnum):
     """How much of a write is guaranteed to survive a power cut."""
 
     NONE = 0
-    """Nothing is synced. For caches, and for files that the module `synced` then syncs as a group."""
+    """Nothing is flushed to disk. Use it for caches, and for files that `synced` later flushes together."""
     CONTENT = 1
     """The content is synced: after a power cut the path has either the old file or the complete new one."""
     NAME = 2

@@ -344,7 +344,10 @@ class ZipSource:
 
 
 def _unpacked_path(name: str) -> str:
-    """Drop the empty and `.` components of a path. One that leads out of the archive stays, so that it is refused."""
+    """Remove the empty and `.` components from a path.
+
+    A path that leads out of the archive is returned unchanged, so that it is rejected later.
+    """
     if LEADS_OUT.search(name):
         return name
     return "/".join(part for part in name.split("/") if part not in {"", "."}) or name

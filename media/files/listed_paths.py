@@ -1,7 +1,7 @@
-"""Decides which paths a stranger's file list may have, and names facechain's own files in such a folder.
+"""Validates the paths in an untrusted file list, and names facechain's own files in a published folder.
 
-An unsafe path is refused on every system, because a node cannot know where its zip is unpacked. A path that only
-cannot be written on some systems is allowed, and its author is warned.
+An unsafe path is rejected on every system, because a node cannot know where its zip will be unpacked. A path
+that is safe, but cannot be created on some systems, is allowed with a warning to its author.
 """
 
 from __future__ import annotations
@@ -34,7 +34,10 @@ _IGNORED_BY_MACOS: Final = re.compile("[\u200c-\u200f\u206a-\u206f\ufeff]")
 _SHORT_NAME: Final = re.compile(
     r"/(?![0-9]+~)[^/.]{1,6}~[0-9]+(?:\.?/|\.[^/.]{1,3}/.)|\A/FACECH~[0-9]", re.IGNORECASE
 )
-"""Matches an 8.3 name, as `GIT~1` is one of `.git`. A range such as `20~29`, and a file such as `img~2.jpg`, are allowed."""
+"""Matches a Windows 8.3 short name, such as `GIT~1` for `.git`.
+
+It does not match a range such as `20~29`, or a file name such as `img~2.jpg`.
+"""
 _DOT_OR_BLANK: Final = re.compile(r"/(?:\.|[ .]*/)")
 
 
@@ -67,14 +70,20 @@ def is_own_name(path: str) -> bool:
 
 
 def listed_folders(names: Iterable[str]) -> set[str]:
-    """Return those folders among these paths that say that they have a file list, each with its slash or as ""."""
+    """Return the folders in which `names` has the registration file or file list of a published folder.
+
+    Each folder ends with a slash, and the top level is "".
+    """
     marks = (OWN_REGISTRATION, OWN_LIST)
     found = (name.rpartition("/") for name in names if name.endswith(marks) and not is_system_file(name))
     return {folder + slash for folder, slash, file in found if file in marks}
 
 
 def paths_matching(paths: Iterable[str], pattern: str) -> list[str]:
-    """Return the paths that a user's pattern names, by themselves or through a folder above them, at any depth."""
+    """Return the paths that match a user's glob pattern, at any depth.
+
+    A path also matches if one of its parent folders does.
+    """
     plain = pattern.replace(os.sep, "/").removeprefix("./").strip("/")
     forms = (f"*/{form}{below}" for form in (plain, plain.replace("**/", "")) for below in ("", "/*"))
     rule = re.compile("|".join(map(fnmatch.translate, forms)))

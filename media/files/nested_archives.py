@@ -217,7 +217,10 @@ class _ArchiveOpener:
             raise self._refusal(str(self.root), cause) from cause
 
     def open_alone(self, what: Path, opening: AbstractContextManager[IO[bytes]]) -> ZipSource | TarSource:
-        """Open one archive. Unless `what` is a file on disk, it is first copied out of the archive that holds it."""
+        """Open a single zip or tar archive.
+
+        If `what` is not a file on disk, it is first copied out of the archive that contains it.
+        """
         try:
             if what.is_file():
                 file = self._keep_open(what, opening)

@@ -1,7 +1,7 @@
-"""Finds files that a power cut has emptied or shortened, where no whole copy is at hand to compare them with.
+"""Finds files that a power cut has emptied or truncated, without needing an intact copy to compare.
 
-A file that was not synced can keep its name and lose its end. File systems write whole sectors, so what is left has a
-multiple of their size. Only the few files of such a size need to be read.
+A file that was not flushed to disk can keep its name but lose its end. File systems write whole sectors, so
+the size of such a file is a multiple of the sector size. Only the few files with such a size need to be read.
 """
 
 from __future__ import annotations
@@ -23,7 +23,11 @@ def may_be_short(size_bytes: int) -> bool:
 
 
 def is_short(path: Path | str, size_bytes: int) -> bool:
-    """Return whether a file has such a size, and not the SHA-256 that its name states. An unreadable one does not count."""
+    """Return whether a file that is named after its SHA-256 was truncated by a power cut.
+
+    This is assumed if its size passes `may_be_short` and its content does not match its name. An unreadable
+    file gives False.
+    """
     if may_be_short(size_bytes) and _NAME.fullmatch(name := Path(path).name):
         with suppress(OSError), Path(path).open("rb") as file:
             return hashlib.file_digest(file, "sha256").hexdigest() != name

@@ -19,9 +19,15 @@ from typing import Final
 from facechain.media.system.file_access import sync_file_system, sync_folder, sync_path
 
 SYNCED_SINGLY_MAX: Final = 16
-"""Up to this many files are synced one by one, because a sync of the file system also waits for other programs' data."""
+"""The most files that are synced one by one instead of by syncing their whole file system.
+
+Syncing a file system also waits for the data of other programs.
+"""
 SYNCS_AT_ONCE: Final = 16
-"""Where each file needs its own sync, this many wait together, so that they share the disk's or the network's delay."""
+"""The number of files that are synced in parallel when each needs its own sync.
+
+Their waits for the disk or the network then overlap.
+"""
 
 
 def make_folders(path: Path, *, mode: int = 0o777) -> None:
@@ -57,7 +63,10 @@ def sync_tree(folder: Path) -> None:
 
 
 def _entries(folder: str) -> Iterator[os.DirEntry[str]]:
-    """Yield what a folder has. One that is closed to this user, such as `lost+found`, has nothing of ours."""
+    """Yield the entries of a folder, or nothing if it is missing or unreadable.
+
+    A folder that this user cannot read, such as `lost+found`, contains no files that facechain wrote.
+    """
     with suppress(FileNotFoundError, PermissionError), os.scandir(folder) as entries:
         yield from entries
 

@@ -101,7 +101,10 @@ def model_label(name: str, version: str | None) -> str:
 
 
 def distinct_name(name: str, weights: bytes, details: Mapping[str, str]) -> str:
-    """Return a registered model's name so that nobody takes it for a built-in generator that it is not."""
+    """Return a model's name, with a remark if it could be mistaken for a built-in generator.
+
+    A model that was trained from `portraits` also gets a remark saying so.
+    """
     remarks, plain = [], name.strip().casefold()
     has_credit = details.get(TERMS, "").startswith(
         FROM_PORTRAITS_TERMS
@@ -128,7 +131,7 @@ class _AnyStage(Protocol):
 
 
 def name_in(stage: _AnyStage) -> str:
-    """Return the name under which a stage is shown. That of a model is its `distinct_name`."""
+    """Return the display name of a stage. For a training stage, this is the model's `distinct_name`."""
     if stage.stage_type is not StageType.TRAINING:
         return stage.name
     return distinct_name(stage.name, stage.artifact, dict(stage.details))
@@ -151,7 +154,10 @@ def _check_text(field: str, text: str, max_bytes: int) -> None:
 
 
 def name_for_programs(stage: _AnyStage) -> str:
-    """Return the registered name for a field that programs compare. Only a false built-in name gets a remark."""
+    """Return a stage's registered name, for use in machine-readable output.
+
+    A remark is added only if a model falsely uses the name of a built-in generator.
+    """
     is_known = any(stage.artifact) or dict(stage.details).get(TERMS, "").startswith(FROM_PORTRAITS_TERMS)
     is_namesake = is_known and stage.name.strip().casefold() in BUILT_IN_NAMES.values()
     return name_in(stage) if is_namesake else stage.name

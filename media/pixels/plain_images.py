@@ -15,7 +15,7 @@ from .png_batch_decoder import decode_png_batch
 from .png_batch_hashing import hash_png_batch
 
 JPEGS_AT_ONCE = 16
-"""So many images share the array operations of their perceptual hashes, and still fit the processor's cache."""
+"""The number of images whose perceptual hashes are computed together. They still fit the CPU cache."""
 
 
 def hash_plain_images(files: Sequence[bytes]) -> Iterator[tuple[int, Pixels, bytes]]:

@@ -1,8 +1,8 @@
-"""Decodes small JPEG files without metadata, of which a data set may have a million.
+"""Decodes small JPEG files without metadata quickly, since a data set may contain a million of them.
 
-For such a file, reading the header takes as long as decoding. The files of one encoder mostly have the same header, so
-Pillow's reading of it is cached. The decoder is Pillow's too, and gets the whole file. Nothing is rejected here:
-any unusual file is left to `frames`.
+For such a file, parsing the header takes as long as decoding. Files from the same encoder mostly have the
+same header, so the header that Pillow has parsed is cached. Pillow's decoder is then given the whole file.
+This module rejects nothing: any unusual file is left to the module `frames`.
 """
 
 from __future__ import annotations

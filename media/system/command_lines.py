@@ -1,7 +1,8 @@
 """Splits and quotes command lines.
 
-On Windows, a backslash belongs to a path, and cmd.exe knows only double quotes. Most lines suit both that shell and
-PowerShell. Where none can, the line is for the shell that started this process.
+On Windows, a backslash is a path separator, and cmd.exe accepts only double quotes. Most of the lines built
+here work in both cmd.exe and PowerShell. Where that is impossible, the line is written for the shell that
+started this process.
 """
 
 import re
@@ -44,18 +45,27 @@ def join_words(words: Iterable[str]) -> str:
 
 
 def quote_program(path: str) -> str:
-    """Quote the first word of a command. PowerShell runs a quoted one only after `&`, which cmd.exe refuses."""
+    """Quote the program's path at the start of a command line.
+
+    PowerShell needs `&` before a quoted program, but cmd.exe rejects it, so it is added only for PowerShell.
+    """
     quoted = quote_word(path)
     return f"& {quoted}" if not IS_POSIX and quoted != path and _runs_in_powershell() else quoted
 
 
 def in_turn(first: str, second: str) -> str:
-    """Return one line that runs two commands. No separator works in both cmd.exe and Windows PowerShell."""
+    """Return a command line that runs `first` and then `second`.
+
+    The separator depends on the user's shell, because none works in both cmd.exe and Windows PowerShell.
+    """
     return f"{first}; {second}" if IS_POSIX or _runs_in_powershell() else f"{first} & {second}"
 
 
 def quote_url(url: str) -> str:
-    """Quote a URL for a reader whose shell is unknown. What any shell expands in double quotes is percent-encoded."""
+    """Quote a URL so that it can be pasted into any shell.
+
+    Characters that some shell would expand inside double quotes are percent-encoded.
+    """
     from urllib.parse import quote  # `--help` loads this module
 
     encoded = quote(url, safe=":/[]%+?=#,")

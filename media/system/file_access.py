@@ -36,7 +36,10 @@ _HONOURS_SYNCFS: Final = {
     0x794C7630: "overlay",
     0x01021994: "tmpfs",
 }
-"""The file systems on which syncfs(2) waits for the disk, by their type in statfs(2). On FUSE, it only reports success."""
+"""The file systems on which syncfs(2) waits for the disk, keyed by their type in statfs(2).
+
+On FUSE, the call reports success without waiting.
+"""
 _STATFS_BYTES_MAX: Final = 512
 _NAMING: Final = threading.Lock()
 _INVALID_ON_WINDOWS: Final = (

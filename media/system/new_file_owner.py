@@ -1,15 +1,15 @@
-"""Makes the files that root creates in another user's folders belong to that user from their first moment.
+"""Makes another user the owner of the files that root creates in that user's folders, from the start.
 
 Changing the owner afterwards is not enough, because the process may be killed in between. Nor can the whole
 command run as that user: it reads root's files, and what it writes elsewhere must stay root's.
 
-Linux gives a new file to the *file system user* of the thread that creates it (see setfsuid(2)). Python announces
-each new file and folder with an audit event just before the system call, also for other packages. A hook sets the
-file system user at such an event, and sets it back at the thread's next event. This decides only who owns
-a file. It does not protect root from links that the user makes while the command runs.
+Linux gives a new file to the *file system user* of the thread that creates it (see setfsuid(2)). Python
+raises an audit event just before any package creates a file or folder. A hook sets the file system user at
+such an event, and sets it back at the thread's next event. This decides only who owns a file. It does not
+protect root from links that the user makes while the command runs.
 
-Other processes are not covered. Nor are C libraries other than SQLite, whose callers use `creating_files`.
-On other systems than Linux, this module has no effect.
+Other processes are not covered. Nor are C libraries other than SQLite, whose callers use `creating_files`. On
+systems other than Linux, this module has no effect.
 """
 
 # ruff: noqa: PTH116 - this runs for every new file, and paths as objects would double the time
@@ -35,7 +35,10 @@ _CAP_DAC_OVERRIDE: Final = 1 << 1
 _CAP_DAC_READ_SEARCH: Final = 1 << 2
 _OWNER_CAN_CREATE: Final = 0o300
 _EVENTS: Final = ("open", "os.", "shutil.", "sqlite3.", "subprocess.", "socket.", "_thread.")
-"""The beginnings of the audit events that access files, or that start something which inherits the thread's user."""
+"""The name prefixes of the audit events that the hook handles.
+
+These events either access files, or start something that inherits the thread's file system user.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -56,7 +59,10 @@ _thread: Final = _Thread()
 
 @contextmanager
 def creating_for(uid: int, gid: int, folders: Iterable[Path]) -> Iterator[None]:
-    """Until the block ends, give a user what any thread of root creates in that user's part of `folders`."""
+    """Make `uid` and `gid` the owner of the files that root creates during the `with` block.
+
+    This applies to all threads, but only in the folders at or below `folders` that the user owns.
+    """
     if IS_LINUX:
         _add_hook()
     _owners.append(_Owner(uid=uid, gid=gid, prefixes=tuple(f"{path.resolve()}/" for path in folders)))
@@ -91,7 +97,10 @@ def creating_files(folder: Path, *names: str) -> Iterator[None]:
 
 
 def _switch_for(folder: Path | str, *names: str) -> None:
-    """Switch this thread to the user as whom it must open or create the entries `names` of `folder`."""
+    """Set this thread's file system user for opening or creating the entries `names` in `folder`.
+
+    The thread stays root if one of the entries exists and only root can write to it.
+    """
     _switch_back()
     if (owner := _owner_in(folder)) is None:
         return

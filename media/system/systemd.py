@@ -58,7 +58,11 @@ def unit_of_credential(file: Path) -> str | None:
 
 
 def _is_journal() -> bool:
-    """Return whether standard error leads to the journal. A process inherits the variable even if it is redirected."""
+    """Return whether standard error is connected to the systemd journal.
+
+    It is not enough that JOURNAL_STREAM is set, because a process inherits that variable even if its standard
+    error is redirected.
+    """
     if stream := os.environ.get("JOURNAL_STREAM"):
         with suppress(AttributeError, OSError, ValueError):  # it is closed, or a buffer
             found = os.fstat(sys.stderr.fileno())

@@ -1,4 +1,7 @@
-"""What errors and commands know about the test network and the single server, for a newcomer who has no genesis file, key or node yet."""
+"""Holds what errors and commands need to point a newcomer to the test network or the single server.
+
+Such a user has no genesis file, key or node yet.
+"""
 
 from typing import Final
 

@@ -41,9 +41,10 @@ def examine_plain(files: Sequence[tuple[str, bytes]]) -> Iterator[tuple[int, Aud
 
 
 def hash_group(files: Sequence[tuple[str, bytes]]) -> dict[int, dict[str, Any]]:
-    """Return the fields of each file's `AuditedImage` without its pixels, which pickle faster than the object.
+    """Return the fields of each file's `AuditedImage`, except its pixels, keyed by the file's position.
 
-    The keys are the files' positions. Large images and invalid files are left out.
+    The fields are returned as a dict, which pickles faster than the object. Large images and invalid files
+    are left out.
     """
     found = {position: _hashes_of(image) for position, image in examine_plain(files)}
     for position, (name, data) in enumerate(files):

@@ -22,7 +22,10 @@ ResultT = TypeVar("ResultT")
 
 WORKERS: Final = min(8, usable_cores())
 OWN_SECONDS: Final = 1.5
-"""The processor time after which workers take over. Starting one takes about a third of that."""
+"""The CPU time that calls may use in this process before workers take over.
+
+Starting a worker takes about a third of this time.
+"""
 SINGLE_THREADED: Final = {"OPENBLAS_NUM_THREADS": "1"}
 """The environment of a worker that has one core. NumPy's idle threads would spin on the others."""
 

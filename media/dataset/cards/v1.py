@@ -16,7 +16,7 @@ _SKIN: Final = (
 
 
 class Wording1(Wording2):
-    """Version 1 has less than version 2, and another sentence on skin tone."""
+    """The wording of version 1, which omits parts of version 2 and describes skin tone differently."""
 
     NO_LICENSE = None
     REGENERATE = ""

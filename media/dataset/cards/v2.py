@@ -133,11 +133,14 @@ class Wording2:
     """The sentences of version 2, and their order."""
 
     unicode: int = NEWEST
-    """The version of Unicode in the Python that wrote the texts. Release 0.8.0 left out what that did not know."""
+    """The Unicode version of the Python that wrote the texts.
+
+    Release 0.8.0 left out the characters that this version did not know.
+    """
 
     DEPENDS_ON_PYTHON: ClassVar[bool] = True
     INHERITS_CREDIT: ClassVar[bool] = False
-    """Whether a model that was trained from `portraits` has terms because of that."""
+    """Whether a model trained from `portraits` inherits the duty to give credit."""
     VARIETIES: ClassVar[Mapping[str, str]] = VARIETIES
     INSTALL_STEPS: ClassVar[str] = INSTALL_STEPS
     NO_LICENSE: ClassVar[str | None] = NO_LICENSE
@@ -145,7 +148,10 @@ class Wording2:
     HAS_PUBLICATION: ClassVar[bool] = True
     """Whether the Croissant file names the registration."""
     KNOWS_VERSIONS: ClassVar[bool] = False
-    """Whether the Croissant file has a citation and a version, and a version goes by its own id."""
+    """Whether this wording supports versions of a data set.
+
+    If so, the Croissant file has a citation and a version number, and a version is identified by its own id.
+    """
 
     def facts(self, card: CardContents) -> ModelFacts | None:
         """Return what the card says about the generator, if it is a built-in one that made the images."""
@@ -156,7 +162,7 @@ class Wording2:
         return CELEBA if card.model.artifact.hex() in CELEBA_GENERATORS else None
 
     def summary(self, images: int, kinds: Iterable[str]) -> str:
-        """Say what a fetched folder has. `kinds` are what its parts are registered as."""
+        """Return the one-line summary of a fetched folder. `kinds` has the registered claim of each part."""
         return f"{images:,} images, registered as {' or '.join(dict.fromkeys(kinds))}"
 
     def heading(self, summary: str, title: str, author: str | None) -> str:
