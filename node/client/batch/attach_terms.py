@@ -18,11 +18,11 @@ if TYPE_CHECKING:
 
 
 def with_terms(folder: BatchFolder, terms: str | None) -> BatchFolder:
-    """Return the batch with these terms, after any that its model has. With None, return it unchanged.
+    """Return the batch with `terms` appended to its model's terms of use, or unchanged if `terms` is None.
 
     Raises:
         UsageError: the terms are empty, too long or not one line.
-        BatchRejected: the batch was produced, and so has its terms in its card too.
+        BatchRejected: the batch is from `facechain produce`, which has also written its terms into its card.
     """
     if terms is None:
         return folder

@@ -35,7 +35,10 @@ def with_title(folder: BatchFolder, title: str | None) -> BatchFolder:
 
 
 def with_details(folder: BatchFolder, added: Mapping[str, str], *, option: str) -> BatchFolder:
-    """Add details to the batch's clustering stage, which belongs to it alone. `option` names them in an error."""
+    """Return the batch with details added to its clustering stage, which no other batch shares.
+
+    `option` is the command-line option that an error message names.
+    """
     stages = {stage.label: stage for stage in folder.stages}
     own = _empty_stage(folder) if folder.clustering is None else stages.get(folder.clustering)
     if own is not None:

@@ -133,9 +133,12 @@ class BatchFolder:
     file_list: bytes | None = None
     """The paths, sizes and hashes of all files, if the folder is published as it is."""
     image_groups: tuple[ImageGroup, ...] = ()
-    """The images by their paths. Empty unless they are from an ordinary folder, and are claimed to be AI-generated."""
+    """The images, grouped by the patterns of their paths.
+
+    Empty unless they are from an ordinary folder, and are claimed to be AI-generated.
+    """
     likely_mistakes: tuple[str, ...] = ()
-    """Warnings about what the author has probably not meant, for the plan and the receipt."""
+    """Warnings about likely mistakes of the author, which the plan and the receipt show."""
 
     @property
     def omitted(self) -> tuple[str, ...]:
@@ -235,7 +238,7 @@ def read_plain_images(
     skip_damaged: bool = False,
     beside: frozenset[str] = frozenset(),
 ) -> BatchFolder:
-    """Read an ordinary folder as a batch, apart from the files `beside` it. Raises BatchRejected."""
+    """Read an ordinary folder as a batch, ignoring the files named in `beside`. Raises BatchRejected."""
     _check_none_produced(source)
     found = read_images_of(path, source, beside | _sidecars(source), on_progress, skip_damaged=skip_damaged)
     found, replacement = select_anonymized(path, source, found) or (found, None)

@@ -61,7 +61,7 @@ class HashedCopy:
         self._damaged: dict[str, bool] = {}
 
     def add_tree(self, tree: FolderSource | ZipSource, on_progress: Callable[[int, int], None]) -> None:
-        """Hash the files of a folder or archive, in which inner archives stay files."""
+        """Hash the files of a folder or archive. Nested archives are hashed as files, and not opened."""
         self._tree = tree
         for done, name in enumerate(sorted(tree.names), 1):
             try:
@@ -123,7 +123,11 @@ class HashedCopy:
                     yield found
 
     def recorded_text(self, recorded: RecordedFile, name: str) -> bytes | None:
-        """Return the bytes of a recorded text file. One that is called `name` may have got the line ends of Windows."""
+        """Return the original bytes of a text file that the batch records, or None if the copy lacks it.
+
+        If no file has the recorded hash, files called `name` are tried, because their line endings may have
+        been converted to those of Windows.
+        """
         hashes = [file.digest for file in self._named(name)]
         for digest in [recorded.digest] if recorded.digest in self._places else hashes:
             with suppress(FileRejected), self.open(digest) as stream:
@@ -141,10 +145,13 @@ class HashedCopy:
         attach: Sequence[str] = (),
         register: Sequence[str] = (),
     ) -> bytes | None:
-        """Write the file list that `submit --publish-folder` made of this folder. Return None if it has changed since.
+        """Rebuild the file list that `submit --publish-folder` made of this folder.
 
-        `registered` has the file hash of each record. The options of the submission are not known, so each form
-        that they could have given the list is compared with the `recorded` one. The patterns are the author's, if known.
+        Return None if the folder has changed since then. The options of the submission are unknown, so every
+        list that they could have produced is compared with the `recorded` hash.
+
+        `registered` has the file hash of each record. `attach` and `register` are the author's patterns, if
+        known.
         """
         counts = Counter(registered)
         if self._tree is None:
@@ -169,7 +176,7 @@ class HashedCopy:
 
     @property
     def _prefixes(self) -> list[str]:
-        """The starts of paths that may not belong to the set: none, or the one folder that an archive has at its top."""
+        """The path prefixes to try removing: the empty one, and the only top-level folder if there is one."""
         tops = {"".join(path.partition("/")[:2]) for path in self._files}
         return ["", *(top for top in tops if len(tops) == 1 and top.endswith("/"))]
 
@@ -186,7 +193,7 @@ class HashedCopy:
 
 
 def _first_of_each(files: Sequence[ListedFile], counts: Counter[bytes]) -> set[str]:
-    """Return the paths of the first files with each hash, as many as `counts` says."""
+    """Return the paths of the first `counts[digest]` files with each hash."""
     left, paths = counts.copy(), set[str]()
     for file in files:
         if left[file.digest]:

@@ -36,7 +36,10 @@ bytes and the media type. A width of 0 tells the parent process to examine the i
 REFUSED: Final = bytes(FACTS.size)
 
 _WITH_FILES: Final = b"\0"
-"""Begins a request that has the files themselves, each after its size. No path begins with this byte."""
+"""The first byte of a request that carries file contents instead of paths.
+
+Each file is preceded by its size. No path begins with this byte.
+"""
 _SIZE: Final = struct.Struct(">I")
 _SENT_BYTES_MAX: Final = 2**17
 """A larger file is not sent to a worker, which keeps a request small."""

@@ -124,7 +124,10 @@ def _without_packed_copies(source: Source, images: list[ImageFacts]) -> list[Ima
 
 
 def _patterns_for(invalid: Sequence[str], names: Sequence[str]) -> list[str]:
-    """Return a few patterns that match exactly the `invalid` images among `names`, or none if there are no such."""
+    """Return a few patterns that match exactly the `invalid` images among `names`.
+
+    Return an empty list if no such patterns are found.
+    """
     patterns = [group.pattern for group in group_images(invalid)]
     if len(patterns) > REASONS_MAX:
         return []

@@ -47,7 +47,10 @@ PROCESSES: Final = min(7, usable_cores() - 1)
 PROCESSES_FROM: Final = 4_096
 """Minimum number of small images for which worker processes are worth starting."""
 WEIGHT_BYTES: Final = 2**13
-"""Larger files take longer, so this many bytes count as one more image towards `PROCESSES_FROM`."""
+"""A file counts as one extra image towards `PROCESSES_FROM` for each multiple of this size.
+
+Larger files take longer to process.
+"""
 
 Progress = Callable[[int, int], None]
 """A progress callback, called with the number of images done and the total."""

@@ -36,7 +36,7 @@ from .sharded_folder import ShardedFolder, find_shards, open_shards
 
 @contextmanager
 def open_tree(path: Path) -> Iterator[FolderSource | ZipSource]:
-    """Open a folder or a zip archive, in which inner archives stay files. Raises BatchRejected."""
+    """Open a folder or a zip archive. Nested archives are treated as plain files. Raises BatchRejected."""
     if not is_folder_or_archive(path):
         raise BatchRejected(f"{path} is not a folder or a zip archive, so it cannot be published as one")
     if path.is_dir():
@@ -57,8 +57,9 @@ def read_published_folder(
 ) -> BatchFolder:
     """Read and check a folder, and return its batch with the file list.
 
-    Images that match `attach` are attachments. If there are patterns to `register`, so are those that match none.
-    Without `upload`, the folder may have shards, and the images inside them are registered like its other images.
+    Images that match `attach` become attachments. If `register` has patterns, images that match none of them
+    become attachments too. If `upload` is False, the folder may have shards, and the images inside them are
+    registered like its other images.
 
     Raises:
         BatchRejected: the batch is invalid, or a path or an attachment must not be published.
@@ -132,7 +133,7 @@ def _check_shards(path: Path, sharded: ShardedFolder) -> None:
 
 @contextmanager
 def _advising_on_shards(tree: FolderSource | ZipSource, names: Sequence[str]) -> Iterator[None]:
-    """Add to a refusal of attachments how shards are published, if any of these files seems to be one."""
+    """Add advice on publishing shards to a BatchRejected from the block, if any of `names` looks like one."""
     try:
         yield
     except BatchRejected as error:
@@ -179,7 +180,7 @@ def _check_paths(path: Path, names: Sequence[str]) -> None:
 def attached_names(
     path: Path, source: Source, names: Sequence[str], *, attach: Sequence[str], register: Sequence[str]
 ) -> set[str]:
-    """Return the files that the author's patterns keep from being registered."""
+    """Return the files that the patterns `attach` and `register` exclude from registration."""
     attached = matching_names(path, names, attach)
     if not register:
         return attached
@@ -190,7 +191,7 @@ def attached_names(
 def matching_names(
     path: Path, names: Sequence[str], patterns: Sequence[str], *, option: str = "--attach"
 ) -> set[str]:
-    """Return the files that a pattern names, by themselves or through a folder above them, at any depth."""
+    """Return the files that match any pattern, or are inside a folder that does, at any depth."""
     found: set[str] = set()
     for pattern in patterns:
         if not (matches := paths_matching(names, pattern)):

@@ -28,16 +28,19 @@ from facechain.media.system.resources import usable_cores
 from .batch_rejection import BatchRejected
 
 _OWN_NAMES: Final = frozenset({NUMBERING_FILE, RECORD_FILE})
-"""The files in which facechain describes the images beside them. They count inside an archive too."""
+"""The names of facechain's own metadata files, which describe the images beside them.
+
+They are also recognised inside an archive.
+"""
 _COPIES_MAX: Final = min(8, usable_cores() + 1) + 1
-"""One for each thread that decodes images, and one to spare."""
+"""The most table copies kept at once: one for each thread that decodes images, and a spare one."""
 _COPY_MEMORY_BYTES: Final = 2**20
 
 
 def find_shards(tree: FolderSource | ZipSource, names: Sequence[str]) -> dict[str, ShardForm]:
-    """Return those of these files that have the form of a shard, and could not be attachments.
+    """Return the files among `names` that look like shards and cannot be published as attachments.
 
-    If there are any, all RecordIO and LMDB files are among them.
+    If at least one is found, all RecordIO and LMDB files are returned as shards too.
     """
     found, opaque = dict[str, ShardForm](), dict[str, ShardForm]()
     for name in names:
@@ -120,7 +123,7 @@ class ShardedFolder:
                 self.own_files.append(f"{shard}/{name}")
 
     def _check_other(self, name: str, file: IO[bytes]) -> None:
-        """Hold a shard's file that is no image to the rules for attachments."""
+        """Check a non-image file inside a shard against the rules for attachments. Raises BatchRejected."""
         if (reason := why_not_attached(name, file)) is not None:
             raise BatchRejected(
                 f"nothing is published, because of {self.describe(name)} ({reason})",
@@ -149,7 +152,10 @@ class ShardedFolder:
                 ) from error
 
     def _copy_of(self, shard: str) -> _TableCopy:
-        """Each thread reads one table at a time and in order, so a few copies are enough."""
+        """Return a temporary copy of a table, and close the least recently used copy if there are too many.
+
+        Each thread reads one table at a time and in order, so a few copies are enough.
+        """
         copy = self._copies.pop(shard, None)
         self._copies[shard] = copy or _TableCopy(self.describe(shard), partial(self._tree.open, shard))
         if len(self._copies) > _COPIES_MAX:
