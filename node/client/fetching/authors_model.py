@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 async def with_model(
     nodes: FetchNodes, fetched: FetchedBatch, written: WrittenFiles, on_progress: Progress
 ) -> FetchedBatch:
-    """Add a batch's generator to its fetched folder, and return the result with what became of that."""
+    """Download a batch's generator into its fetched folder, and return `fetched` with the outcome added."""
     batch = nodes.batch
     if (model := PublishedModel.of(batch.provenance)) is None:
         named = batch.provenance.model

@@ -79,7 +79,10 @@ def claim_folder(folder: Path, registration: FolderRegistration) -> None:
 
 
 def create_folder(folder: Path, registration: FolderRegistration, name: str) -> None:
-    """Create a missing folder together with its registration file. Without that, the next run would choose another."""
+    """Create a missing folder atomically, together with its registration file.
+
+    If the folder were left without that file, the next run would choose a different folder.
+    """
     if not os.path.lexists(folder):
         with suppress(OSError):  # another fetch may have been faster, and any other error recurs below
             make_folders(folder.parent)

@@ -214,7 +214,10 @@ def _choose(tree: AuthorsFolder | NoList, patterns: Sequence[str]) -> None:
 
 
 def _remember(trust: NodeAndNetwork, source: BatchSource) -> list[str]:
-    """Store a batch's source, or return a warning. A link without mirrors leaves the known ones in place."""
+    """Store a batch's source for later audits, and return a warning if that fails.
+
+    If the source names no mirrors, the mirrors that were stored earlier are kept.
+    """
     if not source.mirrors and (known := trust.fetched.find(source.batch, source.network)) is not None:
         source = replace(source, mirrors=known.mirrors)
     try:
@@ -479,7 +482,7 @@ def _check_available(batch: RegisteredBatch, *, advice: str | None) -> None:
 
 
 async def _remove_gone(nodes: FetchNodes | None, gone: Mapping[str, BatchMember], files: ImageFiles) -> None:
-    """Delete the files of withdrawn and erased images, as far as a node proves that they are."""
+    """Delete the files of withdrawn and erased images, but only where a node proves that status."""
     for stem in sorted(gone.keys() & files.earlier.keys()):
         if nodes is not None and await nodes.confirm_gone(gone[stem]):
             await in_thread(files.remove, gone[stem])

@@ -1,8 +1,9 @@
-"""Lets one fetch take its files from several nodes, without losing a withdrawal that any of them has shown.
+"""Lets one fetch download from several nodes, while honouring the withdrawals that any of them reports.
 
-Every file is checked against the chain, so it may come from any node. What was withdrawn is another matter, because a
-mirror can lag behind. The fetch therefore leaves out what any node that it has met, or the folder's earlier proof,
-shows to be withdrawn or erased. It deletes a file only if the current node proves that.
+Every file is checked against the chain, so it may come from any node. A mirror can lag behind, however, and
+miss withdrawals. The fetch therefore leaves out an image if any contacted node, or the folder's earlier
+proof, shows it as withdrawn or erased. An existing file is deleted only if the current node proves the
+withdrawal or erasure.
 """
 
 from __future__ import annotations
@@ -58,7 +59,7 @@ class FetchNodes:
     _prover: NodeAndNetwork
     """The node that is asked for proofs."""
     _proven: RegisteredBatch
-    """The registration as that node shows it."""
+    """The registration as `_prover` reports it."""
 
     def __init__(
         self, nodes: BatchNodes, read: Callable[[NodeAndNetwork], Awaitable[RegisteredBatch]]
@@ -71,7 +72,10 @@ class FetchNodes:
         self._is_exhausted = False
         self._cut_off: str | None = None
         self.stopped: set[bytes] = set()
-        """The hashes of files that a node withholds because of another batch. No further node is asked for them."""
+        """The hashes of files that a node withholds because they were withdrawn or erased in another batch.
+
+        No other node is asked for them.
+        """
 
     @property
     def client(self) -> NodeApi:
@@ -108,9 +112,10 @@ class FetchNodes:
         self.batch = with_removals_of(self._proven, self._shown)
 
     async def add_earlier_proof(self, folder: Path) -> None:
-        """If the node may lag, keep out what an earlier fetch into `folder` found to be withdrawn or erased.
+        """Add the withdrawals and erasures from the proof that an earlier fetch left in `folder`.
 
-        Otherwise the node decides alone, because a withdrawal can be undone.
+        This is done only if the node may be lagging. Otherwise the node's answer alone counts, because a
+        withdrawal can be undone.
         """
         if self._cut_off is None and self._nodes.is_first(self._prover):
             return
@@ -118,7 +123,10 @@ class FetchNodes:
             self._add(shown)
 
     async def gather(self, get: Callable[[NodeApi], Awaitable[Collection[bytes]]]) -> None:
-        """Call `get` with one node after another, until the hashes that it returns as still lacking are none."""
+        """Call `get` with one node after another, until no file is missing.
+
+        `get` returns the hashes of the files that are still missing.
+        """
         has_finished = False
         async for there in self._nodes.each():
             try:
@@ -142,7 +150,10 @@ class FetchNodes:
     async def download(
         self, digest: bytes, get: Callable[[NodeApi], Awaitable[bytes]]
     ) -> bytes | ClientError:
-        """Return one file from the first node that has it, or else the last refusal. One that `is_gone` ends the search."""
+        """Download one file from the first node that has it. If no node has it, return the last error.
+
+        No further node is asked after an error which says that the file was withdrawn or erased.
+        """
         answers: list[bytes | ClientError] = []
 
         async def ask(client: NodeApi) -> list[bytes]:
@@ -157,7 +168,10 @@ class FetchNodes:
         return answers[-1]
 
     async def _is_usable(self, there: NodeAndNetwork) -> bool:
-        """Return whether a node has the batch on its chain. Raise `_NewWithdrawals` if it knows more than the others."""
+        """Return whether a node has the batch on its chain.
+
+        Raise `_NewWithdrawals` if the node shows withdrawals or erasures that are not known yet.
+        """
         if there.node.api in self._asked:
             return True
         try:
@@ -177,9 +191,10 @@ class FetchNodes:
         self._nodes.contact_no_more()
 
     async def confirm_gone(self, image: BatchMember) -> bool:
-        """Demand the proof of a withdrawal or erasure, so that a node's word alone deletes no file.
+        """Return whether the current node proves that an image was withdrawn or erased.
 
-        Return False if the current node does not know of it. Raise CheckFailedError if it claims it without a proof.
+        A file is never deleted on an unproven claim. Return False if the node knows of no withdrawal or
+        erasure. Raise CheckFailedError if the node claims one without a proof.
         """
         own = next(part for part in self._proven.parts if part.id == image.part.id)
         if own.claim.result is Result.WITHDRAWN:
@@ -198,7 +213,7 @@ class FetchNodes:
         return True
 
     def warnings(self) -> list[str]:
-        """Say why further nodes were asked, and what the answer may not know of."""
+        """Return warnings that say why other nodes were asked, and whether the result may be out of date."""
         found = [*self._nodes.passed_over(), *(f"the node at {node} lacks files" for node in self._lacking)]
         if removed_in(self.batch) - removed_in(self._proven):
             found.append(

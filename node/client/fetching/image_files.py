@@ -1,7 +1,7 @@
-"""Fills the `images/` of a fetched folder, and lets in only files that match their records.
+"""Writes the `images/` of a fetched folder, accepting only files that match their records.
 
-The files are the only state of a fetch. Each is written atomically and checked again by the next run, so a stop at
-any moment loses nothing. They are synced as a group, before the table lists them.
+The files are the only state of a fetch. Each is written atomically and checked again by the next run, so an
+interruption at any moment loses nothing. They are synced to disk together, before the table lists them.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ class ImageFiles:
         self._on_count = on_count
         self._lock = threading.Lock()
         self._saving = threading.Lock()
-        """Threads that write small files at the same time only contend for the GIL."""
+        """Serialises writes, because threads that write small files at once only contend for the GIL."""
         self._calls = WorkerCalls()
         self.earlier = self._find_earlier()
         """The files that were there before this run. Like the other mappings, it goes by the name without suffix."""
@@ -93,7 +93,7 @@ class ImageFiles:
         return found
 
     def name_of(self, stem: str) -> str:
-        """Return what a result calls an image."""
+        """Return the name under which an image appears in the result of the fetch."""
         return stem
 
     def obtainable(self, images: Sequence[BatchMember]) -> Sequence[BatchMember]:
@@ -167,7 +167,10 @@ class ImageFiles:
                 self.deleted.append(name)
 
     def sync(self) -> None:
-        """Sync the images and the deletions. Kept files count too, because a stopped run has not synced them."""
+        """Sync the saved images and the deletions to disk.
+
+        Files kept from an earlier run are included, because an interrupted run has not synced them.
+        """
         sync_files(f"{self._folder}/{name}" for name in (*self.saved.values(), *self.deleted))
 
     def _match_file(self, image: BatchMember, name: str) -> Match | None:

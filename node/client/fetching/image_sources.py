@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from .image_files import ImageFiles
 
 IMAGES_PER_STEP: Final = 64
-"""The images of one call in a thread. A stop waits for the steps that have begun."""
+"""The number of images handled in one call in a worker thread. Cancellation waits for running calls."""
 FIRST_REQUEST_IMAGES: Final = 12
 REQUEST_IMAGES_MAX: Final = 256
 GENERATED_PER_STEP: Final = 16

@@ -1,4 +1,4 @@
-"""Gets the images and the attachments of a file list to their paths, and lets in only files with the listed hashes."""
+"""Downloads the images and attachments of a file list to their paths, and verifies each file's hash."""
 
 from __future__ import annotations
 
@@ -29,7 +29,10 @@ if TYPE_CHECKING:
 
 
 class ListedImageFiles(ImageFiles):
-    """The images of a batch under their author's paths. Only the registered bytes count, and not the same pixels."""
+    """The images of a batch, stored under their author's paths.
+
+    A file is accepted only if it has the registered bytes. Having the same pixels is not enough.
+    """
 
     def __init__(
         self,
@@ -39,13 +42,17 @@ class ListedImageFiles(ImageFiles):
         paths: Mapping[str, str],
         shards: Mapping[str, bool],
     ) -> None:
-        """`paths` has each image's path, by its name without suffix. `shards` says of each whether it is here, intact."""
+        """Find the images that are already in the folder.
+
+        `paths` maps each image's stem to its path. `shards` maps each shard's path to whether the folder has
+        an intact copy of it.
+        """
         self._tree, self._paths = tree, paths
         held_by = ((stem, shard_holding(path, shards)) for stem, path in paths.items() if shards)
         self._packed = {stem: shards[shard] for stem, shard in held_by if shard is not None}
         """For each image that is in a shard, whether that shard is here."""
         self.not_written: list[str] = []
-        """The files in the places of withdrawn or erased images that are the user's."""
+        """The paths of withdrawn or erased images that were kept, because the files are the user's."""
         self._shards = shards
         self.shards_with_gone: set[str] = set()
         """The shards in the folder that have withdrawn or erased images."""
@@ -65,7 +72,10 @@ class ListedImageFiles(ImageFiles):
         return self._paths[stem]
 
     def keep(self, images: Sequence[BatchMember]) -> None:
-        """Accept the files that are there already, and note those that differ and are the user's."""
+        """Accept the existing files that match their records.
+
+        A file that differs and that `fetch` may not repair is recorded as failed.
+        """
         for image in images:
             if self._packed.get(image.stem):  # `verify` looks inside the shard
                 self._count(image, self._paths[image.stem], Origin.KEPT, Match.BOTH)

@@ -1,8 +1,11 @@
-"""Writes the files of a stranger's list into a folder that may hold a user's only copies.
+"""Writes the files of an untrusted file list into a folder without endangering the user's own files.
 
-Nothing is written through a link, and a new file never takes a name that is in use, however the file system compares
-names. Only a file that `fetch` wrote here, and that is unchanged since, is ever repaired or deleted. The module
-`written_files` knows those. Release 0.9.0 marked them by their time of modification instead, which is still recognised.
+The folder may hold the user's only copies. Nothing is written through a symbolic link. A new file never takes
+a name that is in use, however the file system compares names.
+
+A file is repaired or deleted only if `fetch` wrote it here and it is unchanged since. The module
+`written_files` records those files. Release 0.9.0 marked them with a special modification time instead, which
+is still recognised.
 """
 
 # ruff: noqa: PTH102, PTH106, PTH108, PTH112, PTH123, PTH208 - paths as objects would double the time for small files
@@ -57,7 +60,7 @@ class TreeWriter:
         self._block_time_s, self._files = time_ms // 1_000, files
         self._written = written or WrittenFiles()
         self._folders = {"": self._root}
-        """Where the folders are that are known to be real ones inside the root."""
+        """The location on disk of each folder that was verified to be a real folder inside the root."""
 
     def begin(self) -> None:
         """Read which files are from earlier runs, and record which may be written now. The root must exist."""
@@ -70,7 +73,11 @@ class TreeWriter:
 
     @cached_property
     def _mark_of_release_0_9_ns(self) -> int:
-        """A zip has only even seconds, and a copy of the folder has another inode, so their files lack this time."""
+        """The modification time with which release 0.9.0 marked the files that `fetch` wrote.
+
+        The time is an odd second that depends on the root's inode. Unzipped files lack it because zip stores
+        only even seconds, and copied files because a copy of the folder has another inode.
+        """
         return ((self._block_time_s - 1 - Path(self._root).stat().st_ino * 2 % _DAY_SECONDS) | 1) * 10**9
 
     @cached_property
@@ -78,7 +85,11 @@ class TreeWriter:
         return frozenset(clashing(file.path for file in self._files))
 
     def may_repair(self, path: str) -> bool:
-        """Return whether a file may be completed if it is short. Where names clash, it may be another one of the list."""
+        """Return whether `fetch` may complete this file if it is truncated.
+
+        It may not if the path differs from another listed path only in case or in the encoding of accents.
+        The file on disk could then belong to that other path.
+        """
         state = self._state(path)
         if state is None or not stat.S_ISREG(state.st_mode):
             return False
@@ -114,7 +125,10 @@ class TreeWriter:
         return self._on_disk(path).removeprefix(f"{self._root}/")
 
     def _is_too_long(self, path: str) -> bool:
-        """A file is first written under a temporary name in its folder, which must fit too."""
+        """Return whether a path is too long for this system.
+
+        A file is first written under a temporary name in its folder, so that name must fit too.
+        """
         spare = max(_TEMPORARY_NAME_CHARACTERS - len(path.rpartition("/")[2]), 0)
         return is_too_long(f"{self._root}/{path}{'_' * spare}")
 
@@ -161,7 +175,7 @@ class TreeWriter:
         return (state := self._state(path)) is not None and stat.S_ISREG(state.st_mode)
 
     def read(self, path: str, max_bytes: int) -> bytes:
-        """Return a regular file, cut soon after `max_bytes`. Anything else gives no bytes."""
+        """Read a regular file, stopping soon after `max_bytes`. Return empty bytes for any other path."""
         return read_file(self._on_disk(path), max_bytes) if self._is_file(path) else b""
 
     def has(self, path: str, digest: bytes) -> bool:
@@ -172,7 +186,10 @@ class TreeWriter:
             return RecordedFile.of_pieces(pieces_of(file)).digest == digest
 
     def write(self, path: str, data: bytes) -> bool:
-        """Create a file without syncing it, or complete one that a power cut left short. False if anything is in the way."""
+        """Create a file without syncing it, or complete a file that a power cut has truncated.
+
+        Return False if something else is in the way, such as a different file or a link.
+        """
         if (place := self._place(path, create=True)) is None:
             return False
 

@@ -1,10 +1,11 @@
-"""Records in the data directory which files `fetch` wrote into a folder, since it may repair or delete only those.
+"""Records in the data directory which files `fetch` wrote, since it may repair or delete only those.
 
-A file is known by its path and its time of modification, and by its inode or, where a mount renumbers those, its time
-of change. So a file that the user has changed, or has put there, is not known. Neither is a copy of the folder.
+A file is recognised by its path, its modification time and its inode. On mounts that renumber inodes, its
+change time (ctime) is used instead of the inode. A file that the user has changed or added is therefore not
+recognised, and neither are the files in a copy of the folder.
 
-The paths that a fetch is about to write are synced first. A power cut can lose the lines that follow, and leave those
-files short. The next fetch may then complete them, but never deletes them.
+Before a fetch writes files, it syncs their paths to the record. A power cut can lose the record's later
+lines, and truncate those files. The next fetch may then complete the files, but never deletes them.
 
 Source: ``docs/formats.md``, section "Written files".
 """
@@ -51,7 +52,7 @@ class WrittenFiles:
     def open(
         self, root: str, absent: Iterable[str], state_of: Callable[[str], os.stat_result | None]
     ) -> None:
-        """Read the record of the folder `root`, and save that the `absent` paths may be written next."""
+        """Load the record of the folder `root`, and add the `absent` paths to it as about to be written."""
         if self._records is None:
             return
         moved = None
@@ -121,7 +122,7 @@ class WrittenFiles:
         return bool(is_certain and state.st_mtime_ns == modified_ns)
 
     def may_be_written(self, path: str, state: os.stat_result) -> bool:
-        """Return whether a file is written by `fetch`, or may be what a power cut has left of such a file."""
+        """Return whether `fetch` wrote a file, or may have been writing it when the power failed."""
         if path not in self._stamps:
             return False
         modified_ns, inode, changed_ns, _ = _STAMP.unpack(self._stamps[path])
