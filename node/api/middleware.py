@@ -165,7 +165,10 @@ async def answer(request: web.Request, handler: Handler) -> web.StreamResponse:
 
 
 async def _send_watched(request: web.Request, response: web.StreamResponse, seconds: float) -> None:
-    """Send a response, and drop a client that reads it too slowly. Meanwhile it takes no place in a lane."""
+    """Send a response, and disconnect a client that reads it too slowly.
+
+    While it is being sent, the response occupies no request slot in a lane.
+    """
     if (transport := request.transport) is None:
         return
     try:

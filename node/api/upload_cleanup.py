@@ -80,9 +80,10 @@ async def sweep_part(
 async def sweep_labels(
     context: ApiContext, objects: ImageFileStore, first: int, suspects: dict[int, set[bytes]]
 ) -> int:
-    """Do for attached files what `sweep_part` does for images. `first` is the first byte of their batches' ids.
+    """Delete attached files whose batch is not on the chain, as `sweep_part` does for images.
 
-    It also applies erasures to a batch whose parts a restored node may have learned of only later.
+    Only batches whose id starts with the byte `first` are examined. Erasures are also applied again, because
+    a restored node may have learned of some parts of a batch only after the erasure.
     """
     before, attached = suspects.pop(first, set()), objects.files.attached
     if context.node.status().syncing:

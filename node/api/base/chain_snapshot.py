@@ -170,7 +170,7 @@ class ChainSnapshot:
         return RevocationReader(self.chain, self.state, self.text)
 
     def left_out(self) -> LeftOutReader:
-        """Return a new reader of the images that this node leaves out of a batch."""
+        """Return a new `LeftOutReader`, which finds the images that this node omits from a batch."""
         return LeftOutReader(
             self.chain,
             batches=self.batches,

@@ -1,8 +1,11 @@
-"""Shares the few places for large downloads among a node's visitors.
+"""Shares a limited number of slots ("places") for large downloads among a node's visitors.
 
-A zip cannot be resumed, so a running download gives way only when all places are taken and somebody asks for one. It
-must then be very slow, or belong to a visitor who has several and keeps the node waiting.
-If none gives way and all last long, one spare place goes to other visitors in turn. Use this on the event loop.
+A zip download cannot be resumed, so a running download is dropped only when all slots are taken and another
+request needs one. Even then, it is dropped only if it is very slow, or if its visitor has several slots and
+keeps the node waiting.
+
+If no download can be dropped and all have run for a long time, other visitors take turns in one spare slot.
+Use this module only on the event loop.
 """
 
 from __future__ import annotations
@@ -17,23 +20,33 @@ from typing import Final, Self
 from facechain.node.wire.address_groups import Reach, canonical_host, reach_of
 
 SLOW_BYTES_PER_SECOND: Final = 2**16
-"""A client that reads less on average gives way. Otherwise it could keep its place for days."""
+"""A download with a lower average rate can lose its slot. Otherwise it could keep the slot for days."""
 GRACE_SECONDS: Final = 60.0
-"""How far a client may fall behind that rate, and how long it may read nothing."""
+"""How far a client may fall behind `SLOW_BYTES_PER_SECOND`, and how long it may read nothing."""
 SEVERAL_PLACES_SECONDS: Final = 10.0
-"""A visitor with several places gives one up after keeping the node waiting for this long. Quick downloads finish."""
+"""A visitor with several slots can lose one after the node has waited this long for them in total.
+
+The delay lets quick downloads finish.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Visitor:
-    """An IPv4 address, or the network of an IPv6 address, since a host chooses the rest."""
+    """A visitor, identified by an IPv4 address or by the /64 network of an IPv6 address.
+
+    An IPv6 host can choose the rest of its address freely.
+    """
 
     address: str
     is_forwarded: bool
 
     @classmethod
     def of(cls, peer: str, forwarded_for: str) -> Self:
-        """Take the last address in `X-Forwarded-For` if the peer is near enough to be the operator's proxy."""
+        """Identify the visitor who sent a request.
+
+        A `peer` without a public address may be the operator's proxy. In that case, the last address in
+        `X-Forwarded-For` is used.
+        """
         named = None
         if reach_of(peer) is not Reach.PUBLIC:
             named = canonical_host(forwarded_for.rpartition(",")[2].strip()[:64])
@@ -50,7 +63,11 @@ class Download:
         """`drop` closes the client's connection."""
         self.visitor, self._drop = visitor, drop
         self.replaces: Download | None = None
-        """The download whose place this one has. It runs on until the first byte, as the request may still be refused."""
+        """The download whose slot this download takes over.
+
+        The old download continues until the new one sends its first byte, because the new request may still
+        be refused.
+        """
         self.is_dropped = False
         self._sent_bytes, self._earlier_seconds = 0, 0.0
         self._waiting_since: float | None = None
@@ -61,7 +78,7 @@ class Download:
 
     @contextmanager
     def writing(self, size_bytes: int) -> Iterator[None]:
-        """Count the duration of the block as time that the client takes."""
+        """Count the time spent in the `with` block as time spent waiting for the client."""
         if self.replaces is not None:
             self.replaces.drop()
             self.replaces = None
@@ -82,20 +99,20 @@ class Download:
 
 
 class DownloadPlaces:
-    """The running downloads of one kind, in the order in which their places were taken."""
+    """The running downloads of one kind, in the order in which their slots were taken."""
 
     def __init__(self) -> None:
         self._running: list[Download] = []
 
     def has_room(self, limit: int, visitor: Visitor | None = None) -> bool:
-        """Return whether a download can begin. None stands for a visitor who has none yet."""
+        """Return whether a download can begin. Without `visitor`, assume one who has no slot yet."""
         if len(self._holders()) < limit or self._giving_way(limit, visitor) is not None:
             return True
         return len(self._holders()) == limit and self._is_shut_out(visitor)
 
     @contextmanager
     def holding(self, limit: int, download: Download) -> Iterator[None]:
-        """Give a download a place for the duration of the block. Ask `has_room` first."""
+        """Give a download a slot for the duration of the `with` block. Call `has_room` first."""
         if len(self._holders()) >= limit:
             download.replaces = self._giving_way(limit, download.visitor)
         # It takes that one's position too, because the last holder has the spare place.
@@ -114,13 +131,17 @@ class DownloadPlaces:
         return [item for item in self._running if item not in replaced and not item.is_dropped]
 
     def _is_shut_out(self, visitor: Visitor | None) -> bool:
-        """Return whether all running downloads are long ones of other visitors."""
+        """Return whether every running download is a long one that belongs to another visitor."""
         return all(
             item.visitor != visitor and item.waited_seconds() > GRACE_SECONDS for item in self._holders()
         )
 
     def _giving_way(self, limit: int, visitor: Visitor | None) -> Download | None:
-        """Return the download that must give its place to `visitor`. Of several it is the last, mostly the newest."""
+        """Return the download to drop so that `visitor` gets a slot, or None.
+
+        If several of one visitor's downloads qualify, the last in the list is chosen. That is usually the
+        newest.
+        """
         by_visitor: dict[Visitor, list[Download]] = {}
         for item in reversed(self._holders()):
             by_visitor.setdefault(item.visitor, []).append(item)

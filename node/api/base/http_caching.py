@@ -65,7 +65,7 @@ def with_range(request: web.Request, response: web.StreamResponse) -> None:
 
 
 def named_by(digest: bytes) -> dict[str, str]:
-    """Return the headers for content that a known hash identifies, and that no cache may keep."""
+    """Return headers that use the content's hash as its ETag, and that forbid caching."""
     return {"ETag": f'"{digest.hex()}"', "Cache-Control": "no-store"}
 
 

@@ -46,7 +46,7 @@ from .limits import (
 PARALLEL_CHECK_BYTES: Final = 2**14
 """Files of at least this mean size are checked in several threads. For smaller ones, threads contend for the GIL."""
 FILES_PER_LOOK_UP: Final = 32
-"""Few enough that a response which ends early has wasted little."""
+"""Number of files per lookup on the chain. It is small, so that an aborted response wastes little work."""
 CHECK_SECONDS: Final = 2.0
 """How long the node checks stored files for damage before it tells a client which files it need not upload."""
 CHECK_BURST_BYTES: Final = 1 << 30
@@ -170,7 +170,7 @@ class ImageFileStore:
         return None if digest in self._hidden else self._read(digest, size)
 
     def get_each(self, digests: Sequence[bytes]) -> Iterator[bytes | None]:
-        """Yield what `get` returns for each hash, with one look at the chain for many files."""
+        """Yield the result of `get` for each hash, reading the chain once for each group of files."""
         for start in range(0, len(digests), FILES_PER_LOOK_UP):
             some = digests[start : start + FILES_PER_LOOK_UP]
             hidden = self._hidden.among(some)
@@ -363,7 +363,10 @@ class ImageFileStore:
         return offset + len(data)
 
     def _finish(self, digest: bytes, data: bytes) -> None:
-        """Store an assembled image. Its pieces stay until then, unless they are wrong or their space is needed."""
+        """Store an image that was assembled from pieces.
+
+        The pieces are deleted beforehand only if their hash is wrong or the image needs their space.
+        """
         space = self.space()
         if (
             sha256(data) != digest
@@ -379,7 +382,7 @@ class ImageFileStore:
     def keep_piece(
         self, batch: bytes, file: RecordedFile, offset: int, data: bytes, *, what: str = "an attachment"
     ) -> None:
-        """Store a piece of an attached file, if the rest of it fits too."""
+        """Store a piece of an attached file, provided that there is space for the rest of the file."""
         with self._reserved(file.size_bytes - self._check_offset(batch, file, offset), what):
             try:
                 self.files.attached.add_piece(batch, file, offset, data)

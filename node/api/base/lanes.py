@@ -27,7 +27,10 @@ class Lane(StrEnum):
     FACE_FILTERS = "face-filters"
     """The labels that a new filter of faces by address needs. They take seconds for a large batch."""
     LOSSES = "losses"
-    """Visitors' questions about what a withdrawal would take from other batches, which look up every image."""
+    """Visitors' queries for the images that other batches would lose through a withdrawal.
+
+    Each query looks up every image of a part.
+    """
     UPLOADED_PROOFS = "uploaded-proofs"
     """The checks of batches' proof files that visitors send, which may have thousands of parts."""
 

@@ -149,15 +149,24 @@ READ_BODY_SECONDS: Final = 30.0
 """How long the body of a request may stall. One that makes progress has no time limit; see `stall_limit`."""
 
 CROWDED_BODY_BYTES: Final = 256 << 20
-"""A lane is crowded while its requests' bodies have more than this, or more than half of its places are taken."""
+"""A lane counts as crowded while its request bodies total more than this many bytes.
+
+It also counts as crowded while more than half of its request slots are taken.
+"""
 CROWDED_RATE_FACTOR: Final = 16
-"""In a crowded lane, a body needs this many times the lowest rate, so that slow senders cannot keep places or memory."""
+"""In a crowded lane, the minimum transfer rate for request bodies is multiplied by this factor.
+
+This stops slow senders from tying up request slots and memory.
+"""
 
 UNFINISHED_STATEMENTS_MAX: Final = 16
-"""Most statements whose pieces are kept in memory. A further one replaces that which has waited longest."""
+"""Maximum number of partly uploaded statements in memory. A new one evicts the one idle for longest."""
 
 WATCHED_RESPONSE_BYTES: Final = 2**16
-"""A larger response is dropped if its reader stays below the lowest rate, because it takes the node's memory."""
+"""A response above this size is aborted if the client reads it below the minimum transfer rate.
+
+Such a response occupies the node's memory until it is sent.
+"""
 
 IDLE_SECONDS: Final = 20.0
 """Time allowed for a request line and its headers to arrive, on a new or a keep-alive connection."""

@@ -17,7 +17,7 @@ from .error_responses import ApiProblem, bad_request
 from .limits import RETRY_AFTER_SECONDS
 
 RATE_FACTOR: web.RequestKey[Callable[[], int]] = web.RequestKey("rate_factor")
-"""Says how many times the lowest rate a request's body needs now."""
+"""The key of a function that returns the current multiplier for the body's minimum transfer rate."""
 HASH_BYTES = 32
 UINT_MAX = 2**63 - 1
 PRIVACY_PARAMETERS = frozenset({"private", "unpublished", "encrypt", "publish"})

@@ -58,12 +58,12 @@ class AttachmentAccess:
         return recorded
 
     def lacking(self, what: str) -> ApiProblem:
-        """Return the error for a file that this node does not have, or does not show."""
+        """Return the 404 error for a file that this node does not have or does not serve."""
         text = f"this node lacks {what} of batch {self.batch.id.hex()}; ask a mirror, or the node to which it was submitted"
         return ApiProblem(404, "object-not-available", text)
 
     async def served(self, digests: Collection[bytes]) -> set[bytes]:
-        """Return those of the batch's files that may be sent, if they are here."""
+        """Return the hashes of the files that this node may serve. The files need not be stored."""
 
         def decide(snapshot: ChainSnapshot) -> set[bytes]:
             kinds = self._check_standing(snapshot, digests)
@@ -75,7 +75,11 @@ class AttachmentAccess:
         return await self.context.reader.view(decide)
 
     async def check_wanted(self, files: Sequence[RecordedFile]) -> None:
-        """Refuse files that neither the batch's stage nor its list has, and those of a batch that is gone."""
+        """Raise `ApiProblem` unless the batch may attach all of these files.
+
+        Each file must be recorded in the batch's stage or in its file list. The files of a withdrawn or
+        erased batch are refused.
+        """
         digests = [file.digest for file in files]
         await self.context.reader.view(lambda snapshot: self._check_standing(snapshot, digests))
         await self.context.reader.transfer(lambda: self._check_recorded(files))
@@ -106,7 +110,7 @@ class AttachmentAccess:
             raise ApiProblem(422, "object-mismatch", text, got=others[0].digest.hex())
 
     async def refused(self, images: Sequence[bytes]) -> set[bytes]:
-        """Return those of these file hashes that the batch must not attach if they are images."""
+        """Return the hashes that the batch must not attach, assuming that the files are images."""
         waiting = waiting_batches(self.context) if images else ()
 
         def decide(snapshot: ChainSnapshot) -> set[bytes]:
@@ -117,7 +121,10 @@ class AttachmentAccess:
         return await self.context.reader.view(decide)
 
     async def check_not_refused(self, digest: bytes, start: bytes) -> None:
-        """Do what `refused` does for one file, which begins with `start` or with a piece that is stored."""
+        """Raise `ApiProblem` 403 if the file is an image that the batch must not attach.
+
+        The file counts as an image if `start`, or the data already stored, begins like an image.
+        """
         stored = partial(self.objects.files.attached.is_image, self.batch.id, digest)
         is_image = format_of(start) is not None or await self.context.reader.transfer(stored)
         if is_image and await self.refused([digest]):
@@ -125,7 +132,10 @@ class AttachmentAccess:
             raise ApiProblem(403, "image-withheld", text)
 
     async def sources(self, digests: Collection[bytes], refused: Collection[bytes]) -> dict[bytes, bytes]:
-        """Return for each file another batch from which it may be taken: the author's own, or one that hands it out."""
+        """Map each file to another batch whose stored copy this batch may share.
+
+        The other batch must have the same author, or this node must already serve the file for it.
+        """
         return await self.context.reader.view(
             lambda snapshot: attachment_rule(snapshot, self.objects).sources(self.batch, digests, refused)
         )

@@ -1,6 +1,6 @@
-"""Accepts and serves the files that a published batch has attached: its labels, its file list, and the files on that.
+"""Accepts and serves a published batch's attached files: its labels, its file list and the listed files.
 
-Each is sent only as a download of no particular type, so that no browser runs or shows an author's file.
+Each file is sent as an `application/octet-stream` download, so that no browser runs or displays it.
 """
 
 from __future__ import annotations
@@ -105,9 +105,10 @@ async def post_download_attachments(request: web.Request) -> web.Response:
 
 
 async def post_missing_attachments(request: web.Request) -> web.Response:
-    """Handle `POST /v1/batches/{id}/attachments/missing`: say which files must be uploaded, and from which offset.
+    """Handle `POST /v1/batches/{id}/attachments/missing`: list the files that must still be uploaded.
 
-    The others are then intact and on disk. A file that another batch has here is shared with this one.
+    The response gives the offset at which each upload continues. All other requested files are intact and on
+    disk by then. If this node stores a file for another batch, the two batches share that copy.
     """
     files, access = _unpack(await _body(request)), await AttachmentAccess.of(request)
     await access.check_wanted(files)

@@ -1,8 +1,8 @@
-"""Decides what a batch's zip holds, and makes it with the writer that `fetch` uses.
+"""Decides what a batch's zip contains, and builds the zip with the same writer as `fetch`.
 
-Whether all images, the file list and the published labels can be had is decided before the first byte. If an
-image turns out to be missing later, or anything in the download is withdrawn, erased or hidden before its end, it fails.
-Nothing is written to disk.
+Before the first byte is sent, the node checks that all images, the file list and the published labels are
+available. The download fails if an image later turns out to be missing. It also fails if any of its content
+is withdrawn, erased or hidden before it ends. Nothing is written to disk.
 """
 
 from __future__ import annotations
@@ -237,7 +237,10 @@ async def batch_contents(context: ApiContext, batch_id: bytes, *, is_zip: bool =
 
 
 def serves_list(snapshot: ChainSnapshot, objects: ImageFileStore, parts: Sequence[bytes]) -> bool:
-    """Return whether a batch has a file list that this node hands out, if it has it. A zip needs such a list."""
+    """Return whether a batch records a file list that this node may serve.
+
+    This does not check that the list is stored. If the result is True, the batch's zip needs the list.
+    """
     batch = AttachingBatch.read(snapshot.chain, parts)
     if batch is None or len(parts) != batch.header.part_count:
         return False
@@ -276,7 +279,11 @@ def serves_labels(snapshot: ChainSnapshot, parts: Sequence[bytes], header: Batch
 def _read(
     snapshot: ChainSnapshot, context: ApiContext, batch_id: bytes
 ) -> tuple[BatchProof, set[bytes], bool]:
-    """Return a batch's proof, the further files that are left out, and whether its published labels may be served."""
+    """Read what a batch's download needs from the chain.
+
+    Return the batch's proof, the hashes of the files that are left out although the proof does not say so,
+    and whether the published labels may be served.
+    """
     chain, parts = snapshot.chain, linked_parts(snapshot, batch_id)
     for place in filter(None, map(chain.place_of, parts)):
         if (publication := snapshot.files.publication_at(chain, place)) is not Publication.PUBLISHED:
@@ -334,7 +341,10 @@ def _find_files(
 
 
 def _withheld(batch: RegisteredBatch, summary: BatchSummary) -> set[bytes]:
-    """Return the hashes of the files that a summary leaves out, although the batch's proof does not list them."""
+    """Return the hashes of the files that this node leaves out, other than withdrawn or erased ones.
+
+    The batch's proof already lists the withdrawn and erased files.
+    """
     return {
         part.records[index].file_hash
         for part, now in zip(batch.parts, summary.parts, strict=True)

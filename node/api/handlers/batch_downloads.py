@@ -35,9 +35,12 @@ STEP_SECONDS: Final = 0.5
 """A thread works on a download for this long, or for this many bytes. A node that stops waits for it."""
 WRITE_BYTES: Final = 2**18
 WRITE_SECONDS: Final = 60.0
-"""A client that reads `WRITE_BYTES` in this time is not dropped while places are free."""
+"""Time allowed per `WRITE_BYTES`. A client that keeps this rate is not dropped while slots are free."""
 BUFFERED_WRITES: Final = 16
-"""The buffers of sockets and of a proxy take new data only in large steps, so one write may wait as long as this many."""
+"""A single write may wait this many times `WRITE_SECONDS`.
+
+The buffers of sockets and proxies accept new data only in large steps.
+"""
 CHECK_SECONDS: Final = 5.0
 """How often a download looks whether its batch was withdrawn or hidden. Single images are checked after the last one."""
 HELD_BACK_BYTES: Final = 2
@@ -93,7 +96,10 @@ async def get_batch_proof(request: web.Request) -> web.StreamResponse:
 
 
 async def send_large_file(request: web.Request, pieces: Iterator[bytes]) -> web.StreamResponse:
-    """Stream an attachment in the place of one zip. It gets no name, so that the link to it can give one."""
+    """Stream an attachment, using one of the download slots for zips.
+
+    The response sets no file name, so that the link to the attachment can supply the name.
+    """
     with _running(request, ZIP_FILE) as download:
         return await _send(request, download, pieces, "", "application/octet-stream")
 
@@ -112,7 +118,10 @@ def why_no_download(context: ApiContext) -> Refusal | None:
 
 @contextmanager
 def _running(request: web.Request, name: str) -> Iterator[Download]:
-    """Hold a place for a download of the file `name` for the duration of the block. Raise `ApiProblem` if there is none."""
+    """Reserve a download slot for the file `name` during the `with` block.
+
+    Raises `ApiProblem` if no slot is available.
+    """
     context = context_of(request)
     places, limit = context.load.downloads, context.config.downloads_at_once
     if name == PROOF_FILE:

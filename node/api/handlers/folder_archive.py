@@ -32,7 +32,10 @@ class FolderArchive:
     batch: RegisteredBatch
     folder: ServedFolder
     withheld: frozenset[bytes] | None = None
-    """The attachments that this node does not hand out. None for a table, which has no attachments."""
+    """The hashes of the attachments that this node does not serve.
+
+    None if the download is a table, which has no attachments.
+    """
 
     @classmethod
     def read(cls, folder: ServedFolder, batch: RegisteredBatch, *, is_zip: bool) -> Self | None:
@@ -59,7 +62,10 @@ class FolderArchive:
         return (file.path for _, file in self.folder.stored_list.images(self.batch, images))
 
     def is_still_served(self, snapshot: ChainSnapshot, *, each_file: bool) -> bool:
-        """Return whether the node would still send the list and, with `each_file`, the same attachments."""
+        """Return whether this node still serves the file list.
+
+        With `each_file`, also check that no further attachment has been withheld since the download began.
+        """
         if served_folder(snapshot, self.folder.objects, [part.id for part in self.batch.parts]) is None:
             return False
         if not each_file or self.withheld is None:

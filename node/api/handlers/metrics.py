@@ -121,7 +121,11 @@ def _missing_files(missing: JsonObject | None) -> Iterator[Metric]:
 
 
 def _data_sets(sets: JsonObject | None) -> Iterator[Metric]:
-    """All are NaN until the first count is complete. The last names the sets as the status does."""
+    """Yield the metrics on published sets.
+
+    The counts are NaN until the node has counted the sets once. The last metric has the ids of the mirrored
+    or lost sets that the node's status lists as not whole.
+    """
     counts: JsonObject = sets or {"total": math.nan, "whole": math.nan, "incomplete": math.nan}
     yield gauge("data_sets", "Published sets on the chain", counts["total"])
     yield gauge("data_sets_whole", "Published sets of which this node has every file", counts["whole"])

@@ -83,7 +83,7 @@ class ApiConfig:
     public_url: str | None = None
     """The address at which others reach the server. If None, links have the address at which it was asked."""
     mirror_urls: tuple[str, ...] = ()
-    """The addresses of the mirrors that links name."""
+    """The URLs of the mirrors to include in a batch's link."""
     operator_url: str | None = None
     """The address that a batch's page shows as the operator's word."""
     downloads_at_once: int = DOWNLOADS_AT_ONCE

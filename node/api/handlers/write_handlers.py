@@ -160,7 +160,10 @@ async def _submit(context: ApiContext, items: Sequence[Item]) -> list[dict[str, 
 
 
 def _checked_if_known(snapshot: ChainSnapshot, context: ApiContext, item: Item) -> Item:
-    """Replace a forged copy of a known statement with its error. The id does not cover the signature."""
+    """Verify a statement whose id is already known, and return the error instead if it is invalid.
+
+    The id does not cover the signature, so a forged copy has the same id as the original.
+    """
     if isinstance(item, ApiProblem):
         return item
     if snapshot.chain.place_of(item.id) is None and context.node.pool.get_by_id(item.id) is None:

@@ -177,7 +177,10 @@ def withdrawals_view(snapshot: ChainSnapshot, batch: bytes) -> JsonObject:
 
 
 def waiting_withdrawals_view(snapshot: ChainSnapshot, batch: bytes, records: Records) -> JsonObject:
-    """Return the same for a batch in the mempool, whose images only earlier batches can have removed."""
+    """Return the JSON of `withdrawals_view` for a batch that is still in the mempool.
+
+    Its images can have been withdrawn or erased only through earlier batches.
+    """
     revocations, withdrawn, erased = RevocationReader(snapshot.chain, snapshot.state), [], []
     for index, pixel_hash in enumerate(records.pixel_hashes()):
         if not snapshot.chain.claims_of_pixels(pixel_hash, limit=1):

@@ -46,9 +46,11 @@ def linked_parts(snapshot: ChainSnapshot, batch: bytes) -> tuple[bytes, ...]:
 
 
 def link_id(snapshot: ChainSnapshot, parts: tuple[bytes, ...], header: BatchHeader) -> bytes:
-    """Return the id in a batch's link.
+    """Return the id to use in a batch's link.
 
-    Several parts go by their group's id, unless they are a version or that id leads to an earlier registration.
+    A batch of several parts normally uses its group's id. The first part's id is used instead if the batch
+    has only one part, or if the group's id resolves to an earlier registration. It is also used if the batch
+    records a predecessor, a file list or a model file (see `version_key`).
     """
     if len(parts) == 1 or version_key(stage_details(snapshot, header)):
         return parts[0]

@@ -31,7 +31,10 @@ PROOFS_KEPT_BYTES: Final = 160 * 2**20
 """Memory for recent proofs."""
 MANY_PARTS: Final = 25
 MANY_PARTS_KEPT_MS: Final = 3_600_000
-"""The final proof of a verified batch with more than `MANY_PARTS` parts outlasts newer checkpoints for this long."""
+"""How long the cached proof of a large batch is reused although there is a newer checkpoint.
+
+This applies to the final proof of a verified batch with more than `MANY_PARTS` parts.
+"""
 _DECODED_PART_BYTES: Final = 50_000
 
 
@@ -45,7 +48,7 @@ class BatchProof:
     checkpoint: tuple[int, bytes] | None
     made_ms: int
     tip: tuple[int, bytes]
-    """The height and the hash of the newest block at which it was known to be current."""
+    """The height and hash of the newest block at which this proof was known to be up to date."""
 
 
 class BatchProofs:
@@ -55,11 +58,13 @@ class BatchProofs:
         self._kept = SizedCache[tuple[bytes, ...], BatchProof](PROOFS_KEPT_BYTES)
 
     def of(self, snapshot: ChainSnapshot, proofs: ProofFiles, summary: BatchSummary) -> BatchProof:
-        """Return the proof of a batch, with the errors of `batch_evidence`.
+        """Return the proof of a batch, from the cache if possible.
 
-        One that leads to a checkpoint is kept until the next checkpoint (with many parts, for `MANY_PARTS_KEPT_MS`), or
-        until an image is removed. One that leads
-        to the tip is kept while only empty blocks follow.
+        A proof that ends at a checkpoint is cached until the next checkpoint. For a verified batch with many
+        parts, it is cached for at least `MANY_PARTS_KEPT_MS`. A proof that ends at the tip is cached while
+        only empty blocks follow. Either kind is rebuilt when an image is removed.
+
+        Raises the errors of `batch_evidence`.
         """
         parts, tip = tuple(part.id for part in summary.parts), (snapshot.height, snapshot.tip.hash)
         removed = [

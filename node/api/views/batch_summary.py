@@ -30,7 +30,10 @@ from facechain.node.proofs.left_out_images import FILES_SAMPLED, LeftOut, PartIm
 from .served_folder import served_folder
 
 BYTES_READ_MAX: Final = 1 << 20
-"""A file from a peer is read to measure it. After this many bytes, no further one of the batch is."""
+"""Most bytes of one batch that are read to measure its files.
+
+A file that came from a peer has to be read to find its size.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,7 +61,7 @@ class BatchSummary:
     parts: tuple[PartSummary, ...]
     registered: int
     left_out: Mapping[LeftOut, int]
-    """The number of images for every reason, which may be 0."""
+    """The number of images left out for each reason. Every reason has an entry, which may be 0."""
 
     @property
     def available(self) -> int:
@@ -72,7 +75,10 @@ class BatchSummary:
 
     @property
     def result(self) -> Result:
-        """Whether it is verified, withdrawn or disputed. As in `fetch`, it is withdrawn only if all its images are."""
+        """Whether the batch is verified, withdrawn or disputed.
+
+        As in `fetch`, a batch counts as withdrawn only if all its images are withdrawn.
+        """
         if self.left_out[LeftOut.WITHDRAWN] == self.registered:
             return Result.WITHDRAWN
         is_disputed = any(part.images.result is Result.DISPUTED for part in self.parts)
@@ -84,7 +90,7 @@ class StoredFiles:
     """What a sample says about the files of a batch's available images."""
 
     size_bytes: int | None
-    """Their total size with that of the attachments, or None if nothing indicates it."""
+    """The total size of the images and the attachments, or None if it cannot be estimated."""
     lacking: int
     """How many of them this node does not store."""
     held: tuple[bytes, ...]
@@ -127,7 +133,7 @@ class SummaryReader:
 
     @cached_property
     def _hidden_files(self) -> dict[Place, dict[int, bytes]]:
-        """The hashes of the files that the operator has hidden one by one, by their part and their position."""
+        """The hashes of the files that the operator has hidden individually, by part and position."""
         found: dict[Place, dict[int, bytes]] = {}
         for digest in self._snapshot.hidden_files.all():
             for claim in self._snapshot.chain.claims_of_file(digest, limit=CLAIMS_MAX):
@@ -155,7 +161,10 @@ class SummaryReader:
         )
 
     def _with_folder(self, summary: BatchSummary, image_bytes: int | None) -> int | None:
-        """Add the attachments to the estimated size of the images. A whole folder has its size in its list."""
+        """Add the size of the attachments to the estimated size of the images.
+
+        If no image is left out, return the exact total from the file list instead.
+        """
         folder = served_folder(self._snapshot, self._objects, [part.id for part in summary.parts])
         if folder is None or (overview := folder.overview()) is None:
             return image_bytes

@@ -1,8 +1,12 @@
-"""Decides which batches count as earlier and later versions of a batch. Pages, lists and clients all get this answer.
+"""Decides which batches are earlier and later versions of a batch, for pages, lists and clients alike.
 
-Anybody can claim to replace a batch. The claim counts if it has the predecessor's key or a successor of that key, all
-parts of the new batch are on the chain, and the new batch is not withdrawn, disputed or wholly erased. A version that no
-longer counts still connects the versions before and after it.
+Any key can claim that its batch replaces another. The claim counts only if all of these are true:
+
+- The new batch is signed by the predecessor's key, or by a successor of that key.
+- All parts of the new batch are on the chain.
+- The new batch is not withdrawn, disputed or wholly erased.
+
+A version that no longer counts still connects the versions before and after it.
 """
 
 from __future__ import annotations
@@ -29,7 +33,7 @@ VERSIONS_MAX: Final = 100
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Version:
-    """A batch on the chain. Its first part gives its author, place and header."""
+    """A batch on the chain. `author`, `place` and `header` are those of its first part."""
 
     parts: tuple[bytes, ...]
     author: bytes
@@ -45,7 +49,7 @@ class VersionReader:
         self._versions: dict[bytes, Version] = {}
 
     def of(self, batch: bytes) -> Version:
-        """Return the batch that a link to this id means. Raises `ApiProblem` 404."""
+        """Return the batch that the id in a link refers to. Raises `ApiProblem` 404."""
         if batch not in self._versions:
             chain, parts = self._snapshot.chain, linked_parts(self._snapshot, batch)
             place = chain.place_of(parts[0])

@@ -41,7 +41,10 @@ class ServedFolder:
         return None
 
     def unlisted(self, files: Sequence[RecordedFile]) -> list[RecordedFile]:
-        """Return those files that are no attachments of the list. A malformed or missing list has none."""
+        """Return the files that the file list does not name as attachments.
+
+        If the list is malformed or missing, all files are returned.
+        """
         with suppress(FileRejected, OSError):
             attached = self.stored_list.attached()
             return [file for file in files if file not in attached]

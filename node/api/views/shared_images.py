@@ -1,7 +1,9 @@
-"""Says what an author's other batches would lose if a part, or one of its images, were withdrawn or erased.
+"""Finds the images that an author's other batches would lose if a part or an image were withdrawn or erased.
 
-The oldest registration of an image withdraws it for all batches. Any registration by the key that registered a file first
-erases it for all. Batches in the mempool count too, since an author may withdraw a version just after sending the next.
+Withdrawing the oldest registration of an image withdraws the image from all batches. The key that first
+registered a file erases it from all batches by erasing any of its own registrations of that file.
+
+Batches in the mempool count too, because an author may withdraw a version just after submitting the next.
 """
 
 from __future__ import annotations
@@ -54,7 +56,10 @@ class RecentLosses:
         record: int | None,
         is_erasure: bool,
     ) -> JsonObject:
-        """Return `losses_view`, computed anew after a change of the tip, the mempool or what is hidden."""
+        """Return the cached result of `losses_view`.
+
+        The result is computed again when the tip, the mempool or the hidden content changes.
+        """
         key = snapshot.version, sha256(b"".join(item.id for item in pool)), part, record, is_erasure
         if (found := self._kept.get(key)) is None:
             found = losses_view(snapshot, part, pool, record=record, is_erasure=is_erasure)
@@ -88,7 +93,10 @@ def losses_view(
 def _withdrawn(
     snapshot: ChainSnapshot, place: Place, records: Mapping[int, Record]
 ) -> Iterator[tuple[bytes, Sequence[RecordPlace]]]:
-    """Yield the pixel hashes for which these records decide, with all their registrations."""
+    """Yield each pixel hash that withdrawing these records would withdraw, with all its registrations.
+
+    A record decides the status of its image if every earlier registration is disputed, or if there is none.
+    """
     revocations = snapshot.revocations()
     for index, record in records.items():
         claims = snapshot.chain.claims_of_pixels(record.pixel_hash, limit=CLAIMS_MAX)
@@ -110,7 +118,10 @@ def _erased(
 def _mined_losses(
     snapshot: ChainSnapshot, lost: _Claims, keys: Sequence[bytes], own: Version
 ) -> Iterator[tuple[bytes, int]]:
-    """Yield each part of another batch by these keys that still has some of the images, with their number."""
+    """Yield the id of each mined part that would lose images, with the number of those images.
+
+    Only other batches signed by `keys` count. Images that are already withdrawn or erased do not count.
+    """
     positions, reader = defaultdict[Place, set[int]](set), snapshot.left_out()
     for claims in lost.values():
         for claim in claims:
@@ -127,7 +138,7 @@ def _mined_losses(
 def _waiting_losses(
     snapshot: ChainSnapshot, lost: _Claims, waiting: Sequence[Statement], *, is_erasure: bool
 ) -> Iterator[tuple[JsonObject, bytes | None]]:
-    """Yield the JSON of each waiting part that has some of the images, with the predecessor that it names."""
+    """Yield JSON for each part in the mempool that would lose images, with its predecessor's id."""
     stages = {item.id: Stage.decode(item.payload).details for item in waiting if item.kind is Kind.STAGE}
     first_parts: dict[tuple[bytes, bytes], bytes] = {}
     for item in sorted(waiting, key=lambda item: item.sequence):
