@@ -48,7 +48,11 @@ FORMATS_SAMPLED: Final = 8
 COLUMNS_SHOWN_MAX: Final = 24
 _LOAD: Final = "\n".join(card.LOAD_LINES)
 _LOAD_FOLDER: Final = _LOAD.replace('"FOLDER"', '"imagefolder", data_dir="FOLDER"')
-"""An author's folder has no card of ours, so `datasets` could take its tables for the data."""
+"""The code sample that loads an author's own folder.
+
+It names the loader, because such a folder has no facechain card. `datasets` could otherwise mistake the
+folder's tables for the data.
+"""
 _INSTALL: Final = {
     "warning": card.INSTALL_WARNING,
     "steps": card.INSTALL_STEPS,
@@ -124,7 +128,10 @@ def card_view(
 
 
 def _names_generator(model: object) -> bool:
-    """Return False for the stage that only carries the terms or the title of a batch without a model."""
+    """Return whether a model stage names a real generator.
+
+    A batch without a model may have a placeholder stage, which only carries its terms or its title.
+    """
     return not (isinstance(model, Stage) and model.name == "unnamed" and not any(model.artifact))
 
 
@@ -142,7 +149,10 @@ def _lacks_description(
     *,
     has_labels: bool,
 ) -> bool:
-    """Return whether a zip would need a file list or published labels, given that the page can show no list."""
+    """Return whether the batch's zip needs a file list or published labels that this node lacks.
+
+    Call this only if the page has no file list to show.
+    """
     if context.objects is not None and serves_list(snapshot, context.objects, parts):
         return True
     return not has_labels and serves_labels(snapshot, parts, header)

@@ -1,6 +1,7 @@
-"""Sorts the files of a published folder into the groups that `submit` showed to its author, for a batch's page.
+"""Groups the files of a published folder for a batch's page, in the same way as `submit` shows them.
 
-A list may have a million paths. Those that differ only in their numbers form a series, for which a few of them stand.
+A file list may have a million paths. Paths that differ only in their numbers therefore form a *series*, and
+only a few examples of each series are kept.
 """
 
 from __future__ import annotations
@@ -25,7 +26,10 @@ _SERIES_EXAMPLES: Final = 8
 _FOLDERS_APART: Final = 16
 _SERIES_CHARACTERS_MAX: Final = 2**20
 _DEPTH_MAX: Final = 12
-"""These two limit the work and the memory that one list can demand. Files beyond them belong to no group."""
+"""With `_SERIES_CHARACTERS_MAX`, this limits the work and the memory for one file list.
+
+A file that exceeds either limit is put in no group.
+"""
 _NUMBER: Final = re.compile(r"[0-9][0-9a-f]*")
 _FILE_BYTES: Final = 512
 """An estimate of the memory for one example, apart from its path."""
@@ -44,7 +48,7 @@ class FileGroup:
 class _Series:
     count: int = 0
     examples: list[ListedFile] = field(default_factory=list)
-    """The first files, and the last one, so that a pattern for them fits those between."""
+    """The first few files and the last file, so that a pattern derived from them matches the rest."""
 
 
 _GROUPS: Final = SizedCache[Path, tuple[FileGroup, ...]](16 * 2**20)
@@ -79,7 +83,10 @@ def group_files(files: Iterable[ListedFile]) -> tuple[FileGroup, ...]:
 
 
 def _patterns(paths: list[str]) -> Iterable[tuple[str, list[str]]]:
-    """Yield the patterns of the dry run, each with its paths. A group of a few folders has one for each."""
+    """Yield the path patterns that a dry run of `submit` prints, each with its paths.
+
+    A group that spans only a few folders gets one pattern per folder.
+    """
     for group in group_images(paths):
         by_folder = defaultdict[str, list[str]](list)
         for path in group.paths:
@@ -90,7 +97,11 @@ def _patterns(paths: list[str]) -> Iterable[tuple[str, list[str]]]:
 
 
 def _series_of(files: Iterable[ListedFile]) -> list[_Series]:
-    """Return the series. Among like folders, the first ones have a series each, and the others share one."""
+    """Sort files into series of paths that differ only in their numbers.
+
+    If the same pattern occurs in many folders, the first `_FOLDERS_APART` folders get a series each. The
+    remaining folders share one series.
+    """
     found, folders = dict[tuple[bool, str, str], _Series](), Counter[str]()
     characters = {
         True: 0,

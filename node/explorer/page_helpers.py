@@ -46,10 +46,11 @@ async def show_page(request: web.Request, template: str, **values: Any) -> web.R
 
 
 def network_page(request: web.Request) -> str:
-    """Return the page to which the menu's "Network" leads.
+    """Return the page that the "Network" menu item links to.
 
-    `/network` lists the peers, so the shipped proxy refuses it. A request that names the node's own socket has not come
-    through that proxy.
+    `/network` lists the peers, so the proxy configuration that ships with facechain blocks it. The menu links
+    to it only if the request's host is the node's own socket, which shows that the request did not pass that
+    proxy. Otherwise the menu links to `/about`.
     """
     host, port, *_ = request.get_extra_info("sockname") or ("", 0)
     return (
@@ -63,9 +64,10 @@ def node_url(request: web.Request) -> str:
 
 
 def link_view(request: web.Request, batch: bytes) -> dict[str, Any]:
-    """Return a batch's link in two pieces, which are safe between any shell's double quotes.
+    """Return a batch's link as a node address and a path, both safe inside any shell's double quotes.
 
-    Without the setting `public_url`, the node's address is a guess, which the page's script corrects behind a proxy.
+    Without the setting `public_url`, the node address is a guess. Behind a proxy, the page's script corrects
+    it.
     """
     link = link_to(request, batch)
     node = link.node.rstrip("/")

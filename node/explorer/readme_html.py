@@ -13,7 +13,10 @@ from markdown_it import MarkdownIt
 from markdown_it.token import Token
 
 TABLE_CELLS_MAX: Final = 50_000
-"""Short rows are filled up with empty cells, so a small text could describe a huge table."""
+"""Maximum number of table cells in a README.
+
+Markdown pads short rows with empty cells, so a small text could describe a huge table.
+"""
 HTML_CHARACTERS_MAX: Final = 2**20
 _HEADINGS_ABOVE: Final = 2
 """The page's title and the README's own heading come before the author's headings."""

@@ -77,7 +77,10 @@ async def find(context: ApiContext, text: str) -> list[SearchResult]:
 
 
 def is_short_hash(text: str) -> bool:
-    """Return whether a search text is the start of a hash. Finding nothing for it says nothing about an image."""
+    """Return whether a search text is an abbreviated hash.
+
+    If such a search finds nothing, that does not show that an image is unregistered.
+    """
     digits = _HASH.fullmatch(text.lower().replace(" ", ""))
     return digits is not None and len(digits[2]) < DIGITS
 

@@ -126,7 +126,10 @@ def _check_network(request: web.Request) -> None:
 
 
 async def _statement_for(context: ApiContext, named: bytes) -> bytes:
-    """Return the id of the part that stands for the batch whose link has `named`. Any other id is returned as it is."""
+    """Resolve the id in a batch's link to the id of the part whose page is shown.
+
+    Any other id is returned unchanged.
+    """
     pool = context.node.pool
     if pool.get_by_id(named) is not None or pool.dropped(named) is not None:
         return named

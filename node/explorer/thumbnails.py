@@ -80,7 +80,7 @@ class Thumbnails:
     kept_bytes: int = KEPT_BYTES
     _kept: SizedCache[bytes, Thumbnail] = field(default_factory=lambda: SizedCache(0))
     _size: int = 0
-    """Unused. It keeps the places of the parameters that release 0.2.0 has."""
+    """Unused. It keeps the constructor's parameters in the same positions as in release 0.2.0."""
     _waiting: int = 0
     _thread: ThreadPoolExecutor = field(default_factory=lambda: ThreadPoolExecutor(1, "thumbnails"))
     _making: asyncio.Lock = field(default_factory=asyncio.Lock)
