@@ -57,7 +57,11 @@ class AttachedFiles:
     def __init__(
         self, root: Path, listed: UploadList, syncing: Callable[[], AbstractContextManager[None]]
     ) -> None:
-        """Every sync runs in the context `syncing`, which calls `discard_unsynced` if any sync of uploads fails."""
+        """Create the store for the folder `root`.
+
+        Every sync runs inside the context manager `syncing`. That must call `discard_unsynced` if any sync of
+        uploads fails.
+        """
         self._syncing = syncing
         self._unsynced: set[Path] = set()
         self.root = root
@@ -109,9 +113,10 @@ class AttachedFiles:
                 self.size_bytes, self._is_measured = total + max(self.size_bytes - before, 0), True
 
     def survey(self) -> Iterator[None]:
-        """Correct the list and the size by the files that are there. It yields after each short step.
+        """Update the list of uploads and the total size from the files on disk, in short steps.
 
-        Only the files that are not listed as intact are hashed. The module `rehashing` checks the others.
+        Yields after each step. Only files that are not listed as intact are hashed. The module `rehashing`
+        checks the others.
         """
         shared: set[bytes] = set()
         for batch in {*self.batches(), *self._listed.attaching_batches()}:
@@ -126,7 +131,10 @@ class AttachedFiles:
         yield from self.measure()
 
     def check_in_steps(self, batch: bytes, digest: bytes, shared: set[bytes]) -> Iterator[int]:
-        """Do what `check` does, and yield the bytes that each step has read. `shared` is as in `_hash_in_steps`."""
+        """Check a file as `check` does, yielding the number of bytes read in each step.
+
+        See `_hash_in_steps` for `shared`.
+        """
         if (yield from _hash_in_steps(self.path(batch, digest), digest, shared)):
             self._note(batch, digest, is_lost=False)
         else:
@@ -163,13 +171,16 @@ class AttachedFiles:
         return self.size_of(batch, digest) > 0 and not self._listed.is_attachment_lost(batch, digest)
 
     def holds(self, batch: bytes, file: RecordedFile) -> bool:
-        """Do what `has` does, and also compare the size. An empty file is never stored, and always counts as there."""
+        """Return whether a file is stored with its recorded size, and is not known to be damaged.
+
+        An empty file is never stored, and always counts as present.
+        """
         if not file.size_bytes:
             return True
         return self.size_of(batch, file.digest) == file.size_bytes and self.has(batch, file.digest)
 
     def is_image(self, batch: bytes, digest: bytes) -> bool:
-        """Return whether a file, or its unfinished upload, is there and begins as an image."""
+        """Return whether a stored file, or its unfinished upload, starts with an image header."""
         for path in (self.path(batch, digest), self._partial(batch, digest)):
             with suppress(FileNotFoundError), path.open("rb") as file:
                 return format_of(file.read(HEAD_BYTES)) is not None
@@ -342,7 +353,7 @@ class AttachedFiles:
                 make_folders(level, mode=FOLDER_MODE)
 
     def _vacate(self, batch: bytes, digest: bytes) -> Path:
-        """Delete what there is of a file, and return its place."""
+        """Delete a file and its unfinished upload, and return the file's path."""
         self._make_folder(batch)
         self._unlink(self._partial(batch, digest))
         self._unlink(path := self.path(batch, digest))
@@ -362,7 +373,10 @@ class AttachedFiles:
 
 
 def unfinished_image(digest: bytes) -> bytes:
-    """Return the id under which the pieces of an image wait. No batch has it, so abandoned pieces are swept."""
+    """Return the made-up batch id under which the pieces of an unfinished image are stored.
+
+    No real batch has this id, so the cleanup of uploads deletes abandoned pieces.
+    """
     return hashlib.sha256(b"unfinished image" + digest).digest()
 
 
@@ -378,7 +392,10 @@ def has_hash(path: Path, digest: bytes) -> bool:
 
 
 def _hash_in_steps(path: Path, digest: bytes, shared: set[bytes]) -> Generator[int, None, bool]:
-    """Do what `has_hash` does. `shared` remembers the large intact files, so that their other links are not read."""
+    """Check a file's hash as `has_hash` does, yielding the number of bytes read in each step.
+
+    Large intact files are added to `shared`, so that other hard links to them are not read again.
+    """
     state = hashlib.sha256()
     with suppress(OSError), path.open("rb", buffering=0) as file:
         key = b"%b%d" % (digest, os.fstat(file.fileno()).st_ino)

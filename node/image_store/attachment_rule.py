@@ -35,7 +35,10 @@ class AttachmentRule:
     hides: Callable[[bytes], bool]
     """Returns whether the operator has hidden the file with a hash."""
     gone: dict[tuple[bytes, bytes, AttachmentKind], bool] = field(default_factory=dict)
-    """Whether files are withdrawn or erased, by tip, batch and kind. A caller that asks often can keep this cache."""
+    """A cache of whether files are withdrawn or erased, keyed by tip, batch and kind.
+
+    A frequent caller can pass the same dict to each new rule.
+    """
 
     def batch(self, part: bytes) -> AttachingBatch | None:
         """Return the mined batch that has this part, or None if its first part is not on the chain."""
@@ -51,15 +54,21 @@ class AttachmentRule:
         return not self.gone[key]
 
     def is_hidden(self, batch: AttachingBatch, kind: AttachmentKind) -> bool:
-        """Return whether the operator has hidden a batch, its recorded file of this kind, or the stage of its list."""
+        """Return whether the operator has hidden a batch's files of one kind.
+
+        They are hidden if the batch is hidden, or if the recorded file of this kind is. Except for labels,
+        hiding the batch's clustering stage also hides them.
+        """
         if kind is not AttachmentKind.LABELS and batch.header.clustering in self.hidden_ids:
             return True
         return batch.id in self.hidden_ids or self.hides(batch.recorded[kind].digest)
 
     def is_withheld(self, batch: bytes, digest: bytes) -> bool:
-        """Return whether an attachment is hidden, or is an image that is registered and no longer or not published.
+        """Return whether this node must not serve an attachment.
 
-        Anybody can register any hash, so the chain has no say about a stored file that is no image.
+        That is the case if the operator has hidden it. It is also the case for a registered image that is
+        unpublished, withdrawn or erased (see `withholds_image`). Any key can register any hash, so
+        registrations do not affect a stored file that is not an image.
         """
         if self.hides(digest):
             return True
@@ -74,9 +83,9 @@ class AttachmentRule:
     def withholds_if_image(
         self, batch: AttachingBatch, digest: bytes, status: FileStatus | None = None
     ) -> bool:
-        """Return whether an attachment must be neither stored nor served, provided that it is an image.
+        """Return whether an attachment must be neither stored nor served, assuming it is an image.
 
-        A caller that also counts registrations in the mempool passes the file's `status`.
+        Pass the file's `status` to take registrations in the mempool into account.
         """
         return self._withholds(
             batch.id, batch.author, digest, status or self.states.status(self.chain, digest)
@@ -106,9 +115,10 @@ class AttachmentRule:
     def sources(
         self, batch: AttachingBatch, digests: Collection[bytes], refused: Collection[bytes] = ()
     ) -> dict[bytes, bytes]:
-        """Return for each file another batch on this node from which `batch` may take it.
+        """Map each file to another batch on this node whose stored copy `batch` may share.
 
-        That is one of the same author, or one that hands the file out. Images among `refused` are never taken.
+        The other batch must have the same author, or this node must already serve the file for it. Images in
+        `refused` are never shared.
         """
         read = cache(self.batch)
 

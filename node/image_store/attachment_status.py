@@ -1,8 +1,8 @@
 """Determines from the chain which files a batch has attached, and whether a node may keep and serve them.
 
-Published labels go with the first erased image (see `label_status`). A file list and its attachments stay until the
-whole batch is withdrawn or erased, or until they are erased by themselves. Calls read the store, so make them in an
-executor.
+Published labels are removed as soon as one image of the batch is erased (see `label_status`). A file list and
+its attachments stay until the whole batch is withdrawn or erased, or until an erasure request names the
+attachments. Calls read the store, so make them in an executor.
 """
 
 from __future__ import annotations
@@ -45,7 +45,10 @@ class AttachingBatch:
     def read(
         cls, chain: ChainReader, parts: Sequence[bytes], waiting: Mapping[bytes, Statement] | None = None
     ) -> Self | None:
-        """Look up the first of `parts` on the chain or among the `waiting` statements. None if it is no first part."""
+        """Read the batch that starts with `parts[0]`, from the chain or the `waiting` statements.
+
+        Return None if that statement is unknown, or is not the first part of a batch.
+        """
         waiting, place = waiting or {}, chain.place_of(parts[0])
         pending = waiting[parts[0]].header if parts[0] in waiting else None
         header = pending if place is None else chain.header_at(place)[1]
@@ -66,12 +69,18 @@ class AttachingBatch:
         return self.parts[0]
 
     def kind_of(self, digest: bytes) -> AttachmentKind:
-        """Return the kind whose rules apply to a file. One that no stage records follows the file list."""
+        """Return the kind of attachment whose rules apply to a file.
+
+        A file that the stage does not record is subject to the rules of the file list.
+        """
         kinds = (kind for kind, file in self.recorded.items() if file.digest == digest)
         return next(kinds, AttachmentKind.FILE_LIST)
 
     def why_gone(self, chain: ChainReader, states: FileStates, kind: AttachmentKind) -> FileState | None:
-        """Return `ERASED` or `WITHDRAWN` if a node no longer takes or serves files of this kind, and else None."""
+        """Return why nodes no longer accept or serve files of this kind: `ERASED` or `WITHDRAWN`.
+
+        Return None if they still do.
+        """
         if kind is AttachmentKind.LABELS:
             return why_not_kept(chain, states, self.parts, self.header.clustering)
         if are_attachments_erased(chain, self.parts):
@@ -92,12 +101,15 @@ def recorded_bytes_max(kind: AttachmentKind) -> int:
 def withholds_image(
     chain: ChainReader, status: FileStatus | None, author: bytes, since: Place | None
 ) -> bool:
-    """Return whether a node must neither take nor serve an image as an attachment, given the `status` of that file.
+    """Return whether a node must refuse to store or serve an image as an attachment.
 
-    `author` has attached it, first in the batch at `since`. That is None for a batch in the mempool.
+    `status` is the status of the image's file, and `author` is the key that attached it. `since` is the place
+    of the first batch that attached it, or None for a batch in the mempool.
 
-    The key that registers a file first decides, as for images. But a file list makes its hashes public, so another key's
-    later registration takes nothing from it. Only an erasure or an administrator stops the file then.
+    As for other images, the key that first registered the file decides. There is one exception, because a
+    file list makes its hashes public: a registration by another key after `since` does not affect the
+    attachment. In that case, only an erasure or an administrator's withdrawal stops the file from being
+    served.
     """
     if status is None or status.state is FileState.PUBLISHED:
         return False
@@ -115,9 +127,10 @@ def withholds_image(
 def deletes_image(
     chain: ChainReader, batch: bytes, digest: bytes, by_administrators: Collection[Erasure]
 ) -> bool:
-    """Return whether a batch's attached copy of an erased image is deleted, and not only withheld.
+    """Return whether a batch's attached copy of an erased image must be deleted, not just withheld.
 
-    A list makes its hashes public, so another key that registers one of them later must not destroy the file.
+    A file list makes its hashes public. Another key must not be able to destroy the file by registering its
+    hash later and then erasing it.
     """
     place, claims = chain.place_of(batch), chain.claims_of_file(digest, limit=CLAIMS_MAX)
     if place is None:
@@ -164,7 +177,10 @@ class DueDeletion:
         return cls(batch=parts[0], is_everything=are_attachments_erased(chain, parts), labels=labels)
 
     def carry_out(self, files: AttachedFiles) -> int:
-        """Delete the files, which can take too long for a read transaction. Return 1 if there were any."""
+        """Delete the files. Return 1 if any existed, and otherwise 0.
+
+        This can take long, so call it outside a read transaction.
+        """
         if self.is_everything:
             return files.remove((self.batch,))
         return 0 if self.labels is None else files.remove_files(self.batch, (self.labels.digest,))

@@ -42,7 +42,7 @@ class ImageFolders:
     on_erased: list[Callable[[Collection[bytes]], object]] = field(default_factory=list)
     """Callbacks that discard data derived from erased files. They run in a worker thread."""
     keys: Path | None = None
-    """The folder of the data directory's keys. This node is expected to have the labels that they publish."""
+    """The data directory's folder of keys. This node should have the labels of these keys' batches."""
     policy: MirrorPolicy = field(default_factory=MirrorPolicy)
 
     @classmethod
@@ -119,7 +119,10 @@ class ImageFolders:
         return bool(self.repair_all({digest: data}))
 
     def repair_all(self, files: Mapping[bytes, bytes]) -> list[bytes]:
-        """Do the same as `repair` for several files, by their hashes. Return those that were kept, and are on disk."""
+        """Call `repair` for several files at once. `files` maps each hash to the file's content.
+
+        Return the hashes of the files that were kept. Those files are synced to disk.
+        """
         damaged, kept = self.uploaded.damaged.digests.intersection(files), []
         for digest, data in files.items():
             if digest in damaged or (self.uploaded.has_lost(digest) and self.uploaded.has_room()):

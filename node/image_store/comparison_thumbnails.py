@@ -17,7 +17,11 @@ from .fetched_cache import FetchedImages
 
 
 class _ReferenceFiles(FetchedImages):
-    """A reference is named by its original's hash, so only an empty one is known to be incomplete."""
+    """The folder of reference copies.
+
+    Each copy is named by its original's hash, so its content cannot be checked against its name. Only an
+    empty file is known to be incomplete.
+    """
 
     def _is_short(self, path: str, size_bytes: int) -> bool:
         return size_bytes == 0

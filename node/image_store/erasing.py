@@ -48,7 +48,10 @@ class Eraser:
         self._known = 0
         self._seen: set[Erasure] = set()
         self._waiting: set[SignedErasure] = set()
-        """Requests whose batch the chain lacks, as after a restore. They are repeated when it is back."""
+        """Erasure requests whose batch is not on the chain, for example after a restore.
+
+        They are carried out again when the batch is back on the chain.
+        """
         self._by_administrators: set[Erasure] = set()
         self._wake = asyncio.Event()
         runner.moved.subscribe(lambda _update, _drops: self._wake.set())

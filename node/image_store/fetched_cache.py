@@ -115,7 +115,7 @@ class FetchedImages:
             return True
 
     def sync(self, digests: Collection[bytes]) -> None:
-        """Sync files that no peer could send again."""
+        """Sync these files to disk. Use this for files that cannot be fetched from a peer again."""
         self._files.sync(digests)
 
     def dated(self, time_s: int) -> list[bytes]:

@@ -56,7 +56,7 @@ class MissingImages:
         self._recipes = PortraitRecipes()
         self.portrait_searches = PortraitSearches()
         self.leaves_mirrored = folders.policy.is_mirror
-        """Whether the images of mirrored sets are left out of a block's downloads, because the mirror fetches them."""
+        """Whether to skip the images of mirrored sets, because the mirror fetches those itself."""
 
     def refuse(self, digest: bytes) -> None:
         """Remember not to fetch this file again, because it is not an acceptable image."""

@@ -25,7 +25,10 @@ class MirrorPolicy:
     quota_bytes: int = UPLOADED_IMAGES_MIB << 20
     image_bytes_max: int = MAX_HTTP_BODY_BYTES
     is_public: bool = True
-    """Whether any visitor may read attached files. If not, only peers that the operator has named get them."""
+    """Whether any visitor may read attached files.
+
+    If not, they are sent only to peers that the operator has named in the settings.
+    """
 
     @classmethod
     def of(cls, config: NodeConfig) -> Self:

@@ -1,9 +1,14 @@
 """Finds the batches on the chain whose published labels, file list or attachments this node lacks.
 
-Only a mirror fetches these from its peers, so another node normally lacks those that were uploaded elsewhere. They count
-as lost if the list of uploads has them. After a restore that list is as old as the backup, so a file that a stage records
-also counts if its author publishes through this node: its key is in the data directory, or it has uploaded others.
-A mirror makes no such guess, and `sets.holdings` reports what it lacks. Calls read the store, so make them in an executor.
+Only a mirror fetches these files from its peers. Any other node normally lacks those that were uploaded
+elsewhere, so a missing file counts as lost only if the list of uploads has it.
+
+After a restore, that list is as old as the backup. A missing file that a stage records therefore also counts
+as lost if its author publishes through this node. This is assumed if the author's key is in the data
+directory, or if the author has uploaded other attached files here. A mirror does not make this assumption,
+and `sets.holdings` reports what it lacks.
+
+Calls read the store, so make them in an executor.
 """
 
 from __future__ import annotations
@@ -45,7 +50,10 @@ class MissingAttachments:
         """The ids of other authors' batches whose labels the last search did not find, newest first."""
 
     def lost(self) -> Iterator[list[RecordedUpload]]:
-        """Yield the batches whose lost or damaged files this node would serve, one or none in each step."""
+        """Yield the batches with lost or damaged files that this node would otherwise serve.
+
+        Each step yields a list with at most one entry, so that the caller can pause between steps.
+        """
         with self._chain.snapshot() as chain:
             heights = sorted({place.height for place in chain.batch_places()})
             is_mirrored = self._folders.policy.kept_authors(chain)
@@ -72,7 +80,10 @@ class MissingAttachments:
         self.elsewhere = elsewhere
 
     def _take_recorded(self, heights: list[int]) -> list[RecordedUpload]:
-        """Take heights off the list until one block had to be decoded, and return the files that they record."""
+        """Pop heights from the list, and return the files that their blocks record.
+
+        Stops after the first block that was not cached and had to be decoded.
+        """
         found, known = list[RecordedUpload](), len(self._by_block)
         with self._chain.snapshot() as chain:
             while heights and len(self._by_block) == known:
@@ -92,7 +103,11 @@ class MissingAttachments:
                     yield RecordedUpload(id=found.id, author=found.author, kind=kind, file_hash=file.digest)
 
     def _would_serve(self, batch: RecordedUpload, *, each_image: bool) -> bool:
-        """Without `each_image`, which is slow, an erasure through another batch does not count for labels."""
+        """Return whether this node would serve the recorded file if it had it.
+
+        `each_image` checks every image of the batch, which is slow. Without it, labels count as served even
+        if an image was erased through another batch.
+        """
         hidden = self._folders.hidden
         if batch.id in hidden.statements.ids() or hidden.is_hidden_by_operator(given_up_marker(batch.id)):
             return False

@@ -20,7 +20,10 @@ _NAME: Final = re.compile(r"[0-9a-f]{64}")
 STATEMENTS: Final = "statements"
 """The folder for the markers of statements, inside that for the markers of images."""
 LISTED_FROM: Final = 256
-"""For fewer files than this, each marker is looked for by itself, because the folder may have thousands."""
+"""The number of files from which the folder of markers is listed.
+
+For fewer files, each marker is looked up individually, because the folder may contain thousands.
+"""
 SETTLED_NS: Final = 3 * 10**9
 """A folder's time of modification is coarse, so it shows the next change only once it is this old."""
 

@@ -15,7 +15,7 @@ from typing import Final
 from .combined_store import ImageFolders
 
 BYTES_PER_SECOND: Final = 8 << 20
-"""The budget of a pass. It takes a few percent of a core, and a day and a half for a TiB."""
+"""The rate at which files are hashed. It uses a few percent of a core, and a TiB takes a day and a half."""
 SMALLEST_FILE_BYTES: Final = 32 << 10
 """A smaller file counts as this large, because finding it takes a disk longer than reading it."""
 SECTIONS: Final = 256

@@ -34,10 +34,13 @@ V = TypeVar("V")
 
 SHOWN_FILES: Final = 200
 SHOWN_RARE_FILES: Final = 50
-"""So many further attachments are shown if their suffix is rare, so that thousands of masks do not hide the licence."""
+"""Number of attachments with a rare suffix that are shown in addition to `SHOWN_FILES`.
+
+Without them, thousands of masks could push the licence off the page.
+"""
 SHOWN_OF_A_KIND: Final = 5
 USUAL_COPIES: Final = 8
-"""A file may have this many paths before further ones count against `EXTRA_COPY_BYTES_MAX`."""
+"""Number of paths that may have the same content. Further copies count against `EXTRA_COPY_BYTES_MAX`."""
 EXTRA_COPY_BYTES_MAX: Final = 4 * 2**30
 """A file is stored once. Without this limit, one upload under a million paths would give a zip of petabytes."""
 ZIP_PATH_BYTES_MAX: Final = 2**27
@@ -65,7 +68,7 @@ class FolderOverview:
 
 
 class PackedFiles:
-    """A set of hashes with sizes, in a third of the memory that a `set` needs."""
+    """A compact set of file hashes with their sizes. It needs a third of the memory of a `set`."""
 
     def __init__(self) -> None:
         # Python's hash has a random key, so no author can put all files into one bucket.
@@ -96,7 +99,10 @@ _OFFSETS: Final = SizedCache[tuple[Path, bytes], "array[int] | str"](24 * 2**20)
 _ENTRY_BYTES: Final = 2**13
 _SHORT_LIST_BYTES: Final = 2**20
 _READING: Final = threading.RLock()
-"""Only one longer list is indexed at a time, which limits the memory, and lets concurrent requests share the work."""
+"""Lets only one long file list be indexed at a time.
+
+This limits memory use, and concurrent requests for the same list can share the result.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

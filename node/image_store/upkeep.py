@@ -72,11 +72,14 @@ class MissingFiles:
     lost: int = 0
     """Number of uploads that have vanished from this node and are not back yet, encrypted ones included."""
     lost_labels: int = 0
-    """How many of those are batches with missing or damaged labels or attachments."""
+    """Number of batches with missing or damaged labels or attachments. `lost` includes this number."""
     lost_label_batches: tuple[str, ...] = ()
     """The ids of a few of their batches."""
     labels_elsewhere: int = 0
-    """Number of other authors' batches whose published labels this node lacks, and is not known to have had."""
+    """Number of other authors' batches whose published labels this node lacks.
+
+    Labels that the node is known to have lost are counted in `lost_labels` instead.
+    """
     labels_elsewhere_batches: tuple[str, ...] = ()
     """The ids of the newest of those batches."""
 
@@ -162,7 +165,7 @@ class ImageUpkeep:
         return self.data_sets
 
     def _compared_sets(self) -> Iterator[list[tuple[PublishedSet, FileCounts]]]:
-        """Compare each set with the disk, newest first. Yield one result or none in each step."""
+        """Compare each set with the disk, newest first. Each step yields at most one result."""
         yield from ([] for _ in self._catalogue.refresh())
         for item in reversed(self._catalogue.sets.values()):
             for counts in count_files(self._mirror.contents, item.id):
@@ -254,7 +257,10 @@ def _advance(steps: Iterator[None]) -> bool:
 
 
 def _spend(costs: Iterator[int]) -> int:
-    """Take steps until they have cost `STEP_BYTES`, and return their cost. It is 0 if none was left."""
+    """Advance `costs` until its values add up to `STEP_BYTES`, and return their sum.
+
+    Return 0 if the iterator was already exhausted.
+    """
     spent = 0
     for cost in costs:
         spent += cost

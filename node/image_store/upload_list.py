@@ -24,7 +24,10 @@ VERSION: Final = 1
 ROWS_PER_STEP: Final = 512
 """Maximum number of files in one query, and in one step of a scan of the list."""
 REPLACEMENT_TABLE: Final = "replaces_damaged_1"
-"""An empty table that marks a list which replaced a damaged one, and so may not know of files that were lost before."""
+"""The name of an empty table whose presence shows that this list replaced a damaged list.
+
+Such a list may not know of files that were lost before it was created.
+"""
 
 _SCHEMA: Final = f"""
 BEGIN;
@@ -53,7 +56,11 @@ DELETE FROM labels WHERE batch IS NOT NULL;
 CREATE TABLE IF NOT EXISTS rehashing_1 (id INTEGER PRIMARY KEY, section INTEGER NOT NULL);
 CREATE TABLE IF NOT EXISTS mirrored_1 (batch BLOB PRIMARY KEY) WITHOUT ROWID;
 """
-"""Release 0.8.0 has only `labels`, which it fills again by itself. It ignores other tables, so the version stays."""
+"""Creates the tables for attached files, and moves the rows of `labels` into `attachments`.
+
+Release 0.8.0 uses only `labels`, which it refills by itself, and ignores the other tables. The schema version
+therefore stays the same.
+"""
 # Without recursive triggers, a row that INSERT OR REPLACE deletes would stay in the totals.
 _SETTINGS: Final = "PRAGMA recursive_triggers = ON;"
 
@@ -132,7 +139,7 @@ class UploadList:
         return self._column("location", digests)
 
     def sizes(self, digests: Collection[bytes]) -> dict[bytes, int]:
-        """Return the size that each listed file had in the folder, or 0 if it was not there."""
+        """Return the recorded size of each listed file, or 0 if it is not in the local folder."""
         return self._column("size", digests)
 
     def _column(self, name: str, digests: Collection[bytes]) -> dict[bytes, int]:

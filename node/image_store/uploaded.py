@@ -95,9 +95,10 @@ class UploadedFiles(HashedFiles):
         return next(islice(names, FEW_FILES, None), None) is None
 
     def survey(self) -> Iterator[None]:
-        """Correct the list by the files, and delete partly written ones. It yields after each short step.
+        """Update the list of uploads from the files on disk, and delete partly written files.
 
-        This finds the files of an earlier release, a restore or a crash, and notices those that were lost or cut short.
+        Yields after each short step. This finds files left by an earlier release, a restore or a crash. It
+        also notices files that were lost or truncated.
         """
         if not self._surveyed.is_set():
             yield from self.attached.measure()
@@ -130,10 +131,11 @@ class UploadedFiles(HashedFiles):
         return found
 
     def _doubtful(self, digests: Collection[bytes]) -> list[bytes]:
-        """Return the local files whose size does not show that they are whole.
+        """Return the local files that must be hashed, because their size does not prove them complete.
 
-        The listed size is that of a verified file. Up to release 0.8.0, however, a survey also listed what a power cut
-        had left, so the first survey after a start does not rely on such sizes.
+        Normally the list has the size of a verified file, so a matching size is enough. Up to release 0.8.0,
+        however, a survey also listed files that a power cut had truncated. The first survey after a start
+        therefore does not trust a size that such a file could have.
         """
         listed, is_first = self.listed.sizes(digests), not self._surveyed.is_set()
         doubtful = []

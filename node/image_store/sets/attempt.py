@@ -23,9 +23,15 @@ from .unfinished import UnfinishedFiles
 T = TypeVar("T")
 
 SHARE_SECONDS: Final = 10.0
-"""While other work waits, an attempt is interrupted after so long, plus `SEARCH_FACTOR` times its search time."""
+"""How long an attempt may run while other work is waiting.
+
+`SEARCH_FACTOR` times the time spent searching for missing files is added to this.
+"""
 SEARCH_FACTOR: Final = 20
-"""The next attempt has to search the set again, which is slow for a million files."""
+"""Extra seconds that an attempt may run for each second spent searching for missing files.
+
+After an interruption the set must be searched again, which is slow for a million files.
+"""
 
 
 class Obstacle(StrEnum):
@@ -46,9 +52,9 @@ class SetProgress:
 
     obstacle: Obstacle = Obstacle.WAITING
     needed_bytes: int = 0
-    """With `NO_ROOM`, the room that the next attempt needs."""
+    """The free space that the next attempt needs, if the obstacle is `NO_ROOM`."""
     first_group: int = 0
-    """After an interruption, the number of the group of files at which the next attempt downloads first."""
+    """The index of the group of files at which the next attempt resumes after an interruption."""
 
 
 class _InterruptedError(Exception):
@@ -76,7 +82,7 @@ class Attempt:
         self._failed: set[PeerId] = set()
         """The peers that stalled or broke a rule, and are not asked again in this attempt."""
         self._slow_peer: PeerId | None = None
-        """The peer that last had a slow turn. It comes after all others."""
+        """The most recent peer that was slow in its turn. All other peers are asked first."""
         self.search_seconds = 0.0
         self.stored = self.left = 0
         """The numbers of files that were stored, and that are still missing."""
@@ -143,7 +149,7 @@ class Attempt:
         return await asyncio.to_thread(timed)
 
     async def _download(self, writer: SetWriter, group: FileGroup, files: Sequence[SoughtFile]) -> None:
-        """Give turns to the peers until each file is stored, or no peer is left that may have it."""
+        """Ask the peers in turn, until every file is stored or no remaining peer may have it."""
         lacking: dict[PeerId, set[bytes]] = {}
         while files := [file for file in files if file.digest not in writer.stored]:
             wanted = [file for file in files if file.digest not in writer.refused]
@@ -171,10 +177,11 @@ class Attempt:
     def _choose(
         self, files: Sequence[SoughtFile], lacking: Mapping[PeerId, set[bytes]]
     ) -> tuple[SetSource, list[SoughtFile]] | None:
-        """Return the fastest peer that may have some of the files, and those files.
+        """Return the fastest peer that may have some of the files, together with those files.
 
-        A file that once had a wrong hash starts again whenever its peer changes. It is therefore asked of a named peer,
-        or else of the one that has begun it, unless that one is slow.
+        If a file once had a wrong hash, its download restarts whenever the peer changes. For such files, a
+        peer that the operator has named is preferred. Next comes the peer that began the file, unless that
+        peer is slow.
         """
         failed = [file.digest for file in files if self._unfinished.has_failed(file.digest)]
         senders = set(map(self._unfinished.sender, failed))

@@ -1,7 +1,7 @@
 """Compares what the author of a set has signed with the files on this node.
 
-A file counts as missing only if the node would hand it out. So a file that is erased, withdrawn or hidden is neither
-fetched nor missed. Calls read the store and the disk, so make them in an executor.
+A file counts as missing only if the node would serve it. An erased, withdrawn or hidden file is therefore
+neither fetched nor reported as missing. Calls read the store and the disk, so make them in an executor.
 """
 
 from __future__ import annotations
@@ -53,7 +53,10 @@ class SetFacts:
 
     @property
     def is_kept(self) -> bool:
-        """Whether this node fetches all of the set. A disputed one may be a thief's, who could fill the disk."""
+        """Whether this node fetches the whole set.
+
+        Disputed sets are not fetched, because a thief with a stolen key could use them to fill the disk.
+        """
         return self.is_mirrored and not self.is_disputed
 
     @property
@@ -66,7 +69,7 @@ class FileGroup:
     """The result of comparing some files of a set with the disk."""
 
     batch: bytes
-    """The set's id for attached files, and `IMAGES` for images."""
+    """The set's id if the group consists of attached files, or `IMAGES` if it consists of images."""
     missing: Sequence[SoughtFile]
     present: int
     is_recorded: bool = False
@@ -95,7 +98,10 @@ class SetContents:
             )
 
     def facts(self, set_id: bytes) -> SetFacts | None:
-        """Describe a set. Return None if it is not on the chain, or is hidden, withdrawn or erased as a whole."""
+        """Return the facts about a set.
+
+        Return None if the set is not on the chain, is hidden, or is wholly withdrawn or erased.
+        """
         with self.rule() as rule:
             chain, batch = rule.chain, rule.batch(set_id)
             place = chain.place_of(set_id)
@@ -117,9 +123,11 @@ class SetContents:
         return self.folders.hidden.is_hidden_by_operator(given_up_marker(set_id))
 
     def groups(self, batch: AttachingBatch) -> Iterator[FileGroup]:
-        """Compare all files of a set with the disk, a group at a time. Images in the cache count as missing.
+        """Compare all files of a set with the disk, and yield the results one group at a time.
 
-        The file list comes first. If the caller stores it before it takes the next group, the attachments follow.
+        Images that are only in the cache count as missing. The first group contains the file list. The
+        attachments are included only if that list is on disk, so the caller should store it before taking the
+        next group.
         """
         yield self._recorded(batch)
         for part in batch.parts:
@@ -174,7 +182,7 @@ class SetContents:
         return FileGroup(batch=IMAGES, missing=[SoughtFile(digest=item) for item in due], present=len(here))
 
     def due_images(self, batch: AttachingBatch, digests: Sequence[bytes]) -> list[bytes]:
-        """Return those images of a set that this node would hand out."""
+        """Return those of the given images that this node would serve if it had them."""
         hidden = self.folders.hidden.by_operator(digests)
         expected = FileState.PUBLISHED if batch.header.public else FileState.PRIVATE
         with self._chain.snapshot() as chain:

@@ -32,7 +32,11 @@ class SetState(StrEnum):
     WAITING = "waiting"
     PRUNED = "pruned"
     NOT_UPLOADED = "not-uploaded"
-    """No peer has any image or attachment of the set, and this node never had one. Or the set is in shards."""
+    """The set's files were not uploaded to the network.
+
+    Either this node never had any of its images or attachments and no peer has one, or the author hosts the
+    set elsewhere, in shards.
+    """
     DISPUTED = "disputed"
     NOT_MIRRORED = "not-mirrored"
     WHOLE = "whole"
@@ -97,13 +101,16 @@ class FileCounts:
 
     @property
     def needs_attempt(self) -> bool:
-        """Whether the mirror has something to fetch, or to move from the cache to the uploads."""
+        """Whether the mirror has files to fetch, or files to move from the cache to the uploads."""
         if self.facts.is_kept:
             return bool(self.missing_images or self.missing_attached or self.cached)
         return self.lost > 0
 
     def state(self, obstacle: Obstacle) -> SetState | None:
-        """Return the set's state, given the result of the last attempt to complete it. None if it is not counted."""
+        """Return the set's state, or None if the set is left out of the counts.
+
+        `obstacle` is the result of the last attempt to complete the set.
+        """
         if self.is_given_up and self.missing_attached:
             return None
         if not self.facts.batch.header.public and not self.present and not self.lost:
@@ -139,7 +146,10 @@ class FileCounts:
 
 
 def count_files(contents: SetContents, set_id: bytes) -> Iterator[FileCounts | None]:
-    """Compare a set with the disk, in short steps that yield None. The last yields the result, unless the set is gone."""
+    """Compare a set with the disk in short steps, yielding None after each step.
+
+    The last value is the result. It is None too if `SetContents.facts` no longer finds the set.
+    """
     if (facts := contents.facts(set_id)) is None:
         yield None
         return

@@ -1,8 +1,9 @@
-"""Decides when to fetch the missing files of which set. It runs on every node, since every node repairs its uploads.
+"""Schedules the downloads of the files that published sets lack on this node.
 
-Sets take turns, and blocks come first: a node that is behind fetches nothing, because it may not know of an erasure
-yet. A set that stays incomplete is tried again after growing pauses, and soon after a peer connects. Files come only
-over connections that exist already.
+This runs on every node, because every node repairs its own uploads. Sets take turns. A node that is still
+catching up with the chain fetches nothing, because it may not know of an erasure yet. A set that stays
+incomplete is retried after growing pauses, and soon after a peer connects. Only existing connections are
+used.
 """
 
 from __future__ import annotations
@@ -35,11 +36,17 @@ from .unfinished import UnfinishedFiles
 FIRST_PAUSE_SECONDS: Final = 1.0
 LONGEST_PAUSE_SECONDS: Final = 600.0
 FILES_PER_PAUSE_SECOND: Final = 2_000
-"""The pauses of a large set are longer, so that asking in vain for a million files does not keep the peers busy."""
+"""The pause before a retry grows by one second for this many missing files.
+
+Otherwise, repeated requests for a million unavailable files would keep the peers busy.
+"""
 SETS_PER_PAUSE_SECOND: Final = 20
-"""So are the pauses on a chain with many sets that no peer has."""
+"""The pause before a retry also grows by one second for this many incomplete sets.
+
+This protects the peers on a chain with many sets that no peer has.
+"""
 REST_FACTOR: Final = 4
-"""After an attempt that stored nothing, the mirror rests this many times as long as it has searched."""
+"""After an attempt that stored nothing, the mirror sleeps for this multiple of the search time."""
 ROOM_CHECK_SECONDS: Final = 5.0
 BEHIND_SECONDS: Final = 0.5
 FAILURE_PAUSE_SECONDS: Final = 30.0
@@ -54,7 +61,7 @@ class _Job:
     item: PublishedSet
     due_at: float = 0.0
     not_before: float = 0.0
-    """Even a new peer does not bring the next attempt forward beyond this."""
+    """The earliest time for the next attempt, even if a new peer connects."""
     fruitless: int = 0
     """The number of consecutive attempts that stored nothing."""
     progress: SetProgress = field(default_factory=SetProgress)
@@ -86,7 +93,7 @@ class SetMirror:
         self._has_new_blocks = self._folders.policy.is_mirror
         self._has_news = False
         self.changes = 0
-        """Rises whenever the reason changes for which a set is incomplete."""
+        """A counter that increases whenever a set's `obstacle` changes."""
         if self._folders.policy.is_mirror:
             runner.moved.subscribe(self._on_update)
 
@@ -121,7 +128,7 @@ class SetMirror:
             self._wake.set()
 
     def want(self, item: PublishedSet) -> None:
-        """Have a set completed or repaired, unless that is being tried already."""
+        """Schedule the completion or repair of a set, unless it is already scheduled."""
         if item.id not in self._jobs:
             self._jobs[item.id] = job = _Job(item=item)
             self._schedule(job, -next(self._order))  # before all repetitions, and the newest set first
@@ -221,7 +228,11 @@ class SetMirror:
             await asyncio.sleep(REST_FACTOR * attempt.search_seconds)
 
     def _still_lacks_room(self, job: _Job) -> bool:
-        """Return whether an attempt would fail as the last did. A full one is made now and then, since the set may shrink."""
+        """Return whether the set still lacks the space that the last attempt needed.
+
+        After a long pause this returns False, so that a real attempt is made. The set may have become
+        smaller.
+        """
         if time.monotonic() > job.not_before + LONGEST_PAUSE_SECONDS:
             return False
         return room_bytes(self._folders, job.item.author) < job.progress.needed_bytes

@@ -34,11 +34,14 @@ from .contents import SetContents
 
 NOT_NOW: Final = SetFiles(sizes=(), data=b"")
 BYTES_PER_PROCESSOR_SECOND: Final = 10 * FILE_BYTES_PER_SECOND
-"""What processor time costs a stranger, so that requests for missing files take at most a tenth of a core."""
+"""How many bytes of a third party's rate limit one second of processor time uses up.
+
+This keeps requests for missing files to at most a tenth of a core.
+"""
 ADDRESSES_MAX: Final = 4_096
 """Most addresses whose use of the rate limit is remembered, so that connecting again does not reset it."""
 HASHED_FILES_MAX: Final = 64
-"""Most large files of which one peer's download is followed, to check them on the way."""
+"""Maximum number of large files per peer that are hashed while they are being sent."""
 DECISIONS_MAX: Final = 256
 
 _log = logging.getLogger(__name__)
@@ -63,7 +66,10 @@ class SetServer:
         self._readers: dict[PeerId, _Reader] = {}
         self._allowances: dict[str, ByteAllowance] = {}
         self._turns = {True: asyncio.Lock(), False: asyncio.Lock()}
-        """Named peers and strangers each read with one thread, so strangers cannot hold the others up."""
+        """One lock for named peers and one for third parties, so that each group reads in one thread.
+
+        Third parties therefore cannot delay the named peers.
+        """
         self._files = None if contents is None else {key: _FileReader(contents) for key in self._turns}
 
     def on_connected(self, peer: PeerId, *, address: str, is_named: Callable[[], bool]) -> None:
@@ -113,7 +119,10 @@ class _FileReader:
         self._contents, self._folders = contents, contents.folders
         self._batches: dict[tuple[bytes, bytes], AttachingBatch | None] = {}
         self._gone: dict[tuple[bytes, bytes, AttachmentKind], bool] = {}
-        """Both have the chain's tip in their keys. A large file needs thousands of requests, and these are slow to read."""
+        """A cache for `AttachmentRule.gone`. Its keys include the tip, as do those of `_batches`.
+
+        Both caches exist because a large file takes thousands of requests, and these values are slow to read.
+        """
         self._images = SizedCache[bytes, bytes](IMAGE_MIB_MAX << 20)
         """Large images from the bucket or the cache, which can only be read whole."""
 

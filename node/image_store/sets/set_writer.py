@@ -27,7 +27,7 @@ from .contents import FileGroup, SetContents
 from .unfinished import UnfinishedFiles
 
 OWN_AUTHORS_SHARE: Final = 0.05
-"""On a node with keys, other authors' sets leave this share of the quota free."""
+"""The share of the quota that is reserved for sets signed by the node's own keys, if it has any."""
 
 
 class NoRoomError(Exception):
@@ -69,9 +69,10 @@ class SetWriter:
         """The files of the current group that this node must not take from peers, at least for now."""
 
     def begin(self, group: FileGroup, files: Sequence[SoughtFile], lost: set[bytes]) -> Iterator[bool]:
-        """Start on a group, and take those of `files` that this node has in its cache or with another batch.
+        """Start a group of files, and store those that this node already has elsewhere.
 
-        It yields True after each step. The `lost` files only replace uploads, so the quota does not apply to them.
+        Images are taken from the cache, and attached files from other batches. Yields True after each step.
+        The quota does not apply to the `lost` files, because they only replace earlier uploads.
         """
         self.stored, self.refused, self._lost = set(), set(), lost
         if group.batch == IMAGES:
@@ -103,7 +104,7 @@ class SetWriter:
             self._folders.uploaded.listed.note_mirrored(self._batch.id)
 
     def _adopt_some(self, cached: set[bytes]) -> None:
-        """Take a few MiB of images off the set `cached`, and turn them into uploads."""
+        """Move a few MiB of images from the cache to the uploads, and remove them from `cached`."""
         images, size_bytes = dict[bytes, bytes](), 0
         while cached and size_bytes < PIECE_BYTES:
             digest = cached.pop()
@@ -214,7 +215,10 @@ class SetWriter:
             raise NoRoomError(new_bytes)
 
     def _check_list_fits(self) -> None:
-        """Refuse a published folder that cannot become whole, so that it leaves the room to other sets."""
+        """Raise NoRoomError if the whole published folder cannot fit.
+
+        This leaves the space to other sets, instead of filling it with a set that would stay incomplete.
+        """
         listed = None if self._is_list_added_up else self._contents.file_list(self._batch)
         self._is_list_added_up = True
         if listed is None:

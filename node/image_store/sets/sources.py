@@ -1,7 +1,7 @@
-"""Asks one peer for the files of sets, with as many open requests as its line needs.
+"""Requests the files of sets from one peer, adapting the number of open requests to the connection.
 
-More open requests fill a long line, but a block has to wait behind their replies. Their number therefore rises only
-while the replies come about as quickly as on an empty line.
+More open requests keep a high-latency connection busy, but blocks then have to wait behind the replies. The
+number therefore rises only while replies arrive about as quickly as on an idle connection.
 """
 
 from __future__ import annotations
@@ -21,15 +21,25 @@ from facechain.node.wire.limits import MAX_FILE_CHUNK_BYTES, MAX_FILES_ASKED, MA
 from facechain.node.wire.messages import GetSetFiles, SetFiles
 
 TURN_SECONDS: Final = 10.0
-"""A turn is the time in which one peer is asked. After it, the fastest peer is chosen again, so a slow one cannot keep a file."""
+"""The length of a *turn*, during which one peer is asked for files.
+
+After each turn the fastest peer is chosen again, so that a slow peer cannot hold a file up.
+"""
 REPLY_SECONDS: Final = 30.0
-"""How long a reply may take. While a slow line makes progress, the time of one piece at the lowest rate is added."""
+"""How long a reply may take.
+
+While a slow transfer is making progress, this is extended by the time that one piece takes at the minimum
+rate.
+"""
 REST_SECONDS: Final = 120.0
 LIMITED_PAUSE_SECONDS: Final = 0.2
 """The pause after a peer has answered that its rate limit is reached."""
 SHORT_QUEUE_SECONDS: Final = 0.15
 LONG_QUEUE_SECONDS: Final = 0.4
-"""Below the first delay in the line's queues, another request is opened. Above the second, half as many are."""
+"""If a reply is delayed by more than this in queues, the number of open requests is halved.
+
+If the delay is below `SHORT_QUEUE_SECONDS`, one more request may be open.
+"""
 SLOW_REPLY_SECONDS: Final = 1.0
 UNTRIED_BYTES_PER_SECOND: Final = 256 << 10
 """The speed that an untried stranger is assumed to have. It is asked before a peer that has proved slower."""
@@ -59,11 +69,17 @@ class SetSource:
 
     @property
     def is_ready(self) -> bool:
-        """Whether the peer can be asked. It cannot while it rests, or owes replies from an earlier turn."""
+        """Whether the peer can be asked for files.
+
+        This is False while the peer is paused by `rest`, or still owes replies from an earlier turn.
+        """
         return self.is_connected and not self._open and time.monotonic() >= self._rests_until
 
     def rest(self) -> None:
-        """Leave the peer alone for a while, after a turn in which it has neither sent nor denied anything."""
+        """Pause requests to the peer for `REST_SECONDS`, unless the operator has named it.
+
+        Call this after a turn in which the peer neither sent a file nor said that it lacks one.
+        """
         self._rests_until = time.monotonic() + (0.0 if self.is_named else REST_SECONDS)
 
     @property
@@ -115,7 +131,7 @@ class SetSource:
         return received_bytes
 
     def _ask_more(self, download: SetDownload, asked: deque[_OpenRequest], *, until: float) -> bool:
-        """Send as many requests as may be open, and return whether any is."""
+        """Send requests up to the current limit, and return whether any request is open."""
         while self.is_connected and len(asked) < self._window and time.monotonic() < until:
             if (message := download.next_request()) is None:
                 break
@@ -167,6 +183,9 @@ class _Writer:
         self._writing = asyncio.create_task(asyncio.to_thread(self._store, pieces)) if pieces else None
 
     async def close(self) -> None:
-        """Wait for the write in progress after an error or a cancellation, which is the one to report."""
+        """Wait for the write in progress after an error or a cancellation.
+
+        An error from that write is ignored, so that the original error is the one reported.
+        """
         if self._writing is not None:
             await asyncio.gather(self._writing, return_exceptions=True)

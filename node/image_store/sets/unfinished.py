@@ -80,7 +80,10 @@ class UnfinishedFiles:
         return self._files.pop(digest).sender
 
     def on_lacking(self, peer: PeerId, digests: Collection[bytes]) -> None:
-        """Delete the files that a peer has begun and now lacks. It does that when it finds its own copy damaged."""
+        """Delete the unfinished files that a peer began to send and now says it lacks.
+
+        A peer says so when it finds that its own copy is damaged.
+        """
         for digest in [item for item in self._files if item in digests and self.sender(item) == peer]:
             self._discard(digest)
 
