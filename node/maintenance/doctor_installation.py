@@ -26,7 +26,10 @@ _COMPILED: Final = {
 
 
 def expects_node(config: NodeConfig, *, is_named: bool) -> bool:
-    """Return whether `doctor` must check a node. `is_named` says that an option or a variable names the data directory."""
+    """Return whether `doctor` should expect a node in the data directory.
+
+    `is_named` says whether the user gave the data directory in an option or an environment variable.
+    """
     layout = config.layout
     traces = (config.genesis_file, layout.config_file, layout.store, layout.log_file, layout.objects)
     try:

@@ -1,7 +1,13 @@
 """Checks the votes of the network's administrators, for `facechain doctor`.
 
-It reports a quorum that is no majority or that one lost key would put out of reach, a lone producer, peers whose final blocks conflict
-with this node's, and proposals that have waited too long. It never recommends a proposal that may be a thief's.
+It reports:
+
+- a quorum that is not a majority, or that could not be reached if one key were lost
+- a network with only one producer
+- peers whose final blocks conflict with this node's
+- proposals that have waited too long
+
+It never recommends a proposal that may have been made with a stolen key.
 """
 
 from __future__ import annotations

@@ -37,7 +37,10 @@ _CURES: Final = {
 
 
 def examine_sets(sets: Mapping[str, Any]) -> Iterator[DoctorFinding]:
-    """Check the field `data_sets` of a node's status. It is empty before the first count, and up to release 0.9.0."""
+    """Check the field `data_sets` of a node's status.
+
+    The field is empty until the node has counted its sets, and for nodes up to release 0.9.0.
+    """
     if not sets:
         return
     by_state: dict[str, list[str]] = {}

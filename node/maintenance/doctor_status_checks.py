@@ -42,9 +42,11 @@ def examine_status(status: Mapping[str, Any]) -> Iterator[DoctorFinding]:
 
 
 def _labels(missing: Mapping[str, Any], *, mines_alone: bool, has_sets: bool) -> Iterator[DoctorFinding]:
-    """Report missing labels. A node that mines alone is probably the one to which every author submits.
+    """Report missing labels and attachments.
 
-    With `has_sets`, the finding on data sets has already named the batches that this node need not have.
+    If the node is the only miner (`mines_alone`), all authors probably submit to it, so other authors'
+    missing labels cause a warning. Otherwise they are only mentioned. With `has_sets` they are left out,
+    because the finding on data sets already names those batches.
     """
     if lost := missing.get("lost_labels"):
         batches = missing["lost_label_batches"]

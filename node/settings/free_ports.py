@@ -27,11 +27,13 @@ _HEADING: Final = "# The default ports were taken at this node's first start, so
 
 
 def avoid_taken_ports(config: NodeConfig, named: Container[str]) -> NodeConfig:
-    """Return the settings with a free port in place of each default port that is taken, and keep the new ports.
+    """Replace each default port that is taken with a free port, and return the new settings.
 
-    `named` has the names of the settings that the user gave, which never change. Nothing changes either if the
-    node has run before, or if it has no peer on a loopback address, because then the port is probably taken
-    by mistake.
+    The chosen ports are saved for later starts. `named` has the names of the settings that the user gave, and
+    these are never changed.
+
+    Nothing is changed if the node has run before, or if it has no peer on a loopback address. In those cases
+    the port is probably taken by mistake.
     """
     if has_opened_ports(config.layout) or config.layout.ports_file.exists():
         return config

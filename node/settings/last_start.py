@@ -1,7 +1,8 @@
-"""Tells where the node of a data directory answers, so that commands ask that node and no other on the machine.
+"""Finds the API address of a data directory's node, so that commands do not reach another local node.
 
-A running node names its addresses in `node.json`, and removes that file when it stops. `last-start.json` keeps the
-address of its API beyond that. Releases up to 0.9.0 wrote no such file, so the settings stand in for it there.
+A running node writes its addresses to `node.json`, and removes that file when it stops. `last-start.json`
+keeps the API address after the node has stopped. Releases up to 0.9.0 did not write `last-start.json`, so for
+their directories the address comes from the settings.
 """
 
 from __future__ import annotations
@@ -22,7 +23,10 @@ VERSION: Final = 1
 
 
 def note_start(layout: DataDir, api: str | None) -> None:
-    """Save the HOST:PORT of the API that the node has opened. None says that its first start has opened no port yet."""
+    """Save the HOST:PORT on which the node has opened its API.
+
+    Pass None during the first start, before any port is open.
+    """
     from facechain.media.files.atomic_write import write_file  # noqa: PLC0415 - most commands only read
 
     write_file(layout.last_start_file, f"{json.dumps({'version': VERSION, 'api': api})}\n".encode())

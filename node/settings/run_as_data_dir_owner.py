@@ -155,10 +155,11 @@ def unusable_by(owner: User, root: Path, skip: frozenset[str] = frozenset()) -> 
 
 
 def places_to_give(owner: User, root: Path, paths: Iterable[Path]) -> list[Path]:
-    """Return the arguments with which `chown -R` gives `paths` of the data directory `root` to `owner`.
+    """Return the paths to pass to `chown -R`, so that `owner` gets `paths` in the data directory `root`.
 
-    That command changes a symbolic link instead of its target, and root then no longer follows the link. The
-    result therefore has real paths, and the whole directory only if it contains no link.
+    `chown -R` changes the owner of a symbolic link instead of its target. Commands that run as root would
+    then refuse to follow that link. The result therefore has resolved paths, and names the whole directory
+    only if it contains no link.
     """
     links = (Path(entry.path) for entry in _all_entries(root, owner) if entry.is_symlink())
     avoided = {*root.parents, *(folder for link in links for folder in link.parents)}
@@ -169,7 +170,10 @@ def places_to_give(owner: User, root: Path, paths: Iterable[Path]) -> list[Path]
 
 
 def _trees(root: Path, owner: User) -> list[Path]:
-    """Return the data directory, and root's links in it to folders of `owner`, such as `objects` on another disk."""
+    """Return the data directory, and the symbolic links in it that are safe to follow.
+
+    Such a link belongs to root and points to a folder of `owner`. An example is `objects` on another disk.
+    """
     trees = [root]
     for path in root.glob("*"):
         with suppress(OSError):
@@ -241,7 +245,10 @@ def _foreign_link(root: Path, skip: frozenset[str]) -> Path | None:
 
 
 def _is_written_only_by_root(folder: Path) -> bool:
-    """Return whether only root can make a link in `folder`. Such a link is root's, even after a `chown -R`."""
+    """Return whether only root can write to `folder`.
+
+    If so, root must have made any link in it, even if `chown -R` has since changed the link's owner.
+    """
     found = folder.stat()
     return found.st_uid == 0 and not found.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
 

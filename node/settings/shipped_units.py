@@ -14,7 +14,7 @@ ORIGINAL_VARIABLE: Final = "FACECHAIN_PASSPHRASE_ORIGINAL"
 """The variable in which a unit names the file from which it loads the passphrase."""
 
 _NO_FILE: Final = b"none"
-"""What the units give as the passphrase if their file is missing."""
+"""The placeholder that the systemd units pass as the passphrase if the passphrase file is missing."""
 
 _USUAL_ORIGINALS: Final = {
     "facechain.service": "/etc/facechain/passphrase",

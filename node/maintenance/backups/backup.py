@@ -76,7 +76,10 @@ class Backup:
     warnings: tuple[str, ...] = ()
     """Sentences about what was damaged, or could not be checked."""
     restored_earlier: tuple[str, ...] = ()
-    """Names of the files and folders that an interrupted restore to a new server may have copied already."""
+    """Names of the files and folders that an earlier, interrupted restore may already have copied.
+
+    This is set only when a backup is restored to a new server.
+    """
 
     @property
     def has_old_votes(self) -> bool:

@@ -117,10 +117,11 @@ def finish_backup(
     taken: Container[str] = (),
     replace_damaged: Callable[[str], bool] = lambda _path: False,
 ) -> list[str]:
-    """List the files of the backup in `root`, which must be on disk already, and mark it as complete.
+    """Write the list of contents for the backup in `root`, and mark the backup as complete.
 
-    `taken` has the paths of the files that came from an earlier backup. `replace_damaged` gets the path of each image
-    that lacks the hash by which it is named, and returns whether it has put an intact file there.
+    The backup's files must already be on disk. `taken` has the paths of the files that came from an earlier
+    backup. `replace_damaged` is called with the path of each image whose content does not match the hash in
+    its name. It returns whether it has put an intact file there.
 
     Returns the paths of the images that remain damaged.
     """

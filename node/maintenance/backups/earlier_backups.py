@@ -1,8 +1,10 @@
-"""Completes a new backup with the uploads that the node has lost, from the backups that it is about to replace.
+"""Copies uploads that the node has lost from earlier backups into a new backup.
 
-Those are the folders `latest` and `previous` beside the new one, as the nightly timer names them. Finding them by name
-also protects the timers that earlier releases installed. A file is taken only if it has the hash by which it is
-named, so it does not matter whether such a folder is whole, or whose it is.
+The earlier backups are the folders `latest` and `previous` beside the new one, which the nightly timer is
+about to replace. They are found by name, so this also works with timers that earlier releases installed.
+
+A file is copied only if its content matches the hash in its name. It therefore does not matter whether an
+earlier backup is complete, or which node it belongs to.
 """
 
 from __future__ import annotations
@@ -54,9 +56,10 @@ class EarlierBackups:
             yield cls(copy, rules)
 
     def take_lost(self, *, has_list: bool) -> None:
-        """Take the uploads that the copy lacks. `has_list` says whether the node has a list of uploads.
+        """Copy the uploads that the new backup lacks from the earlier backups.
 
-        Deleting that list is how an operator gives images up. Attached files are given up by a marker instead.
+        `has_list` says whether the node has a list of uploads. An operator accepts the loss of images by
+        deleting that list, and the loss of attached files by setting a marker.
         """
         if not self._sources:
             return
@@ -71,9 +74,10 @@ class EarlierBackups:
         return upload is not None and self._take(upload, syncs=True)
 
     def _listed_but_absent(self, *, has_list: bool) -> set[Upload]:
-        """Return what the copy lists and lacks.
+        """Return the uploads that are in the new backup's list of uploads, but not among its files.
 
-        If the node's list is damaged, or has replaced a damaged one, every upload of an earlier backup counts as listed.
+        If the node's list is damaged, or has replaced a damaged list, every upload in an earlier backup is
+        treated as listed.
         """
         if self._copy.upload_list.exists() or not has_list:
             with suppress(UnreadableListError):
@@ -84,7 +88,10 @@ class EarlierBackups:
         return set(self._absent_in("."))
 
     def _absent_in(self, folder: str) -> Iterator[Upload]:
-        """Yield the uploads that an earlier backup has in this part of its folder of uploads, and the copy lacks."""
+        """Yield the uploads that an earlier backup has and the new backup lacks.
+
+        Only the subfolder `folder` of the uploads is searched.
+        """
         for source in self._sources:
             with access_to(source.root)():
                 paths = [

@@ -22,11 +22,11 @@ class LostUploads:
     node: Path | None = None
     """The data directory of which `folder` is a backup, if that is known."""
     taken: tuple[str, ...] = ()
-    """The paths of the files that the backup has from an earlier one, without those that nobody is served."""
+    """The paths of the files that were copied from an earlier backup and that the node would serve."""
     missing: tuple[str, ...] = ()
     """The paths of the files that `folder` lacks, or has only damaged."""
     unreadable_list: str = ""
-    """Why `missing` could not be determined, if so."""
+    """The reason why `missing` could not be determined, or an empty string."""
     is_list_replaced: bool = False
     """Whether the node has replaced a damaged list of uploads, so that `doctor` may not know of the loss."""
 

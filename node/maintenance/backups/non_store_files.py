@@ -54,7 +54,10 @@ class BackupItem:
     is_appended: bool = False
     """Whether this folder's files only grow. A restore then also completes those that are the start of its copy."""
     has_moving_folders: bool = False
-    """Whether a running command may move or delete its subfolders, each of which is useless in part."""
+    """Whether a running command may move or delete this item's subfolders during a backup.
+
+    A partial copy of such a subfolder is useless.
+    """
 
 
 UPLOADS: Final = BackupItem(name="objects", is_merged=True)
@@ -91,7 +94,10 @@ SECRET_ITEMS: Final = (
 
 PRIVATE_FILE_MODE: Final = 0o600
 PASSES_MAX: Final = 5
-"""How often a backup looks again for folders that have moved. A busy producer could keep it going for ever."""
+"""Maximum number of times that a backup searches for folders that have moved.
+
+Without a limit, a busy producer could keep the backup running for ever.
+"""
 
 _DATABASE: Final = ".sqlite"
 _DATABASE_PARTS: Final = (".sqlite-wal", ".sqlite-shm")
@@ -227,11 +233,14 @@ def restore_files(
     with_keys: bool = False,
     adapt: Callable[[Path], object] = lambda _: None,
 ) -> tuple[tuple[Copied, ...], tuple[str, ...]]:
-    """Copy a backup's files into the data directory `root`. Only damaged files and older votes are overwritten.
+    """Copy a backup's files into the data directory `root`.
+
+    Existing files are overwritten only if they are damaged, or are an older record of votes. The backup is
+    read with the permissions that `reading` gives, and its files in `skip` are not copied. An item that is
+    not merged is first copied to a temporary folder. `adapt` may change that copy before it is moved into
+    `root`.
 
     Return what was copied, and the names of the files and folders that were skipped because they exist.
-    `reading` gives the rights with which the backup is read. The backup's files in `skip` are not copied.
-    `adapt` may change the copy of an item that is not merged, before that is moved into `root`.
     """
     copied, kept = [], []
     for item in items_of(with_keys=with_keys):
@@ -362,7 +371,11 @@ def _subfolders(top: Path) -> set[Path]:
 
 
 def _copy_file(item: BackupItem, file: Path, copy: Path, reading: Access, shared: dict[str, Path]) -> int:
-    """Copy a file of any size, and return that. `shared` has the copies of attachments that several batches have."""
+    """Copy a file of any size, and return its size in bytes.
+
+    `shared` records the first copy of each attachment that several batches have, so that later copies can be
+    hard links to it.
+    """
     with reading():
         stream = file.open("rb")
     with stream:
@@ -418,7 +431,11 @@ def _sync(target: Path, folders: list[Path]) -> None:
 
 
 def _repairs(file: Path, copy: Path, reading: Access) -> bool:
-    """Return whether the existing `copy` is only the start of `file`, or lacks the hash by which both are named."""
+    """Return whether the existing `copy` is damaged, and should be replaced with `file`.
+
+    That is the case if `copy` is a truncated version of `file`. It is also the case if the files are named by
+    a hash, and only `file` matches that hash.
+    """
     if not copy.is_file():
         return False
     if _is_attached(file):  # it may be too large for the memory

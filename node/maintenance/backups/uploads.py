@@ -1,7 +1,8 @@
 """Determines which uploads a data directory or a backup should have, and which of them it lacks.
 
-The node's list of uploads remembers a file after it has vanished. A file is no longer expected once it is erased on
-the chain, or once the operator has given it up in one of the ways that `doctor` names.
+A file stays in the node's list of uploads after it has vanished from the disk. It is no longer expected once
+it is erased on the chain, or once the operator has accepted its loss in one of the ways that `doctor`
+describes.
 """
 
 from __future__ import annotations
@@ -135,7 +136,10 @@ class UploadRules:
     @classmethod
     @contextmanager
     def of(cls, layout: DataDir, erasures: ErasureIndex | None = None) -> Iterator[Self]:
-        """Yield the rules of a backup or a stopped node. Without `erasures`, those in its blocks apply."""
+        """Open the store of a backup or a stopped node, and yield the rules for its uploads.
+
+        If `erasures` is None, the erasure requests in the store's own blocks apply.
+        """
         with ReadOnlyStore.open(layout.store) as store, store.read() as reader:
             yield cls(ChainReader(reader, erasures=erasures), layout)
 
@@ -167,7 +171,11 @@ class UploadRules:
         return given_up_marker(upload.batch) in self._hidden
 
     def _restrictions(self, upload: Upload) -> set[FileState]:
-        """Return the state of the file as a registered image, and the reason why its batch's attachments are gone."""
+        """Return the states that may stop this node from keeping or serving an upload.
+
+        One is the file's state as a registered image. For an attached file, the other is `ERASED` or
+        `WITHDRAWN` if that applies to its batch's attachments.
+        """
         states = {self._states.state(self._chain, upload.digest)}
         batch = None if upload.batch is None else self._batch(upload.batch)
         if batch is not None:
