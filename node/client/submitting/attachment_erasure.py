@@ -1,4 +1,7 @@
-"""Erases a batch's attachments by themselves, and says what erasing or withdrawing images does to them."""
+"""Erases a batch's attachments without its images.
+
+This module also words the warnings about what erasing or withdrawing images does to attachments.
+"""
 
 from __future__ import annotations
 
@@ -83,7 +86,10 @@ async def erase_attachments(
 
 
 async def _copies_that_stay(client: NodeApi, outbox: Outbox, batch: bytes) -> list[str]:
-    """Name the other batches that have attachments of this one. If its own list is gone already, any may have."""
+    """Return a warning for each related batch that still publishes some of this batch's attachments.
+
+    If this batch's file list is already gone, every related batch with attachments gets a warning.
+    """
     own, warnings = await _attached_files(client, outbox, batch), []
     for other in await _related_batches(client, batch):
         files = await _attached_files(client, None, other) or {}
@@ -97,7 +103,10 @@ async def _copies_that_stay(client: NodeApi, outbox: Outbox, batch: bytes) -> li
 
 
 async def _related_batches(client: NodeApi, batch: bytes) -> list[bytes]:
-    """Return the first parts of a batch's other versions, and of its author's other batches with its first image."""
+    """Return the id of the first part of each batch that may share attachments with this one.
+
+    These are the batch's other versions, and the author's other batches that register its first image.
+    """
     versions = await versions_of(client, batch)
     found = [item.hash("id") for name in ("earlier", "later") for item in versions.objects(name)]
     async with aclosing(client.batch_images(batch)) as images:
@@ -138,12 +147,18 @@ def _saved_list(outbox: Outbox, batch: bytes) -> bytes | None:
 
 
 def erasure_name(group: OutboxBatch) -> bytes:
-    """Return the name under which `PendingErasures` has the erasure of a batch's attachments, also once it is archived."""
+    """Return the name under which `PendingErasures` stores the erasure of a batch's attachments.
+
+    The name stays the same when the batch is archived.
+    """
     return sha256(f"attachments {group.path.name.rpartition('-')[2]}".encode())
 
 
 def _remember(outbox: Outbox, request: Erasure, statement: bytes) -> None:
-    """Record the request, so that sending a lost batch again repeats it, and uploads no attachment."""
+    """Record the erasure request in the outbox.
+
+    If the batch is lost and sent again, the request is then repeated, and no attachment is uploaded.
+    """
     for group in with_archived(outbox):
         with suppress(ClientError, FileNotFoundError):  # a damaged batch cannot be sent either
             if request.batch.hex() in (group.receipt() or {}).get("batches", ()):
@@ -170,7 +185,11 @@ async def _plan(client: NodeApi, target: WithdrawalTarget, key: bytes) -> Erasur
 async def attachment_warnings(
     client: NodeApi, target: WithdrawalTarget, named: Iterable[tuple[bytes, int | None]], *, is_erasure: bool
 ) -> list[str]:
-    """Say which lists stay and which labels go. `named` has the parts and positions that the requests name."""
+    """Return warnings on how withdrawing or erasing images affects their batches' other files.
+
+    For example, a file list still names the images, and an erasure deletes the published labels. `named` has
+    the part and the position that each request names.
+    """
     requests, warnings, seen = list(named), list[str](), set[bytes]()
     whole = {part for part, record in requests if record is None}
     affected = [part for part, _ in requests]

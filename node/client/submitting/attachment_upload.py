@@ -33,13 +33,19 @@ if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
 
 CHECKED_BYTES: Final = 2**28
-"""The node hashes the files that it is asked about, so one question covers at most this much, or one file."""
+"""The most bytes of files to ask the node about in one request, because the node hashes them.
+
+A larger file gets a request of its own.
+"""
 
 Opener: TypeAlias = Callable[[str], AbstractContextManager[IO[bytes]]]
 
 
 class PublishedFiles:
-    """A file list, and the author's folder or archive. That is opened only if a file is needed; `close` it then."""
+    """A file list, together with the author's folder or archive that has the files.
+
+    The folder or archive is opened when the first file is needed. Call `close` afterwards.
+    """
 
     def __init__(self, data: bytes, path: Path) -> None:
         self.data, self.files, self._path = data, FileList.of(data), path
@@ -87,7 +93,10 @@ async def send_folder(
     images: UploadResult,
     on_progress: Callable[[str, int, int], None],
 ) -> tuple[UploadResult, str | None]:
-    """Upload the list and, unless the `images` were kept back, the attachments. Return the result and any warning."""
+    """Upload a batch's file list and attachments. Return the updated result and any warning.
+
+    If `images` says that the image files were kept back, only the list is uploaded.
+    """
     total = folder.summary.attachment_bytes
     try:
         await send_list(client, batch, folder)
@@ -146,9 +155,10 @@ async def send_attachments(
     open_file: Opener,
     on_bytes: Callable[[int], object] = lambda _done: None,
 ) -> list[str]:
-    """Upload those files that the node lacks, and return the paths of the images that it withholds.
+    """Upload the files that the node lacks. Return the paths of the images that the node withholds.
 
-    Raises ClientError. If a single file has changed or is refused, that happens after the others were sent.
+    Raises ClientError. If a single file has changed or is refused, the error is raised only after the other
+    files were sent.
     """
     upload, groups = (
         _AttachmentUpload(client, batch, open_file, on_bytes),
@@ -239,7 +249,10 @@ class _AttachmentUpload:
 
 
 def _is_image_or_gone(file: ListedFile, open_file: Opener) -> bool:
-    """The author may have deleted an erased image too."""
+    """Return whether a file is an image or cannot be opened.
+
+    A file that cannot be opened may be an erased image that the author has deleted too.
+    """
     with suppress(ClientError, KeyError), open_file(file.path) as stream:
         return format_of(stream.read(HEAD_BYTES)) is not None
     return True

@@ -48,7 +48,9 @@ async def group_parts(client: NodeApi, outbox: Outbox, group: bytes) -> tuple[by
 async def target_parts(
     client: NodeApi, outbox: Outbox, target: WithdrawalTarget, *, allows_part: bool
 ) -> tuple[bytes, ...]:
-    """Return all parts of a batch if the target of a withdrawal or an erasure is the whole batch. Otherwise none.
+    """Return the ids of all parts if the target of a withdrawal or an erasure is a whole batch.
+
+    For any other target, return an empty tuple.
 
     Raises:
         RefusedError: the target is a version whose parts are not all mined, and `allows_part` is False.
@@ -69,7 +71,10 @@ async def target_parts(
 
 
 async def is_split_version(client: NodeApi, batch: bytes) -> bool:
-    """Return whether an id is that of a version of several parts, which is also the id of its first part."""
+    """Return whether `batch` is the id of a version that is split into several parts.
+
+    Such a version is identified by the id of its first part, and not by that of its group.
+    """
     with suppress(NotFoundError):
         content = (await client.statement(batch)).content
         header = content.get("batch")

@@ -296,19 +296,23 @@ class SubmissionReceipt:
     withdrawn: int = 0
     """How many images of a published batch are withdrawn already, here or through an earlier batch."""
     erased: int = 0
-    """How many others are erased already."""
+    """How many images are erased already, not counting those in `withdrawn`."""
     folder: FolderSummary | None = None
     """The paths and attachments that are public. None unless the folder was published as it is."""
     registered: tuple[tuple[str, int], ...] = ()
     """The images of an ordinary folder, as patterns with their counts. Empty for a resumed submission."""
     likely_mistakes: tuple[str, ...] = ()
-    """The warnings that the command `submit` asks about at a terminal. Empty if the batch was signed before."""
+    """The warnings that the command `submit` asks the user to confirm at a terminal.
+
+    Empty if the batch was signed before.
+    """
 
     @property
     def batch(self) -> bytes | None:
-        """The id to fetch, audit or withdraw: `group`, or that of the first part if it is alone or `is_version`.
+        """The id with which to fetch, audit or withdraw the batch. None while a statement is missing.
 
-        It is None while a statement is missing.
+        This is the first part's id if the batch has only one part, or if `is_version` is set. Otherwise it is
+        `group`.
         """
         if self.missing:
             return None

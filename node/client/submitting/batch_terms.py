@@ -22,7 +22,10 @@ def terms_are_fixed(draft: Draft) -> UsageError:
 
 
 async def has_other_terms(client: NodeApi, draft: Draft, part: bytes) -> bool:
-    """Return whether the registered part with this id lacks the draft's terms. A pruned part cannot show that."""
+    """Return whether the registered part with this id lacks the draft's terms of use.
+
+    The result is False for a pruned part, whose terms are unknown.
+    """
     header = (await client.statement(part)).content.get("batch")
     if not isinstance(header, dict):
         return False

@@ -98,7 +98,7 @@ class BatchSearch:
         return sorted(self._found.values(), key=lambda batch: batch.height)
 
     async def _look_up_images(self) -> None:
-        """Look up one image after the other, except those of a batch that was already found."""
+        """Look up the batches that register the copy's images. Skip the images of batches already found."""
         pending = sorted(self._copy.images)
         while pending:
             asked, pending = pending[:LOOK_UPS_PER_REQUEST], pending[LOOK_UPS_PER_REQUEST:]

@@ -52,7 +52,10 @@ class UploadedBatch:
     held: int
     """The number of files that the node already had."""
     gone: tuple[str, ...]
-    """What is not uploaded because it was erased or withdrawn, or because its first registration keeps it back."""
+    """The files that were not uploaded because they are erased or withdrawn.
+
+    This includes files whose first registration does not publish them.
+    """
     lacking: tuple[str, ...]
     """The files that neither the node nor the copy has: by path, or by hash for an image without one."""
     refused: str | None
@@ -79,7 +82,10 @@ class UploadedCopy:
     batches: tuple[UploadedBatch, ...]
     """The batches that the folder or archive is a copy of. There is one, unless it holds several side by side."""
     others: tuple[UploadedBatch, ...]
-    """Further batches whose images it has, such as other versions. They got the files that they share with it."""
+    """Other batches whose images are all in the copy, such as other versions.
+
+    The files that they share with the copy were uploaded for them too.
+    """
     warnings: tuple[str, ...]
 
     @property
@@ -182,9 +188,10 @@ def _published(found: Sequence[CopiedBatch], path: Path) -> list[CopiedBatch]:
 
 
 def _revives_files(batch: CopiedBatch, found: Sequence[CopiedBatch], warnings: list[str]) -> bool:
-    """Return whether a stranger's batch lists attachments that an earlier batch has erased or withdrawn, and warn.
+    """Return whether another key's batch lists attachments that were removed from an earlier batch.
 
-    A file list makes its hashes public. Anybody could sign the same list, and wait for the author to upload the files.
+    If so, a warning is added to `warnings`. A file list makes its hashes public. Anybody could sign the same
+    list, and wait for the author to upload the erased or withdrawn files.
     """
     if batch.is_named or batch.saved is not None:
         return False
@@ -202,9 +209,11 @@ def _revives_files(batch: CopiedBatch, found: Sequence[CopiedBatch], warnings: l
 
 
 def _covering(batches: Sequence[CopiedBatch], copy: HashedCopy) -> list[CopiedBatch]:
-    """Return the batch that has the most files of the copy, then the one that has the most of the rest, and so on.
+    """Choose the batches that together cover the files of the copy.
 
-    Among equals, the batch that the copy names comes first, and then the one of which the copy lacks the least.
+    The batch with the most files of the copy is chosen first, then the batch with the most of the remaining
+    files, and so on. In a tie, the batch that the copy names wins, then a batch without erased or withdrawn
+    files, and then the batch of which the copy lacks the fewest files.
     """
     rest, chosen = set(copy.hashes), list[CopiedBatch]()
 

@@ -29,7 +29,10 @@ if TYPE_CHECKING:
     from .outbox import Draft
 
 ASK_SECONDS: Final = 5.0
-"""A warning is not worth a longer wait for the node, which a dry run does not need otherwise."""
+"""How long to wait for the node's answer about the quota.
+
+The wait is short because only a warning depends on it, and a dry run does not otherwise need the node.
+"""
 STAGE_OVERHEAD_BYTES: Final = 256
 """About what a stage's statement takes besides its payload."""
 _HOUR_MS: Final = 3_600_000

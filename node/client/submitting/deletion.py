@@ -73,7 +73,7 @@ class Delivered:
     is_registered: bool
     """Whether all parts are in blocks."""
     is_settled: bool = False
-    """Whether only a restore can take them off the chain."""
+    """Whether the parts can leave the chain only if a backup is restored."""
     is_public: bool
     is_encrypted: bool = False
     files: UploadState
@@ -98,16 +98,16 @@ class Delivered:
 
 
 def reason_to_keep(batch: Delivered, folder: FolderContents | None) -> str | None:
-    """Return why a batch must not be deleted, or None if it may be.
+    """Return why a batch's local copy must not be deleted, or None if it may be.
 
-    The question is about the batch's `folder`. If that is None, only the entry in the outbox is left, and the
-    question is about that entry.
+    The copy is the batch's `folder`. If `folder` is None, only the entry in the outbox is left, and the
+    result applies to that entry. These conditions are checked in order:
 
     1. The batch is registered.
-    2. The entry in the outbox is archived only when no reorganisation can lose the batch.
-    3. The node has the files that others are to get and cannot regenerate.
+    2. For an entry in the outbox, no reorganisation can lose the batch. The entry may then be archived.
+    3. The node has the files that are meant for others and that they cannot regenerate.
     4. The node has the published labels and the published model.
-    5. The author has the seed of a batch that is not public.
+    5. If the batch is not public, the author has its seed.
     """
     if not batch.is_registered:  # 1
         return "it is not in a block of this node"

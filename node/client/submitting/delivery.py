@@ -206,10 +206,11 @@ class BatchDelivery:
         return self._update_receipt()
 
     async def lost_statements(self, first: int) -> list[Statement]:
-        """Return the saved statements from the sequence number `first` on that may be sent again (see `resending`).
+        """Return the saved statements that may be sent again, from the sequence number `first` on.
 
-        Parts count only if the batch's link was reported. The batch is then unfinished until `run` has repeated its
-        erasures and uploads.
+        The batch's parts are included only if an earlier submission reported the batch's link to the user. If
+        such a batch has statements to send, it is marked as unfinished until `run` has repeated its erasures
+        and uploads. See the module `resending`.
         """
         slots = {path.stem: self._group.statement(path.stem) for path in self._group.path.glob("*.statement")}
         saved = {slot: item for slot, item in slots.items() if item is not None and item.sequence >= first}
@@ -237,7 +238,10 @@ class BatchDelivery:
         return not await self._reusable(statement.header.batch)
 
     async def resend(self, statement: Statement) -> None:
-        """Send one of the `lost_statements`, after using up the free sequence numbers below it."""
+        """Send one of the `lost_statements`.
+
+        Any unused sequence numbers below its own are first filled with `cancel` statements.
+        """
         from facechain.consensus.payloads import Cancel
 
         self._deadline = asyncio.get_running_loop().time() + self._timeout_seconds
@@ -250,7 +254,10 @@ class BatchDelivery:
             await self._send_unless_superseded(statement)
 
     async def _find_predecessor(self) -> None:
-        """Complete what the draft says about the batch that it replaces. A signed batch stays as it is."""
+        """Look up the batch that the draft replaces, and complete the draft's details about it.
+
+        The draft is not changed if the batch is already signed.
+        """
         if self.draft.replaces is None:
             return
         is_signed = self._group.is_signed
@@ -658,7 +665,10 @@ class BatchDelivery:
         return self._key
 
     async def _send_unless_superseded(self, statement: Statement) -> StatementStatus:
-        """Send a saved statement. If its number is taken, refuse it here, because the node would report its author."""
+        """Send a saved statement, or raise an error if another statement has taken its sequence number.
+
+        The node would report the author for equivocation if it received such a statement.
+        """
         await self._check_not_superseded(statement)
         return await self._send(statement)
 

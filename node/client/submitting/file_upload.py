@@ -41,7 +41,7 @@ UPLOADS_AT_ONCE: Final = 8
 """How many images are uploaded in parallel to a node of an older release, which takes one image per request."""
 
 GROUPS_AT_ONCE: Final = 4
-"""Enough requests to keep the line busy while the node stores the files of one."""
+"""The number of parallel bulk uploads. They keep the connection busy while the node stores files."""
 GROUP_IMAGES: Final = 4_096
 GROUP_BYTES: Final = 4 * 2**20
 """Maximum total size of the image files that are read at once. A slow line gets them in several requests."""
@@ -71,11 +71,11 @@ async def send_objects(
     is_repeat: bool = False,
     listed: PublishedFiles | None = None,
 ) -> dict[str, Any]:
-    """Upload the batch's image files that the node lacks, encrypted if `content_key` is given.
+    """Upload the batch's image files that the node lacks, and return an `UploadResult` as JSON.
 
-    Files whose hashes are in `erased` are left out. If the batch was registered before (`is_repeat`), so are
-    those that were erased or withdrawn since. A `listed` folder need not be decoded again.
-    Return an `UploadResult` as JSON.
+    The files are encrypted if `content_key` is given. Files whose hashes are in `erased` are skipped. If the
+    batch was registered before (`is_repeat`), files that were erased or withdrawn since are skipped too. If
+    `listed` is given, the files are found through its file list, and are not decoded again.
     """
     unique = [digest for digest in dict.fromkeys(records.file_hashes()) if digest not in erased]
     upload = ImageUpload(client, unique, on_progress)
@@ -156,7 +156,11 @@ async def _removals(
     on_progress: Progress = lambda *_: None,
     states: Sequence[FileState] = (FileState.ERASED, FileState.WITHDRAWN),
 ) -> dict[bytes, FileState]:
-    """The node answers fastest if the hashes are in the order of their records. Only one answer is held at a time."""
+    """Ask the node about files, and return the state of each file that is in one of `states`.
+
+    The node answers fastest if the hashes are in the order of their records. Only one answer is kept in
+    memory at a time.
+    """
     asked, removed = list(digests), dict[bytes, FileState]()
     for start in range(0, len(asked), LOOK_UPS_PER_REQUEST):
         try:
@@ -228,9 +232,9 @@ class ImageUpload:
     async def run(
         self, files: Iterator[_File], names: Iterable[tuple[bytes, str]], *, takes_groups: bool = True
     ) -> None:
-        """Upload `files`, each step of which may block. Errors from reading them are raised to the caller.
+        """Upload `files`, an iterator that may block. Errors from reading it are raised to the caller.
 
-        An unsent file that is not among them has changed, and the result calls it by its entry in `names`.
+        An expected file that the iterator does not yield is reported as changed, under its name in `names`.
         """
         groups, reading = _groups(files) if takes_groups else ([file] for file in files), asyncio.Lock()
         at_once = GROUPS_AT_ONCE if takes_groups else UPLOADS_AT_ONCE
@@ -257,7 +261,11 @@ class ImageUpload:
         self._failure = self._failure or error
 
     async def result(self) -> UploadResult:
-        """Return the summary. After a failure the node is asked, since it may have kept some of the last request."""
+        """Return the summary of the upload.
+
+        After a failure, the node is asked which files it has, since it may have stored part of the last
+        request.
+        """
         total = len(self._hashes)
         if self._failure is not None and not is_line_failure(self._failure):
             with suppress(ClientError):

@@ -14,11 +14,17 @@ from .deletion import DAMAGE
 from .outbox import Draft, Outbox
 
 SEARCHED_WHOLE: Final = 20
-"""In this many of the newest folders, the size of every image is checked. A producer may have thousands of folders."""
+"""The number of newest folders in which the size of every image is checked.
+
+Older folders get a quicker check, because a producer may have thousands.
+"""
 
 
 def draft_of_folder(outbox: Outbox, folder: Path) -> Draft | None:
-    """Return the draft that a folder's `registration.json` names. Without that file, return the newest one of its path."""
+    """Return the draft that a folder's `registration.json` names.
+
+    Without that file, return the newest draft that was submitted from the folder's path.
+    """
     named, of_path = None, None
     with suppress(*DAMAGE):
         named = read_registration(folder)

@@ -1,8 +1,8 @@
-"""Finds the registration for which a folder's labels or attachments are meant, after its author has rotated the key.
+"""Finds the registration that a folder's labels or attachments belong to, after a key rotation.
 
-A node stores labels under the id of their batch. A second registration by the new key would therefore leave the
-first one, whose link others have, without labels. The node's answers are not verified, because they only decide
-whether the user signs again.
+A node stores labels under the id of their batch. If the new key registered the folder a second time, the
+first registration would get no labels, although others already have its link. The node's answers are not
+verified, because they only decide whether the user signs again.
 """
 
 from __future__ import annotations

@@ -1,10 +1,13 @@
 """Asks a node whether it still has the batches that the outbox shows as finished.
 
-A receipt says only what was true once. A reorganisation can take a batch off the chain, and a node can lose
-its disk. A batch is therefore checked at every resumption, until it has been seen below a checkpoint.
-Only a restore can lose such batches, and it loses the newest first. So of those, only the newest is checked.
-A withdrawal is lost together with its batch, so what the user has withdrawn is marked, and is not sent again.
-So is what the node's stale blocks show as withdrawn or erased from another data directory.
+A receipt can become out of date: a reorganisation can take a batch off the chain, and a node can lose its
+disk. A batch is therefore checked at every resumption, until a checkpoint is seen to cover it. After that,
+only restoring a backup can lose the batch. A restore loses the newest batches first, so the check of these
+final batches starts with the newest, and stops at the first one that the node has.
+
+A withdrawal is lost together with its batch. Whatever the user has withdrawn is therefore marked in the
+outbox, and is not sent again. The same applies to withdrawals and erasures that were made from another data
+directory, if the node's stale blocks show them.
 """
 
 from __future__ import annotations
@@ -40,7 +43,7 @@ FINAL_FILE: Final = "final"
 NAMED_MAX: Final = 5
 """Most lost batches that `doctor` names."""
 _WHOLE: Final = "-whole"
-"""Follows the slot in the name of a second mark, if the whole part was withdrawn and not only one of its images."""
+"""The suffix of the slot in the name of a second marker file, which means that a whole part was withdrawn."""
 _UNREADABLE: Final = (CheckFailedError, OSError, KeyError)
 
 
@@ -68,7 +71,10 @@ def _unmark_final(groups: Iterable[OutboxBatch]) -> None:
 
 
 async def reopen_lost(client: NodeApi, outbox: Outbox) -> bool:
-    """Have resumptions check the final and archived batches that the node has lost. Return whether there were any."""
+    """Reopen the final and archived batches that the node has lost, so that resuming checks them again.
+
+    Return whether there were any.
+    """
     status = await client.status()
     if status.syncing:
         return False
@@ -104,7 +110,10 @@ async def describe_lost(client: NodeApi, outbox: Outbox) -> tuple[str, str] | No
 
 
 def _advice_for_lost(withdrawn: Sequence[str], *, must_resume: bool) -> str:
-    """Say how lost batches come back. `withdrawn` names those of which a part was withdrawn, and which cannot."""
+    """Return advice on how to restore lost batches.
+
+    `withdrawn` names the batches that cannot be restored, because something in them was withdrawn.
+    """
     steps = []
     if must_resume:
         steps.append(
@@ -147,7 +156,7 @@ async def is_lost(client: NodeApi, group: OutboxBatch) -> bool:
 async def _lost_though_final(
     client: NodeApi, outbox: Outbox, network: bytes
 ) -> tuple[list[OutboxBatch], list[OutboxBatch]]:
-    """Return the lost ones among the final batches and among the archived ones, each newest first."""
+    """Return the final batches and the archived batches that the node has lost, each list newest first."""
 
     async def until_held(newest_first: Iterable[OutboxBatch]) -> list[OutboxBatch]:
         lost = []

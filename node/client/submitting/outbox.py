@@ -172,7 +172,10 @@ class Draft:
 
     @property
     def version_key(self) -> str:
-        """What tells this batch from other versions of the same images. It is empty for a plain batch."""
+        """A text that distinguishes this batch from other versions of the same images.
+
+        It is empty if the batch has no predecessor, no file list and no published model.
+        """
         return version_key(self.batch_details)
 
     @property
@@ -372,8 +375,9 @@ class Outbox:
     def parts_of(self, group_id: bytes) -> tuple[bytes, ...]:
         """Return the ids of the statements into which a large batch was split.
 
-        `group_id` is the id of the whole batch, as shown on its receipt. The result is empty
-        unless the submission was completed from this outbox. A version does not go by its group's id.
+        `group_id` is the id of the whole batch, as shown on its receipt. The result is empty unless the
+        submission was completed from this outbox. Batches with a `version_key` are skipped, because they are
+        identified by their first part and not by their group.
         """
         for group in reversed(self.groups()):
             with suppress(CheckFailedError, OSError, KeyError, TypeError, ValueError):  # a damaged receipt
@@ -480,7 +484,10 @@ class OutboxBatch:
 
     @property
     def is_being_resent(self) -> bool:
-        """Whether a second delivery is unfinished, so that erasures or a new link may still have to follow."""
+        """Whether the batch is being sent again after a loss, and that delivery is unfinished.
+
+        Its erasures may still have to be repeated, or a new link reported.
+        """
         return "former_link" in (self.receipt() or {})
 
     def given_link(self) -> str | None:

@@ -1,9 +1,12 @@
-"""Keeps the outbox's entries for batches that a producer has deleted, so that their links survive a restore.
+"""Archives the outbox entries of batches that a producer has deleted, so that their links survive a restore.
 
-A link names a signed statement, and restoring a backup can take even a final one off the chain. An entry moves here
-unchanged, and moves back if the node has lost its batch. The usual work of a round reads only the newest entry.
+A link names a signed statement, and restoring a backup can take even a final statement off the chain. An
+entry is moved here unchanged, and moved back if the node has lost its batch. A producer's round normally
+reads only the newest entry.
 
-    outbox/archive/v1/NETWORK/HEIGHT-BYTES-NAME/    the former outbox/groups/NAME/, with its block and its size on disk
+    outbox/archive/v1/NETWORK/HEIGHT-BYTES-NAME/    the former outbox/groups/NAME/
+
+HEIGHT is the height of the batch's block, and BYTES is the entry's size on disk.
 """
 
 from __future__ import annotations
@@ -42,7 +45,10 @@ class OutboxArchive:
         _move(group, self._folder / f"{height:012d}-{blocks * DISK_BLOCK_BYTES}-{group.path.name}")
 
     def trim(self) -> None:
-        """Delete the oldest batches beyond `ARCHIVE_BYTES_MAX`. Those that registered a model go last: others name it."""
+        """Delete the oldest batches until the archive fits into `ARCHIVE_BYTES_MAX`.
+
+        Batches that registered a model are deleted last, because other batches refer to that model.
+        """
         used_bytes = 0
         for group in sorted(
             self.newest_first(), key=lambda item: not (item.path / "stage-0000.statement").exists()
@@ -69,7 +75,11 @@ def _entries(folder: Path, pattern: str) -> list[OutboxBatch]:
 
 
 def _move(group: OutboxBatch, target: Path) -> None:
-    """Rename an entry. If the batch was submitted again and is there too, add only the files that it lacks."""
+    """Move an outbox entry to `target`.
+
+    `target` already exists if the batch was submitted again. In that case, only the statements and withdrawal
+    markers that it lacks are moved, and the rest of the entry is deleted.
+    """
     is_duplicate = target.exists()
     with group.locked():
         if is_duplicate:

@@ -1,8 +1,11 @@
-"""Archives the outbox's batches that a producer has deleted with `--keep`, once only a restore can lose them.
+"""Archives the outbox entries of batches that a producer has deleted with `--keep`.
 
-That is so when a checkpoint covers a batch. A network without checkpoints would make the outbox grow for ever, so
-there a batch goes when it is `SETTLED_BLOCKS` deep. The archive has a fixed size (see `outbox_archive`).
-Batches that are unfinished or have left the chain stay, and so do erasures and the stages of models.
+An entry is archived once a checkpoint covers its batch, because then only restoring a backup can lose the
+batch. On a network without checkpoints, the outbox would grow for ever, so there an entry is archived when
+its batch is `SETTLED_BLOCKS` deep. The archive has a fixed size (see `outbox_archive`).
+
+Batches that are unfinished or have left the chain stay in the outbox. So do erasures and the stages of
+models.
 """
 
 from __future__ import annotations
@@ -74,7 +77,10 @@ class OutboxPruner:
         return folder is not None and not folder.exists()
 
     def _archive(self, archive: OutboxArchive, group: OutboxBatch, height: int) -> None:
-        """Archive a batch, and first delete the notes of its own stages, which begin with its generation."""
+        """Archive a batch, after deleting the saved ids of its generation, filter and clustering stages.
+
+        These stages belong to this batch alone, so no later batch refers to them.
+        """
         draft, network = group.draft(), bytes.fromhex((group.receipt() or {})["network_id"])
         for number, stage in reversed(list(enumerate(draft.stages))):
             if stage.stage_type not in {StageType.GENERATION, StageType.FILTER, StageType.CLUSTERING}:

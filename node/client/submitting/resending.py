@@ -1,9 +1,11 @@
 """Sends a key's lost statements again under their old sequence numbers, so that its batches keep their links.
 
-A link names a statement, whose id covers its sequence number, and a node accepts a key's statements only in order.
-The saved statements of all lost batches are therefore sent as one sequence. A number in between may have belonged to
-something that is not sent again, such as a withdrawn batch or a change of roles. A `cancel` statement uses it up.
-That has no other effect, and nodes do not count it as equivocation.
+A link names a statement, whose id depends on its sequence number, and a node accepts a key's statements only
+in order. The saved statements of all lost batches are therefore sent as one sequence.
+
+The sequence can have gaps, left by statements that are not sent again, such as a withdrawn batch or a change
+of roles. Each unused number is filled with a `cancel` statement. Such a statement has no other effect, and
+nodes do not count it as equivocation.
 """
 
 from __future__ import annotations
@@ -25,16 +27,19 @@ if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
 
 GAP_MAX: Final = 10_000
-"""Most consecutive numbers that are used up to keep a link, because each stays on the chain."""
+"""The largest gap in sequence numbers that is filled to keep a link. Each filler stays on the chain."""
 
 
 async def resend_in_order(
     client: NodeApi, author: bytes, deliveries: Sequence[BatchDelivery], warn: Callable[[str], object]
 ) -> None:
-    """Send those saved statements of an author's batches that can keep their ids. `BatchDelivery.run` does the rest.
+    """Send again those saved statements of an author's batches that can keep their ids.
+
+    `BatchDelivery.run` sends the remaining statements afterwards.
 
     Raises:
-        ClientError: the sequence broke off. Running the deliveries now would sign later batches anew.
+        ClientError: sending stopped partway. Running the deliveries now would sign later batches again,
+            which changes their links.
     """
     following, skipped = await next_sequence(client, author), 0
     saved: list[tuple[Statement, BatchDelivery]] = []
@@ -64,7 +69,11 @@ async def resend_in_order(
 
 
 async def _sendable(client: NodeApi, saved: Iterable[Statement]) -> list[Statement]:
-    """Return, in order, the parts whose stages the node has or can get, together with those stages."""
+    """Return the statements that can be sent again, in the order of their sequence numbers.
+
+    A part is included if each of its stages is on the node or can be sent too. A stage is included if such a
+    part needs it.
+    """
     valid: dict[bytes, Statement] = {}
     last = -1
     # Two have the same number only after an earlier loss, and then the newer one counts.
@@ -76,7 +85,7 @@ async def _sendable(client: NodeApi, saved: Iterable[Statement]) -> list[Stateme
 
 
 def _needed(ordered: Sequence[Statement]) -> list[Statement]:
-    """Leave out the stages to which no part leads."""
+    """Return the statements without the stages that no part refers to, directly or through other stages."""
     needed: set[bytes] = set()
     for statement in reversed(ordered):
         if statement.kind is Kind.IMAGE_BATCH or statement.id in needed:

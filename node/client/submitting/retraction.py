@@ -156,7 +156,10 @@ async def send_retractions(
 async def _send_patiently(
     client: NodeApi, author: Author, payload: Retract, patience_seconds: float
 ) -> StatementStatus:
-    """Send one withdrawal. A node takes only so many statements of a key before a block, and says when to try again."""
+    """Send one withdrawal, and retry for up to `patience_seconds` if the node asks the client to wait.
+
+    A node accepts only a limited number of statements from one key until the next block.
+    """
     clock = asyncio.get_running_loop().time
     deadline = clock() + patience_seconds
     while True:

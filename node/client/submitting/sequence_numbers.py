@@ -25,14 +25,18 @@ if TYPE_CHECKING:
 
 LOCK_POLL_SECONDS: Final = 0.02
 LOCK_POLLS_MAX: Final = 500
-"""After ten seconds a program signs without the lock, so that a stopped process cannot hold up a revocation."""
+"""How often to try the lock before signing without it, which is after ten seconds.
+
+The limit keeps a suspended process that holds the lock from delaying a revocation.
+"""
 
 
 async def next_sequence(client: NodeApi, author: bytes) -> int:
-    """Return the number for the author's next statement.
+    """Return the sequence number for the author's next statement.
 
-    An old node misses the statements that are mined while it answers. Its next answer has them, so it is asked twice,
-    unless the number follows the last statement that this client sent.
+    A node of an old release overlooks statements that are mined while it answers, but includes them in its
+    next answer. The node is therefore asked twice, unless its first answer directly follows the last
+    statement that this client sent.
     """
     offered = (await client.account(author)).next_sequence
     if (last := client.last_accepted.get(author)) is not None:
@@ -62,7 +66,10 @@ async def status_if_held(client: NodeApi, statement_id: bytes) -> StatementStatu
 
 @asynccontextmanager
 async def signing_lock(outbox: Path | None, author: bytes) -> AsyncIterator[None]:
-    """Make the programs that share an outbox and a key take turns. Hold it from choosing a number until the node has it."""
+    """Hold a lock that makes programs with the same outbox and key sign one at a time.
+
+    Hold it from choosing a sequence number until the node has the statement.
+    """
     with ExitStack() as stack:
         for _ in range(LOCK_POLLS_MAX):
             if outbox is None or _try_lock(stack, _lock_path(outbox, author)):
@@ -72,7 +79,11 @@ async def signing_lock(outbox: Path | None, author: bytes) -> AsyncIterator[None
 
 
 def _lock_path(outbox: Path, author: bytes) -> Path:
-    """Return a path beside the outbox, because a restore does not fill an outbox that exists."""
+    """Return the path of a key's lock file.
+
+    The file is beside the outbox and not in it, because restoring a backup skips an outbox that already
+    exists.
+    """
     # A marking client's outbox lies two folders below that of its data directory.
     shared = next((path for path in (outbox, outbox.parent.parent) if path.name == FOLDER), outbox)
     return shared.with_name(f"signing-{author.hex()[:16]}.lock")

@@ -33,12 +33,12 @@ class LossGuard:
     """Names the author's other batches that a withdrawal or an erasure takes images from."""
 
     force: bool = False
-    """Whether to go on although the target is a version that was replaced."""
+    """Whether to proceed even if the target was replaced by a newer version."""
     on_warning: Callable[[str], object] = _log.warning
     before_loss: Callable[[bool], object] = lambda _is_image: None
-    """Called after the warnings if other batches would lose images, with whether the target is a single image.
+    """Called after the warnings if other batches would lose images.
 
-    It may raise an error, and then nothing is signed.
+    Its argument says whether the target is a single image. If it raises an error, nothing is signed.
     """
 
     def without_question(self) -> Self:
@@ -54,10 +54,15 @@ class LossGuard:
         is_image: bool,
         keep_attached: bool = False,
     ) -> list[str]:
-        """Pass the warnings to `on_warning`, and return them. Each target is a part and a position, or None for all.
+        """Warn about the other batches that would lose images, through `on_warning`, and return the warnings.
 
-        A user who names an image (`is_image`) wants it gone from every version, and is not refused. Batches that
-        attach the files are named too, unless a withdrawal leaves those to them (`keep_attached`).
+        Each target is a part's id and a position in that part. The position None means the whole part.
+
+        `is_image` means that the user named an image, not a batch. Such a request is meant to remove the
+        image from every version, so it is never refused.
+
+        Batches that have the files as attachments get a warning too, unless the withdrawal lets them keep the
+        files (`keep_attached`).
 
         Raises:
             RefusedError: the target is a replaced version, and other batches would lose images.

@@ -227,7 +227,10 @@ class ResumedBatch:
     source: str = ""
     """Where the batch's images came from, for messages: their path, or "a program's list"."""
     blocked_key: bytes | None = None
-    """The key whose lost statements the error has held up. If that key signs anything new now, links change."""
+    """The key whose lost statements could not be sent again because of `error`.
+
+    If that key signs anything new now, the links of its lost batches change.
+    """
 
 
 async def submit_batch(
@@ -255,13 +258,15 @@ async def resume_batches(
     author: bytes | None = None,
     signer: bytes | None = None,
 ) -> AsyncIterator[ResumedBatch]:
-    """Finish submitting each batch in `outbox` that is incomplete or that the node has lost, and yield its result.
+    """Finish each batch in `outbox` that is incomplete or that the node has lost, and yield its result.
 
-    A failure stops only the batches that would take the sequence numbers of lost ones.
-    `open_key` returns the signing key for the key name saved with
-    a batch. That name is empty if a program submitted the batch. If `open_key` always returns the same key,
-    pass its public key as `signer`: it then also signs the batches of keys that were rotated to it. `author`
-    does the same, and leaves out the batches of all other keys.
+    A failure does not stop the other batches, except those that would take the sequence numbers of lost
+    statements.
+
+    `open_key` returns the signing key for the key name saved with a batch. That name is empty if a program
+    submitted the batch. If `open_key` always returns the same key, pass its public key as `signer`. That key
+    then also signs the batches of earlier keys that were rotated to it. `author` has the same effect as
+    `signer`, and also skips the batches of all other keys.
     """
     client = persistent_for(client, delivery["timeout_seconds"])
     warn = delivery.get("on_warning", _log.warning)
@@ -301,7 +306,10 @@ async def resume_batches(
 
 
 async def _needs_no_statement(client: NodeApi, group: OutboxBatch) -> bool:
-    """Return whether the node has a batch. Its uploads and erasures then go ahead of other batches' links."""
+    """Return whether the node already has a batch, so that no statement needs to be sent for it.
+
+    The batch's uploads and erasures can then proceed, even if other batches could not be sent again.
+    """
     with suppress(ClientError):
         return group.batch_id() is not None and not await is_lost(client, group)
     return False
@@ -310,7 +318,10 @@ async def _needs_no_statement(client: NodeApi, group: OutboxBatch) -> bool:
 async def _keep_links(
     client: NodeApi, queue: Sequence[tuple[OutboxBatch, Draft, Submitter]], warn: Callable[[str], object]
 ) -> dict[Path, tuple[bytes, ClientError]]:
-    """Send each key's lost statements in their old order. Where that fails, return the key and the error by batch."""
+    """Send each key's lost statements again in their original order.
+
+    If that fails for a key, the result maps the path of each of its batches to the key and the error.
+    """
     if not any(group.given_link() for group, _, _ in queue):
         return {}
     try:

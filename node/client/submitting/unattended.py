@@ -29,7 +29,10 @@ RECENT_BATCHES: Final = 100
 
 
 class _Selection(Outbox):
-    """An outbox that lists only some of its recent batches, and those in `also`. The user's other submissions are left alone."""
+    """A view of the outbox with only the recent batches that `is_wanted` accepts, and those in `also`.
+
+    This leaves the user's other submissions untouched.
+    """
 
     def __init__(
         self, outbox: Outbox, is_wanted: Callable[[Draft], bool], also: Sequence[OutboxBatch] = ()
@@ -57,7 +60,7 @@ class UnattendedSubmitter:
     timeout_seconds: float
     on_warning: Callable[[str], object]
     _checked: set[bytes] = field(default_factory=set)
-    """The networks for which the whole outbox was found to have no batch that is being sent again."""
+    """The networks for which a scan of the whole outbox found no batch that is being sent again."""
     _warned: set[str] = field(default_factory=set)
 
     async def submit(self, client: NodeApi, path: Path) -> SubmissionReceipt:
@@ -128,7 +131,11 @@ class UnattendedSubmitter:
         return None
 
     async def _resend_lost(self, client: NodeApi, path: Path, delivery: DeliveryOptions) -> None:
-        """Finish the recent rounds. After a loss, send all lost batches of the key, before a new one takes their numbers."""
+        """Finish the batches of recent rounds.
+
+        If the node has lost batches of this key, send them all again, before a new batch takes their sequence
+        numbers.
+        """
         network, key = (await client.status()).network_id, self.key.public
         recent = _Selection(self.outbox, lambda draft: draft.author == key)
         newest = next(published(reversed(recent.groups()), network), None)

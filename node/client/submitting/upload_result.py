@@ -92,9 +92,12 @@ class UploadResult:
     attachments: str | None = None
     """`held`, or why the file list with its attachments, or the model, was not uploaded. None for a batch with neither."""
     attachments_failed: bool = False
-    """Whether another upload of those may succeed."""
+    """Whether the upload of the attachments or the model failed, and another attempt may succeed."""
     transfer_error: str | None = None
-    """Why files that the node should have were not uploaded. None if there are none, or if it only refused single images."""
+    """Why files that the node should have were not uploaded.
+
+    None if all were uploaded, or if the node only refused individual images.
+    """
     transfer_advice: str | None = None
     transfer_failure: Failure | None = None
     """The kind of failure behind `transfer_error`, such as `unavailable` or `unreadable`."""
@@ -104,7 +107,10 @@ class UploadResult:
     """The same for `attachments`."""
 
     def after(self, error: ClientError | None) -> Self:
-        """Return this result with an error that kept files from the node. The first counts, unless the line then fails."""
+        """Return this result with an upload error recorded.
+
+        The first error is kept, except that a connection failure replaces an earlier error of another kind.
+        """
         if error is None or (failure := failure_of(error)) in _NOT_DUE:
             return self
         if self.transfer_error is not None and (self.is_line_down or failure not in LINE_FAILURES):
@@ -194,7 +200,10 @@ class UploadResult:
 
     @property
     def are_attachments_refused(self) -> bool:
-        """Whether the node, a limit of size or a proxy's rule refused the attachments, which waiting does not cure."""
+        """Whether the attachments were refused in a way that waiting does not fix.
+
+        The cause is a node that takes no attachments, a size limit or a proxy's rule.
+        """
         return self.attachments_failure in {Failure.NOT_TAKEN, *LASTING_REFUSALS}
 
     @property
