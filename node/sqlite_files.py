@@ -1,6 +1,7 @@
-"""Opens the SQLite files that a node can rebuild: the catalogue, the list of uploads and the list of a bucket.
+"""Opens the SQLite files that a node can rebuild: the catalogue, the list of uploads and the S3 index.
 
-Each owner decides how to go on without its file. What counts as damage, and what is deleted then, is the same for all.
+This module defines for all three what counts as damage, and which files are then deleted. Each caller decides
+how to continue without its database.
 """
 
 from __future__ import annotations

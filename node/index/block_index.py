@@ -35,7 +35,10 @@ from .chain_index import ChainReader, Place
 FORMAT: Final = 3
 """Version of the tables. A file of the `UPGRADED_FORMATS` is upgraded, and one of any other version is built again."""
 UPGRADED_FORMATS: Final = (1, 2)
-"""Both lack the table of versions. In format 1, the texts for searching still have their accents."""
+"""Older formats that can be upgraded in place.
+
+Both lack the table of batch versions. In format 1, the search texts also still have their accents.
+"""
 BLOCKS_READ_MAX: Final = 1_000
 """If at most this many blocks are missing, a query reads them itself. That takes about a second."""
 NEWEST_READ: Final = 100
@@ -252,7 +255,10 @@ class BlockIndex:
         """Bring the rows of a file of the `UPGRADED_FORMATS` up to date."""
 
     def _read_again(self, first: int, last: int) -> None:
-        """Make one gap of these heights and of all present gaps."""
+        """Schedule the blocks from height `first` to `last` to be indexed again.
+
+        This range and all existing gaps are merged into a single gap.
+        """
         firsts, lasts = zip((first, last), *self._rows("SELECT first, last FROM gaps"), strict=True)
         self._rows("DELETE FROM gaps")
         self._rows("INSERT INTO gaps (first, last) VALUES (?, ?)", min(firsts), max(lasts))

@@ -54,7 +54,10 @@ def label_of(model: Stage) -> str:
 
 
 def shown_label(chain: ChainReader, model: bytes, indexed: str) -> str:
-    """Add to a model's `indexed` label what tells it from a built-in generator. A pruned model keeps that label."""
+    """Return a model's label for display, with any remark that distinguishes it from a built-in generator.
+
+    If the model's stage has been pruned, return the `indexed` label unchanged.
+    """
     stored = chain.statement(model)
     stage = None if stored is None else stored[1].decode_payload()
     return model_label(name_in(stage), version_in(stage)) if isinstance(stage, Stage) else indexed

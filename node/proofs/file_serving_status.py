@@ -61,9 +61,12 @@ class FileStatus:
     place: Place | None = None
     """Where the first registration is, or None if it is still in the mempool."""
     stays_attached: bool = False
-    """Whether the file is withdrawn, and each of its withdrawals asks nodes to go on serving it as an attachment."""
+    """Whether the file is withdrawn, but nodes may go on serving it as an attachment.
+
+    Every withdrawal of the file must ask for this, with `KEEP_ATTACHED_TAG`.
+    """
     is_stopped_by_administrator: bool = False
-    """Whether an administrator has withdrawn the file without asking for that."""
+    """Whether an administrator has withdrawn the file without `KEEP_ATTACHED_TAG`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,7 +78,10 @@ class _BatchStatus:
     """Hash of the chain's tip when this batch's withdrawals and erasures were last looked up."""
     withdrawn: frozenset[int | None] = frozenset()
     stopped: frozenset[int | None] = frozenset()
-    """The `withdrawn` positions that have a withdrawal without `KEEP_ATTACHED_TAG`."""
+    """The positions in `withdrawn` whose files must not be served as attachments either.
+
+    At least one withdrawal of each lacks `KEEP_ATTACHED_TAG`.
+    """
     stopped_by_administrators: frozenset[int | None] = frozenset()
     erased: frozenset[int | None] = frozenset()
     """Positions in the batch of the images whose files must be erased. The element None means all of them."""

@@ -14,7 +14,10 @@ ROTATIONS_MAX: Final = 256
 
 
 def with_successors(chain: ChainReader, key: bytes) -> list[bytes]:
-    """Return a key and those that it was rotated to. A rotation by a disputed key may be a thief's, and is ignored."""
+    """Return a key and all its successors through key rotations.
+
+    A rotation signed by a disputed key is ignored, because a thief may have made it.
+    """
     state, found = StateView(chain.reader), [key]
     for old in found:
         roles = [state.role(role, old) for role in Role]

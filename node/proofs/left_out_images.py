@@ -1,7 +1,9 @@
-"""Finds the images of a batch's part that a node leaves out, and why, without looking each one up again.
+"""Finds which images of a batch's part a node leaves out of downloads, and why.
 
-An image can be lost through another batch that has the same pixels or the same file. So a part's images are looked
-up once, to find those batches. Afterwards only their status is read, and images are examined only if it has changed.
+An image can be withdrawn or erased through another batch that has the same pixels or the same file. Looking
+up every image is slow, so this is done once for each part, to find those other batches. Later calls read only
+the status of those batches, and examine images only if a status has changed.
+
 Calls read the store, so make them in an executor.
 """
 
@@ -47,7 +49,10 @@ class LeftOut(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Status:
-    """All that is known against a part. Among the positions, None stands for all images."""
+    """The revocation status of a part, and whether it is published or hidden.
+
+    In `withdrawn` and `erased`, the position None stands for all images.
+    """
 
     result: Result
     withdrawn: frozenset[int | None]
@@ -67,7 +72,7 @@ class _Status:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Sharing:
-    """Which of a part's images have other registrations, as of one block."""
+    """The images of a part that are also registered elsewhere, as of the block at `height`."""
 
     height: int
     block_hash: bytes
@@ -149,7 +154,10 @@ class LeftOutReader:
         return self._statuses[place]
 
     def _if_valid(self, known: _Sharing | None, place: Place) -> _Sharing | None:
-        """Return an earlier look-up if it still holds. A newer batch matters only once it is erased or hidden."""
+        """Return the cached lookup `known` if it is still valid, and otherwise None.
+
+        A batch that was mined after the lookup invalidates it only if that batch is erased or hidden.
+        """
         chain = self._chain
         if known is None or chain.block_hash(known.height) != known.block_hash:
             return None
@@ -209,7 +217,11 @@ class LeftOutReader:
         return PartImages(result=own.result, left_out=left_out, sample=sample)
 
     def _in_doubt(self, records: Records, sharing: _Sharing) -> Iterable[int]:
-        """Return the positions of the images against whose other registrations anything is known."""
+        """Return the positions of the images that must be examined individually.
+
+        These are the images with another registration that may be withdrawn, disputed, erased, hidden or
+        unpublished.
+        """
         named = set[bytes]()
         for other in sharing.others:
             status = self._status(other)
@@ -240,7 +252,11 @@ class LeftOutReader:
 
 
 def _is_unsettled(images: PartImages | None) -> bool:
-    """Return whether a newer batch can decide for a part's images: by publishing them, or in a disputed key's place."""
+    """Return whether a newer batch could change the status of a part's images.
+
+    A newer batch can publish images that are unpublished. It can also become the deciding registration of
+    images whose key is disputed.
+    """
     return images is not None and (LeftOut.UNPUBLISHED in images.left_out or images.result is Result.DISPUTED)
 
 

@@ -178,7 +178,10 @@ class RevocationReader:
         return result_of(self.of_batch(batch, header, measurements=False))
 
     def sources_of(self, header: BatchHeader, *, measurements: bool = False) -> tuple[StageFact, ...]:
-        """Return the stages that a batch names, those that they build on, and optionally its model's `measurements`."""
+        """Return the stages that a batch refers to, directly or through other stages.
+
+        With `measurements`, the stages that measure the batch's model are included.
+        """
         return self._stages(batch_references(header), header.model if measurements else ABSENT)
 
     def _read_batch(self, place: Place) -> _BatchFacts | None:
