@@ -59,7 +59,10 @@ class CheckpointVotes:
         self.final: BlockPlace | None = None
         """The highest block for which a quorum of the current administrators is known to have voted."""
         self._accepted: dict[bytes, Statement] = {}
-        """The votes for this node's own final block, by leaf hash. They show a peer on another branch the conflict."""
+        """The votes for this node's own final block, by leaf hash.
+
+        They prove to a peer on another branch that the two branches conflict.
+        """
 
     def load(self, chain: ChainReader, state: StateView) -> None:
         """Reload the checkpoint votes that still matter from the stored blocks, at start-up.
@@ -89,7 +92,10 @@ class CheckpointVotes:
         self.on_connected(collected, state.administrators(), state.quorum())
 
     def on_accepted(self, place: BlockPlace, mined: Iterable[Statement] = ()) -> None:
-        """Keep the votes for this node's final block, however many votes for higher blocks of other branches follow."""
+        """Keep the votes for this node's final block.
+
+        Later votes for higher blocks on other branches never evict them.
+        """
         payload = Checkpoint(height=place[0], block_hash=place[1]).encode()
         votes = (*self._accepted.values(), *mined, *self.known())
         by_author = {vote.author: vote for vote in votes if vote.payload == payload}
@@ -100,10 +106,10 @@ class CheckpointVotes:
         return vote.author in self._administrators and _place(vote) is not None and self._is_signed(vote)
 
     def with_quorum(self, more: Iterable[Statement], quorum: int | None = None) -> frozenset[BlockPlace]:
-        """Return the blocks that the known votes and `more` make final on their own branch.
+        """Return the blocks that reach a quorum with the known votes and `more`, on any branch.
 
-        That takes `quorum` votes, by default the present quorum, even if it is no majority. The caller has verified
-        the signatures.
+        `quorum` defaults to the current quorum, and applies even if it is not a majority. The caller must
+        have verified the signatures.
         """
         cast = {(_place(vote), vote.author) for vote in (*self.known(), *more)}
         voters = Counter(place for place, author in cast if place and author in self._administrators)
@@ -188,7 +194,10 @@ class CheckpointVotes:
         return tuple(self._by_leaf.values())
 
     def told(self) -> tuple[bytes, ...]:
-        """Return the hashes of the votes to announce: for the highest block with a quorum, and for this node's final one."""
+        """Return the hashes of the votes to announce to peers.
+
+        These are the votes for the highest block that has a quorum, and those for this node's final block.
+        """
         final = self.final
         highest = [kept[final].leaf for kept in self._votes.values() if final is not None and final in kept]
         return tuple(dict.fromkeys((*highest, *self._accepted)))

@@ -1,12 +1,14 @@
 """Finds the peers that follow a branch which this node will never switch to, for `facechain doctor`.
 
-Two nodes whose final blocks conflict stay connected, but neither follows the other. Each announces the votes for its
-own final block, so both can tell. A peer's word is not enough. It is reported only on one of two proofs:
+Two nodes whose final blocks conflict stay connected, but neither follows the other. Each announces the votes
+for its own final block, so both can detect the conflict. A peer's own claim is not enough. A split is
+reported only if one of these is true:
 
 1. A quorum of this chain's administrators has signed a block that conflicts with this node's final block.
 2. This node has the branch, and refuses it only because it forks off too far back (see `reorg_watch`).
 
-The report ends when the peer leaves or returns to this chain. Nothing here affects which branch the node follows.
+The report ends when the peer disconnects or returns to this chain. Nothing here affects which branch the node
+follows.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ from facechain.node.index.checkpoint_votes import changed_quorums
 from facechain.node.store.errors import StoreError
 
 BRANCHES_CACHED: Final = 64
-"""For how many tips of other branches the result is kept, so that a status request does not walk a long branch."""
+"""Number of other branches' tips whose result is cached, so that status requests need not walk them."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,7 +38,10 @@ class Split:
     """How a peer's chain differs from this node's."""
 
     fork_height: int | None
-    """The last block that both have. None if the peer's branch has too little work for its headers to be stored."""
+    """The height of the last block that both chains share.
+
+    None if the peer's branch has too little work for this node to store its headers.
+    """
     final_height: int | None
     """A final block of the peer's branch that conflicts with this node's. None if none is proven."""
 
@@ -108,7 +113,10 @@ class SplitWatch:
         return None
 
     def _quorum_after(self, height: int) -> int:
-        """Return the quorum with which a branch starts. Raising it on this chain later does not end a split."""
+        """Return the quorum that applies to a branch which forks off at `height`.
+
+        Later changes on this chain are ignored, so raising the quorum here does not end a split.
+        """
         changes = {0: self._chain.params.quorum}
         with self._chain.snapshot() as reader:
             changes |= changed_quorums(reader)

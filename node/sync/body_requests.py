@@ -142,7 +142,11 @@ class BodyRequester:
         return state.may_have(node) and not self._is_worth_waiting(node.hash, now)
 
     def _is_worth_waiting(self, block_hash: bytes, now: float) -> bool:
-        """Return whether a body is arriving over a line that a second request would only slow down."""
+        """Return whether to keep waiting for a body instead of requesting it from another peer.
+
+        This is the case while the body is arriving over a slow connection, which a second request would only
+        slow down.
+        """
         download = self.downloads.get(block_hash)
         if download is None or not download.is_line_slow or now - download.asked >= SHARED_LINE_SECONDS:
             return False
@@ -208,7 +212,8 @@ class BodyRequester:
     def is_late(self, peer: PeerId, state: SyncPeer, now: float) -> bool:
         """Cancel a peer's timed-out body requests, and return whether there were any.
 
-        During a slow transfer they stay pending for longer, but other peers may be asked too.
+        During a slow transfer, the requests are cancelled later. Meanwhile, other peers may be asked for the
+        same bodies.
         """
         late = self._late_bodies(peer, state, now)
         for block_hash in late:

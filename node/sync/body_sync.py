@@ -291,7 +291,10 @@ class BodySync(BodyRequester):
         return tip_source
 
     def _may_resume(self, download: Download, now: float) -> bool:
-        """Return whether to keep a part of a body that no peer offers now, as after a dropped connection."""
+        """Return whether to keep a partly received body that no peer currently offers.
+
+        This lets the download resume after a dropped connection.
+        """
         if download.assembly is None or not download.assembly.received_bytes:
             return False
         if now - download.asked >= self._limits.resume_seconds:

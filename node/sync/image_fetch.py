@@ -185,7 +185,10 @@ class _FetchPeer:
         return self.request is not None and self.request.is_late
 
     def is_overdue(self, asked: float, timeout: float, now: float, *, is_needed: bool) -> bool:
-        """Return whether a request has timed out. A slow transfer excuses a peer only if it `is_needed`."""
+        """Return whether a request has timed out.
+
+        A slow transfer extends the timeout only if `is_needed` is set.
+        """
         extra = self.clock.extra_seconds(MAX_FILE_CHUNK_BYTES) if is_needed else 0.0
         return now - asked - self.clock.waited(asked) >= timeout + extra
 

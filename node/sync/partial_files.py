@@ -1,7 +1,8 @@
-"""Keeps the received parts of large image files, so that a transfer continues after a dropped connection.
+"""Keeps the received parts of large image files, so that a transfer can resume after a dropped connection.
 
-Only a whole file can be checked. If one peer finishes what another began, a wrong hash therefore blames neither.
-That peer then continues only its own parts, so a forged part wastes at most one transfer on each connection.
+Only a whole file can be checked. If one peer finishes a file that another began, and the hash is wrong,
+neither peer is blamed. From then on, the finishing peer is asked to continue only files that it began itself.
+A forged part therefore wastes at most one transfer on each connection.
 """
 
 from __future__ import annotations

@@ -14,7 +14,10 @@ from typing import Final
 from facechain.node.wire.limits import LOWEST_BYTES_PER_SECOND, MAX_FRAME_BYTES
 
 SHARED_LINE_SECONDS: Final = 120.0
-"""If two peers are slow, the cause is probably this node's own line. It then waits so long before it asks twice."""
+"""How long to wait before requesting the same data from a second peer, if both peers are slow.
+
+The cause is then probably this node's own connection.
+"""
 
 
 class ReplyClock:
@@ -32,7 +35,10 @@ class ReplyClock:
         """Returns whether a slow transfer to or from the peer is making progress."""
 
     def extra_seconds(self, reply_bytes: int = MAX_FRAME_BYTES) -> float:
-        """Return how much longer a request may wait now: during a slow transfer, what its largest reply needs."""
+        """Return how much longer a request may wait because of a slow transfer.
+
+        This is the time that `reply_bytes` take at the minimum rate, or 0 if no slow transfer is in progress.
+        """
         return reply_bytes / LOWEST_BYTES_PER_SECOND if self.is_transferring() else 0.0
 
     def on_answer(self, asked: float, now: float) -> None:

@@ -151,7 +151,10 @@ class SetDownload:
         return self._add(file, data)
 
     def _accepts(self, digest: bytes, size_bytes: int, *, expected: int) -> bool:
-        """Return whether a file of this size is taken. Another size is no offence: the author may have signed a false one."""
+        """Return whether to accept a file with the size that the peer states.
+
+        An unexpected size is not a protocol violation, because the author may have signed a wrong size.
+        """
         if expected:
             is_accepted = size_bytes == expected
         else:

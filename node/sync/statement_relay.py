@@ -362,7 +362,10 @@ class Relay:
         return actions + self._ask_all(now)
 
     def _is_late(self, state: _RelayPeer, group: _StatementRequest, now: float) -> bool:
-        """Return whether to ask anew. During a slow transfer that is only done for the sake of another source."""
+        """Return whether a request for statements has timed out and should be sent again.
+
+        A slow transfer extends the timeout, unless another peer can supply the statements.
+        """
         overdue = self._overdue_seconds(state, group, now)
         if overdue < 0:
             return False

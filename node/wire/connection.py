@@ -48,7 +48,7 @@ After a faster call, the connection yields to the event loop itself, so that a b
 """
 
 COUNTS_PER_TIMEOUT: Final = 30
-"""How often the socket's byte counters are read within the shortest timeout that they can extend."""
+"""How many times the socket's byte counters are read during the shortest extendable timeout."""
 
 _SEND_ERRORS: Final = (ConnectionError, aiohttp.ClientError)
 
@@ -371,7 +371,7 @@ class PeerConnection:
                 return
 
     async def _extend_timeouts(self) -> None:
-        """Give a slow transfer the time that its bytes have earned."""
+        """Keep extending the timeouts in proportion to the bytes that a slow transfer moves."""
         timeouts = self._timeouts
         shortest = min(timeouts.idle_seconds, timeouts.send_seconds, timeouts.pong_seconds)
         while (counters := tcp_progress(self._socket)) is not None:

@@ -22,7 +22,10 @@ from .messages import BY_TYPE, Disconnect
 GENESIS_PATH: Final = "/genesis"
 GENESIS_SINCE_VERSION: Final = 5
 ANY_NETWORK: Final = bytes(HASH_BYTES)
-"""The network id in the handshake at /genesis. No network has it, so those signatures are valid on none."""
+"""The network id used in the handshake at /genesis.
+
+No real network has this id, so the signatures of that handshake are not valid on any network.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

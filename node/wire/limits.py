@@ -102,7 +102,8 @@ MAX_HTTP_HEADERS: Final = 64
 class Timeouts:
     """The timeouts of a peer connection, in seconds.
 
-    Those for a pong, for silence and for sending measure stalls: the bytes of a slow transfer extend them.
+    `pong_seconds`, `idle_seconds` and `send_seconds` detect stalls. They are extended while a slow transfer
+    makes progress.
     """
 
     connect_seconds: float = 10.0

@@ -1,8 +1,10 @@
-"""Tells a slow line from a silent peer.
+"""Distinguishes a slow connection from a peer that has stopped responding.
 
-One frame can take minutes on a slow line, and everything else waits behind it. So the bytes of such a transfer
-earn time, one second for as many as the lowest rate demands. A peer that trickles earns less time than it uses.
-Whole frames that arrive promptly earn nothing, so a peer cannot put off an answer by sending other messages.
+One frame can take minutes on a slow connection, and all other messages wait behind it. The bytes of such a
+transfer therefore *earn* time: the timeouts are extended by as long as those bytes would take at the minimum
+rate. A peer below that rate earns less time than it uses, and eventually times out.
+
+Whole frames that arrive promptly earn nothing, so a peer cannot delay an answer by sending other messages.
 """
 
 from __future__ import annotations
@@ -12,7 +14,7 @@ from typing import Final
 from facechain.media.system.tcp_progress import TcpProgress
 
 PAUSE_SECONDS_MAX: Final = 20.0
-"""The most time that a transfer can earn in advance, and so the longest pause in one."""
+"""The most time that a transfer can earn in advance. This is also the longest pause allowed in it."""
 
 
 class SlowTransfer:
@@ -27,7 +29,7 @@ class SlowTransfer:
 
     @property
     def is_moving(self) -> bool:
-        """Whether a frame is arriving, or a backlog is leaving, at the lowest rate or faster."""
+        """Whether a frame is being received, or queued data sent, at the minimum rate or faster."""
         return self._arriving_seconds > 0 or self._leaving_seconds > 0
 
     def on_frame(self) -> None:

@@ -1,7 +1,8 @@
-"""Limits an HTTP transfer by its progress, and not by its length. The node and the client use the same rule.
+"""Times out an HTTP transfer that makes too little progress, without limiting its total duration.
 
-A transfer starts with some seconds in hand, and its bytes earn more. It ends when no time is left: after a stall,
-or after it has stayed below the lowest rate for long enough.
+The node and the client use the same rule. A transfer starts with an allowance of some seconds, which runs
+down as time passes and grows with the bytes transferred. The transfer is aborted when the allowance is used
+up. That happens after a stall, or after long enough below the minimum rate.
 """
 
 from __future__ import annotations
@@ -30,10 +31,11 @@ async def stall_limit(
     by_average: bool = False,
     rate_factor: Callable[[], int] = lambda: 1,
 ) -> AsyncIterator[None]:
-    """Raise Stalled in the block if the counter `moved_bytes` grows too slowly. None means no limit.
+    """Raise Stalled in the `with` block if the counter `moved_bytes` grows too slowly.
 
-    A transfer never has more than `seconds` in hand, unless it is judged `by_average`. That suits a receiver whose
-    large buffers take data in rare bursts. `rate_factor` says how many times the lowest rate is needed now.
+    `seconds` is the initial allowance of time, and None disables the limit. The allowance never grows beyond
+    `seconds`, unless `by_average` is set. Set that for a receiver whose large buffers accept data in rare
+    bursts. `rate_factor` returns the current multiplier for the minimum rate.
     """
     if seconds is None:
         yield
@@ -66,6 +68,9 @@ async def stall_limit(
 
 
 def sent_bytes(transport: asyncio.WriteTransport) -> int:
-    """Return a counter that grows as written data leaves the machine or, where the kernel does not say, the process."""
+    """Return a counter that grows as written data leaves the machine.
+
+    If the kernel does not report this, the counter grows as the data leaves the process.
+    """
     counters = tcp_progress(transport.get_extra_info("socket"))
     return -transport.get_write_buffer_size() if counters is None else counters.sent_bytes
