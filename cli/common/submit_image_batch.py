@@ -71,13 +71,14 @@ def submit_batch_folder(
     register: Sequence[str] = (),
     warn_of_model: bool = False,
     may_ask: bool = False,
+    accepted: Sequence[LikelyMistake] = (),
     on_receipt: Callable[[SubmissionReceipt], object] = lambda _: None,
 ) -> SubmissionReceipt:
     """Register the batch of images at `path` through a node, and return the receipt.
 
     With `encrypt` the batch is private, and its images are uploaded encrypted. With `warn_of_model`, the risks
     of a published model are printed first. Likely mistakes are warned of, and with `may_ask`, a person at a terminal
-    is asked whether to go on.
+    is asked whether to go on. The `accepted` ones were warned of before, so only the receipt repeats them.
 
     `on_receipt` is called with the receipt on success. It is also called after a failure, if the node had
     already acknowledged a part of the batch. That receipt lists what is missing.
@@ -88,6 +89,7 @@ def submit_batch_folder(
             batches.
     """
     from facechain.media.dataset.published_model import RISKS, PublishedModel
+    from facechain.node.client.submitting.likely_mistakes import with_warnings
 
     options: DraftOptions = {"wait": wait, "private": private, "encrypt": encrypt, "unpublished": unpublished}
     options |= {"key_name": key}
@@ -107,7 +109,9 @@ def submit_batch_folder(
         reporter = SubmissionReporter(target, progress, on_receipt)
         author = ledger_key_info(target.data_dir, key).public
         mistakes = find_mistakes(folder, target, options, author, attach=attach, register=register)
-        folder = _despite(mistakes, folder, reporter, may_ask=may_ask)
+        known = {mistake.warning for mistake in accepted}
+        warn_and_ask([mistake for mistake in mistakes if mistake.warning not in known], may_ask=may_ask)
+        folder = with_warnings(folder, mistakes)
         receipt = reporter.finish(_submit(folder, key, target, reporter.options, options))
     if reporter.failed_uploads:
         raise reporter.failed_uploads[0]
@@ -167,18 +171,13 @@ def say_meant_command(mistakes: Sequence[LikelyMistake]) -> None:
         say_command(f"If that is not what you mean, {changed_command(options)}")
 
 
-def _despite(
-    mistakes: Sequence[LikelyMistake], folder: BatchFolder, reporter: SubmissionReporter, *, may_ask: bool
-) -> BatchFolder:
-    """Warn of the mistakes, ask whether to go on if that is possible, and return the batch with the warnings."""
-    from facechain.node.client.submitting.likely_mistakes import with_warnings
-
+def warn_and_ask(mistakes: Sequence[LikelyMistake], *, may_ask: bool) -> None:
+    """Warn of the mistakes. With `may_ask`, ask a person at a terminal whether to go on, and raise RefusedError if not."""
     for mistake in mistakes:
-        reporter.warn(mistake.warning)
+        say(f"warning: {mistake.warning}")
     if may_ask and can_ask() and any(mistake.is_asked_about for mistake in mistakes):
         say_meant_command(mistakes)
         confirm_signing("Sign the batch as it is? That cannot be undone.", is_waived=False)
-    return with_warnings(folder, mistakes)
 
 
 def _submit(

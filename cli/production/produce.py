@@ -28,6 +28,7 @@ from facechain.cli.common.options import (
 )
 from facechain.cli.common.output import emit, facts, plain, say, say_detail
 from facechain.cli.common.progress import bars
+from facechain.cli.common.questions import yes_option
 from facechain.cli.common.ray_options import EngineOptions, engine_options
 from facechain.cli.common.stop_signals import until_stopped
 from facechain.cli.common.submit_image_batch import (
@@ -35,6 +36,7 @@ from facechain.cli.common.submit_image_batch import (
     read_predecessor,
     submit_batch_folder,
     target_options,
+    warn_and_ask,
 )
 from facechain.cli.common.submit_options import replaces_option, title_option, verbose_receipt_option
 from facechain.cli.common.unused_names import unused_name
@@ -46,7 +48,14 @@ from facechain.cli.output_formatting.submission import brief_receipt_lines, rece
 from facechain.node.interpreter_tuning import tuned_interpreter
 
 from .image_source import SourceOptions
-from .producer_node import Schedule, check_model, open_delivery, run_rounds, schedule_options
+from .producer_node import (
+    Schedule,
+    check_model,
+    find_version_mistakes,
+    open_delivery,
+    run_rounds,
+    schedule_options,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -248,6 +257,7 @@ class _ProducerOptions:
         "Node and storage": [
             "--submit",
             "--replaces",
+            "--yes",
             "--api",
             "--timeout",
             "--passphrase-file",
@@ -281,6 +291,7 @@ class _ProducerOptions:
 )
 @title_option
 @replaces_option
+@yes_option
 @schedule_options
 @generator_choice_options
 @path_option(
@@ -433,6 +444,7 @@ def produce(
     wait: int,
     as_json: bool,
     verbose: bool = False,
+    yes: bool = False,
 ) -> None:
     """Generate, filter, cluster and register a batch of faces.
 
@@ -458,9 +470,11 @@ def produce(
             run_rounds(producer, out, schedule, deliver, as_json=as_json, verbose=verbose)
         return
     with _open_producer(making, target.data_dir, key, out, schedule) as producer, ExitStack() as run:
-        warnings = _warn(producer)
+        warnings, may_ask, mistakes = _warn(producer), not (yes or as_json), []
         if submit and key and not out.exists():
             check_model(producer, target, ledger_key_info(target.data_dir, key).public)
+            mistakes = find_version_mistakes(producer, target, predecessor)
+            warn_and_ask(mistakes, may_ask=may_ask)
         with bars() as report:
             # The run ends last, so that the same command continues after a stop during the wait.
             batch = run.enter_context(producer.batch(out, report))
@@ -476,6 +490,8 @@ def produce(
                     encrypt=asked.encrypt,
                     with_objects=not asked.no_objects,
                     title=asked.title,
+                    may_ask=may_ask,
+                    accepted=mistakes,
                 )
         _report(producer, batch, receipt, warnings, as_json=as_json, verbose=verbose)
         if receipt is not None and wait is Wait.FINAL:

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from facechain.gan.batch.producer import BatchProducer
     from facechain.gan.batch.rounds import Round
     from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
+    from facechain.node.client.submitting.likely_mistakes import LikelyMistake
     from facechain.node.client.submitting.planning import DraftOptions
     from facechain.node.client.submitting.unattended import UnattendedSubmitter
 
@@ -159,6 +160,27 @@ def check_model(producer: BatchProducer, target: SubmissionTarget, author: bytes
         model=statement or find_label(records, StageType.TRAINING),
     )
     ask_node(target.api, target.data_dir, check)
+
+
+def find_version_mistakes(
+    producer: BatchProducer, target: SubmissionTarget, predecessor: bytes | None
+) -> list[LikelyMistake]:
+    """Return what the planned batch would drop from the version that it replaces, before any face is generated."""
+    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.node.client.submitting.likely_mistakes import planned_version_mistakes
+    from facechain.node.client.submitting.outbox import Outbox
+
+    if predecessor is None:
+        return []
+    source, options = producer.source, producer.description.options
+    find = partial(
+        planned_version_mistakes,
+        outbox=Outbox.of(target.data_dir),
+        replaces=predecessor,
+        has_title=options.title is not None,
+        has_terms=source.terms is not None or options.model_statement is not None,
+    )
+    return ask_node(target.api, target.data_dir, find)
 
 
 def open_delivery(target: SubmissionTarget, key: str, options: DraftOptions, *, wait: int) -> RoundDelivery:

@@ -16,16 +16,21 @@ from itertools import takewhile
 from typing import Final
 
 GROUPS_SHOWN_MAX: Final = 8
+GROUPS_ASKED_ABOUT_MAX: Final = 30
+"""Most groups in a warning. It shows more than a receipt, because the smallest groups are the likeliest mistakes."""
 FOLDERS_NAMED_MAX: Final = 3
 """Most like folders that are shown one by one. More are shown as one pattern."""
 _SIBLINGS_FEW: Final = 12
 """Among more folders than this, a word in a longer name is probably part of a person's name."""
-_NAME_WORDS_MAX: Final = 3
-"""A file name with more words is a caption or a prompt, whose words say nothing about the kind of image."""
+_LABEL_WORDS_MAX: Final = 3
+"""A file name with more words may be a caption or a prompt, whose words say nothing about the kind of image."""
+_FIGURE_WORDS_MAX: Final = 4
+"""Most words in the name of a figure, such as `results_real_vs_fake.png`. A caption has blanks or `_CAPTION_WORDS`."""
+_CAPTION_WORDS: Final = frozenset({"a", "an", "the", "of", "in", "with", "photo", "photograph", "portrait"})
 _NUMBERED_SHARE: Final = 0.75
 """If at least this share of the names at one place has digits, the others stand out."""
 
-_GENERATED_WORDS: Final = "fake synthetic synth syn generated gen"
+_GENERATED_WORDS: Final = "fake synthetic synth syn generated gen generation synthesized synthesised"
 _OTHER_WORDS: Final = (
     "real photo photograph original orig source src input reference ref target gt authentic genuine bonafide "
     "ffhq celeba celebahq lfw casia webface vggface flickr "
@@ -93,10 +98,10 @@ def counted_patterns(groups: Iterable[ImageGroup]) -> tuple[tuple[str, int], ...
     return tuple(counted)
 
 
-def describe_groups(counted: Sequence[tuple[str, int]]) -> str:
+def describe_groups(counted: Sequence[tuple[str, int]], shown_max: int = GROUPS_SHOWN_MAX) -> str:
     """Return `counted_patterns` as text, such as `fake/*.jpg (5,000), logo.png (1)`."""
-    text = ", ".join(f"{pattern} ({count:,})" for pattern, count in counted[:GROUPS_SHOWN_MAX])
-    rest = sum(count for _, count in counted[GROUPS_SHOWN_MAX:])
+    text = ", ".join(f"{pattern} ({count:,})" for pattern, count in counted[:shown_max])
+    rest = sum(count for _, count in counted[shown_max:])
     return f"{text} and {rest:,} more" if rest else text
 
 
@@ -122,7 +127,10 @@ def _folder_words(folders: Iterable[str]) -> dict[str, frozenset[str]]:
 
 def _file_words(name: str) -> frozenset[str]:
     stem = name.rpartition(".")[0]
-    return frozenset(_telling_words(stem) if len(_WORD.findall(stem)) <= _NAME_WORDS_MAX else ())
+    words = [word.lower() for word in _WORD.findall(stem)]
+    is_prose = " " in stem or not _CAPTION_WORDS.isdisjoint(words)
+    is_caption = len(words) > (_LABEL_WORDS_MAX if is_prose else _FIGURE_WORDS_MAX)
+    return frozenset(() if is_caption else _telling_words(stem))
 
 
 def _telling_words(name: str) -> set[str]:

@@ -15,10 +15,17 @@ from functools import partial
 from pathlib import Path, PurePath
 from typing import TYPE_CHECKING, Any, Final
 
+from facechain.consensus.audit.batch_versions import predecessor_in
 from facechain.consensus.audit.model_terms import TERMS
 from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
 from facechain.media.dataset.file_list import FileList
-from facechain.media.dataset.image_groups import ImageGroup, counted_patterns, describe_groups, group_images
+from facechain.media.dataset.image_groups import (
+    GROUPS_ASKED_ABOUT_MAX,
+    ImageGroup,
+    counted_patterns,
+    describe_groups,
+    group_images,
+)
 from facechain.media.dataset.title import safe_title, title_in
 from facechain.media.errors import FileRejected
 from facechain.media.files.listed_paths import paths_matching, with_folders
@@ -62,6 +69,27 @@ class LikelyMistake:
     """False for a mistake of an earlier version, which this batch is right to correct."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _EarlierVersion:
+    """What the node says about the batch that a submission replaces. Texts that it does not state are empty."""
+
+    first_part: bytes
+    details: Sequence[tuple[str, str]]
+    """The details of its clustering stage."""
+    terms: str
+
+    def dropped(self, *, has_title: bool, has_terms: bool) -> list[LikelyMistake]:
+        """Name its title and its terms, if the new version has none."""
+        found, title = [], safe_title(title_in(self.details) or "")
+        if title and not has_title:
+            warning = f'the earlier version has the title "{title}", and this one has none'
+            found.append(LikelyMistake(warning=warning, options=(("--title", title),)))
+        if self.terms and not has_terms:
+            warning = f'the earlier version has the terms "{self.terms}", and this one has none'
+            found.append(LikelyMistake(warning=warning, options=(("--terms", self.terms),)))
+        return found
+
+
 async def likely_mistakes(
     client: NodeApi,
     outbox: Outbox,
@@ -77,7 +105,8 @@ async def likely_mistakes(
     `has_chosen` says that the author has chosen among the folder's images, with --attach or the patterns in `register`.
     `node_options` are the words with which a suggested command reaches the same node and keys.
     """
-    if not folder.image_groups and options.get("replaces") is None:
+    is_version = options.get("replaces") or any(predecessor_in(stage.details) for stage in folder.stages)
+    if not (folder.image_groups or is_version):
         return []
     folder, draft = await in_thread(partial(draft_batch, folder, **options))
     saved = await in_thread(_signed_batches, outbox, draft)
@@ -99,6 +128,16 @@ async def likely_mistakes(
     if has_chosen:
         return [*await in_thread(_names_found_elsewhere, folder, register), *found]
     return [await in_thread(_unlike_groups, folder), *found]
+
+
+async def planned_version_mistakes(
+    client: NodeApi, outbox: Outbox, replaces: bytes, *, has_title: bool, has_terms: bool
+) -> list[LikelyMistake]:
+    """Return what a version that is yet to be generated would drop. `likely_mistakes` gives the same warnings later."""
+    with suppress(ClientError):
+        earlier = await _earlier_version(client, outbox, replaces)
+        return earlier.dropped(has_title=has_title, has_terms=has_terms)
+    return []
 
 
 def with_warnings(folder: BatchFolder, mistakes: Sequence[LikelyMistake]) -> BatchFolder:
@@ -123,13 +162,17 @@ def _is_same(draft: Draft, earlier: Draft) -> bool:
     return draft.replaces == earlier.replaces
 
 
+def _described(groups: Sequence[ImageGroup]) -> str:
+    return describe_groups(counted_patterns(groups), GROUPS_ASKED_ABOUT_MAX)
+
+
 def _unlike_groups(folder: BatchFolder) -> LikelyMistake:
     """Name a folder's groups of images, and guess which of them are the faces."""
     groups = folder.image_groups
     faces = _likely_faces(groups)
     warning = (
         "the folder has unlike groups of images, and all of them are registered as AI-generated: "
-        f"{describe_groups(counted_patterns(groups))}"
+        f"{_described(groups)}"
     )
     if folder.file_list is None:
         top = {path.partition("/")[0] for path in faces.paths if "/" in path}
@@ -163,7 +206,7 @@ def _names_found_elsewhere(folder: BatchFolder, register: Sequence[str]) -> list
         if others := [group for group in groups if group.words != faces.words]:
             warning = (
                 f"--register {pattern!r} matches at any depth, so these unlike groups of images are all registered as "
-                f"AI-generated: {describe_groups(counted_patterns(groups))}"
+                f"AI-generated: {_described(groups)}"
             )
             found.append(LikelyMistake(warning=warning, options=_attach_options(folder, others)))
     return found
@@ -185,16 +228,10 @@ async def _dropped_from_predecessor(
     client: NodeApi, outbox: Outbox, folder: BatchFolder, draft: Draft, node_options: Sequence[str]
 ) -> list[LikelyMistake]:
     """Return what the earlier version had and this one lacks: its title, its terms, and its choice of attachments."""
-    first = (await find_predecessor(client, outbox, draft.replaces or b"")).first_part
-    header = (await client.statement(first)).content.get("batch") or {}
-    details, found = await clustering_details(client, header), list[LikelyMistake]()
-    stated = {"title": safe_title(title_in(details) or ""), "terms": await _stated_terms(client, header)}
-    kept = {"title": draft.title is not None, "terms": draft.terms is not None or draft.has_earlier_model}
-    for name, value in stated.items():
-        if value and not kept[name]:
-            warning = f'the earlier version has the {name} "{value}", and this one has none'
-            found.append(LikelyMistake(warning=warning, options=((f"--{name}", value),)))
-    if (recorded := RecordedFile.in_stage(details, AttachmentKind.FILE_LIST)) is not None:
+    earlier = await _earlier_version(client, outbox, draft.replaces or b"")
+    first, has_terms = earlier.first_part, draft.terms is not None or draft.has_earlier_model
+    found = earlier.dropped(has_title=draft.title is not None, has_terms=has_terms)
+    if (recorded := RecordedFile.in_stage(earlier.details, AttachmentKind.FILE_LIST)) is not None:
         with suppress(ClientError, FileRejected):  # the list may be erased
             files = FileList.of(await download_list(client, first, recorded))
             found += await in_thread(_formerly_attached, folder, files)
@@ -232,7 +269,7 @@ async def _still_claimed(
     unpack = f"unpack {folder.path} into FOLDER, and " if is_archive else ""
     warning = (
         f"this version attaches images that the earlier one still registers as AI-generated: "
-        f"{describe_groups(counted_patterns(group_images(paths)))}. To end that claim and keep this version whole, "
+        f"{_described(group_images(paths))}. To end that claim and keep this version whole, "
         f"{unpack}run `{join_words(['facechain', 'retract', *named, *options])}`"
     )
     return [LikelyMistake(warning=warning, is_asked_about=False)]
@@ -244,12 +281,18 @@ def _highest_folder(path: str, with_faces: Collection[str]) -> str:
     return next((name for name in above if name not in with_faces), path)
 
 
-async def _stated_terms(client: NodeApi, header: dict[str, Any]) -> str | None:
-    if not isinstance(model := header.get("model"), str):
-        return None
-    stage = (await client.statement(bytes.fromhex(model))).content.get("payload") or {}
+async def _earlier_version(client: NodeApi, outbox: Outbox, batch: bytes) -> _EarlierVersion:
+    first = (await find_predecessor(client, outbox, batch)).first_part
+    header = (await client.statement(first)).content.get("batch") or {}
+    stage: dict[str, Any] = {}
+    if isinstance(model := header.get("model"), str):
+        stage = (await client.statement(bytes.fromhex(model))).content.get("payload") or {}
     terms = stage.get("details", {}).get(TERMS)
-    return terms if isinstance(terms, str) else None
+    return _EarlierVersion(
+        first_part=first,
+        details=await clustering_details(client, header),
+        terms=terms if isinstance(terms, str) else "",
+    )
 
 
 def _formerly_attached(folder: BatchFolder, earlier: FileList) -> list[LikelyMistake]:
@@ -264,7 +307,7 @@ def _formerly_attached(folder: BatchFolder, earlier: FileList) -> list[LikelyMis
         return []
     warning = (
         "the earlier version attached these images, and this one registers them as AI-generated: "
-        f"{describe_groups(counted_patterns(groups))}"
+        f"{_described(groups)}"
     )
     return [
         LikelyMistake(warning=warning, options=_attach_options(folder, groups) if folder.file_list else ())

@@ -1,10 +1,11 @@
-"""At a terminal, `submit`, `retract` and `erase` ask before a likely mistake. A script gets a warning."""
+"""At a terminal, `submit`, `produce`, `retract` and `erase` ask before a likely mistake. A script gets a warning."""
 
 import io
 import re
 import shlex
 import shutil
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -103,6 +104,52 @@ def test_version_that_forgets_title_terms_and_attachments_is_asked_about(typed, 
     )
     receipt = typed(*meant(asked))
     assert all(text in receipt for text in ("Our faces", "CC BY 4.0", "AI-generated: fake/*.png (3)\n"))
+
+
+def test_question_names_the_smallest_of_many_groups_and_suggests_only_the_generated_one(typed):
+    folders = [*(f"{top}/style/{name}" for top in ("x", "x/y", "x/y/z") for name in "abc"), "x/generation/a"]
+    files = {f"{folder}/1.png": image(number) for number, folder in enumerate(folders)}
+    write_tree("ours", files | {"logo.png": image(20)})
+    asked = typed(*PUBLISH, code=5)
+    assert all(f"{name} (1)" in words(asked) for name in (*files, "logo.png"))
+    assert meant(asked)[-2:] == ["--register", "x/generation/a/1.png"]
+
+
+@pytest.fixture
+def producing(typed, capsys, monkeypatch):
+    """Publish a version with a title and terms, and return a `produce` command that replaces it without them."""
+    monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
+    write_tree("ours", FACES)
+    stated = ("--title", "Our faces", "--model", "painter", "--terms", "CC BY 4.0")
+    link = output(capsys, *PLAIN, *stated)["link"]
+    write_tree("more", {f"{number}.png": image(30 + number) for number in range(2)})
+    source = ("--images", "more", "--model", "painter", "--cluster-by", "pixels")
+    return ("produce", *source, "--out", "second", "--replaces", link)
+
+
+def test_produce_asks_about_a_dropped_title_and_terms_before_it_makes_the_batch(typed, producing):
+    asked = typed(*producing, *SIGNED, code=5)
+    assert ('"Our faces"' in words(asked), '"CC BY 4.0"' in words(asked)) == (True, True)
+    assert not list(Path().glob("*second*"))
+    receipt = typed(*meant(asked))
+    assert ("Our faces" in receipt, "CC BY 4.0" in receipt, "has none" in words(receipt)) == (
+        True,
+        True,
+        False,
+    )
+
+
+@pytest.mark.parametrize("options, answer, questions", [((), "y", 1), (("--yes",), "", 0)])
+def test_produce_goes_on_after_one_warning(typed, producing, options, answer, questions):
+    text = words(typed(*producing, *SIGNED, *options, answer=answer))
+    assert (text.count("has the title"), text.count("[y/N]")) == (1, questions)
+
+
+def test_produced_folder_that_drops_the_title_is_asked_about_when_it_is_submitted(typed, producing, capsys):
+    output(capsys, *producing, "--no-submit")
+    submit = ("submit", "--batch", "second", *SIGNED)
+    assert "--title" in meant(typed(*submit, code=5))
+    assert "has the title" in output(capsys, *submit)["likely_mistakes"][0]
 
 
 @pytest.mark.parametrize("has_outbox", [True, False])

@@ -20,6 +20,10 @@ def files(*patterns, count=20):
         (files("train/{}/1.png", "test/{}/1.png"), "*/*/1.png (40)"),
         (files("{0}/front.png", "{0}/left.png", "{0}/smile.png"), "*/*.png (60)"),
         (files("a photo of a man {}.png", "an old woman smiling {}.png"), "*.png (40)"),
+        (
+            files("photo_old_woman_smiling_{}.png", "young_man_with_mask_{}.png", "old_man_{}.png"),
+            "*.png (60)",
+        ),
         (["face.png", *files("face ({}).png")], "*.png (21)"),
         (["deadbeef.png", *files("a{}bcdef.png")], "*.png (21)"),
         (files("real_esrgan_{}.png"), "real_esrgan_*.png (20)"),
@@ -38,6 +42,11 @@ def test_plain_set_is_one_group(paths, expected):
         (files("{0}/{0}.png", "{0}/{0}_seg.png"), ["*/*.png", "*/*_seg.png"]),
         ([*files("{}/1.png"), "misc/1.png"], ["*/1.png", "misc/1.png"]),
         ([*files("{}.png"), "overview.png"], ["*.png", "overview.png"]),
+        (["set_age.jpg", "set_hair.jpg", "mix_real_cfp_fp.jpg"], ["set_*.jpg", "mix_real_cfp_fp.jpg"]),
+        (
+            files("samples/style/{}.png", "first_generation/aligned/{}.png"),
+            ["first_generation/aligned/*.png", "samples/style/*.png"],
+        ),
         ([*files("images/{}.png"), "1.png"], ["images/*.png", "1.png"]),
         ([*files("images/{}.png"), "Assets/[1].png"], ["images/*.png", "Assets/[[]1].png"]),
     ],
