@@ -166,7 +166,8 @@ def _list_lines(found: BatchAudit) -> Iterator[str]:
             yield f"Unchanged: every {which} has the path and the bytes that the author signed."
     if count := found.attachments:
         which = "1 attachment was" if count == 1 else f"{count:,} attachments were"
-        yield f"{which} compared by hash alone. Nothing is claimed about what they hold."
+        content = "it holds" if count == 1 else "they hold"
+        yield f"{which} compared by hash alone. Nothing is claimed about what {content}."
     if count := found.shards:
         which = "1 shard has" if count == 1 else f"{count:,} shards have"
         yield f"{which} the bytes that the author signed. Of what is inside, only the images were checked further."

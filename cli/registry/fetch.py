@@ -172,6 +172,8 @@ def _say_how_to_complete(fetched: FetchedBatch) -> None:
         say(
             "To get every file, fetch on Linux or into WSL's home folder. To verify this folder, add --subset."
         )
+    if fetched.lacks_only_shards:  # a warning says where to get them
+        return
     if fetched.attachments is not None and (fetched.missing or fetched.missing_attachments):
         say(
             "To get the missing files, try again later or with the author's node. If the author hands them out elsewhere, name their folder with --out."

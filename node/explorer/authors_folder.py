@@ -50,16 +50,19 @@ def folder_view(
     ]
     held = [folder.holds(file) for file in overview.attachments if file.size_bytes and is_shown(file)]
     has_no_image = data["files"].lacking > 0 and not data["files"].held and not data["is_provable"]
+    summary = overview.summary
+    has_loose_image = bool(data["files"].held) and summary.files > summary.attachments + summary.shards
     readme = folder.readme_text()
     is_markdown = overview.readme is not None and overview.readme.path.lower() == "README.md".lower()
     return {
         "route": f"v1/batches/{folder.batch.hex()}/attachments/",
         "list_hash": folder.recorded.digest.hex(),
-        "totals": overview.summary,
+        "totals": summary,
         "groups": [(group, files) for group, files in rows if files],
-        "is_all_grouped": sum(group.count for group in groups) == overview.summary.files,
+        "is_all_grouped": sum(group.count for group in groups) == summary.files,
         "lacks_files": not all(held),
-        "is_elsewhere": overview.summary.shards > 0 or (has_no_image and not any(held)),
+        "is_elsewhere": summary.shards > 0 or (has_no_image and not any(held)),
+        "has_files_beside_shards": summary.shards > 0 and (any(held) or has_loose_image),
         "fits_in_zip": overview.fits_in_zip,
         "readme": readme,
         "readme_html": readme_html(readme) if readme and is_markdown else None,

@@ -316,6 +316,7 @@ class AuthorsFolder:
             attachments=attachments.present,
             attachments_not_requested=self._not_requested,
             missing_attachments=(*attachments.missing, *others),
+            lacks_only_shards=bool(absent) and None not in needed and not attachments.missing,
             unsupported_paths=unsupported,
             failed={path: reason for path, reason in failed.items() if path not in unsupported},
             warnings=(*found.warnings, *self._warnings),

@@ -79,6 +79,8 @@ class FetchedBatch:
     """The addresses of the nodes that answered, in order."""
     is_from_further_node: bool = False
     """Whether a mirror or the user's own node was used, because the first node was away or lacked files."""
+    lacks_only_shards: bool = False
+    """Whether all that is missing is in shards, which only the author's host has, so that no node can send it."""
 
     @property
     def images(self) -> int:

@@ -116,17 +116,22 @@ def test_every_difference_is_named(image_node, capsys):
     assert "moved from data/c.parquet" in said(capsys, "verify", "ours", code=2)
     assert "4 shards" in said(capsys, "verify", "ours", "--subset")
     Path("ours/c.parquet").unlink()
-    assert "data/c.parquet" in said(capsys, "verify", "ours", code=1)
+    text = said(capsys, "verify", "ours", code=1)
+    assert all(
+        part in text for part in ("1 file is missing", "data/c.parquet", "4 of the 6 registered images")
+    )
     assert "3 shards" in said(capsys, "verify", "ours", "--subset")
 
 
 def test_nothing_brings_a_shard_to_a_node_or_from_one(image_node, capsys):
     receipt = host(capsys, image_node, SET)
+    assert "again later" in said(capsys, "fetch", receipt["link"], "--out", "early", code=1)  # for the README
     assert "add --no-objects" in said(capsys, *SUBMIT, code=3)
     assert "nodes keep no shards" in said(capsys, "submit", "--batch", "ours", "--upload-only")
     stored = set(read_tree("objects").values())
     assert stored & {*SET.values(), *FACES} == {b"Faces", b"{}"}
-    assert "where the author hosts" in said(capsys, "fetch", receipt["link"], "--out", "theirs", code=1)
+    text = said(capsys, "fetch", receipt["link"], "--out", "theirs", code=1)
+    assert ("where the author hosts" in text, "again later" in text) == (True, False)
     assert read_tree("theirs").keys() == {"README.md", "b.tar.json"}
     write_tree("theirs", SET)
     assert "Unchanged" in said(capsys, "verify", "theirs")
@@ -140,7 +145,8 @@ def test_nothing_brings_a_shard_to_a_node_or_from_one(image_node, capsys):
     with refused.value as answer:
         assert "where its author hosts it" in json.dumps(json.load(answer))
     with urllib.request.urlopen(receipt["link"]) as page:
-        assert "README.md" in page.read().decode()
+        html = page.read().decode()
+    assert all(part in html for part in ("README.md", "facechain fetch", "everything but the shards"))
 
 
 def test_column_of_masks_is_shown_and_can_be_left_unregistered(image_node, capsys):

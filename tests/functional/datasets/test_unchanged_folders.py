@@ -1,5 +1,6 @@
 """`verify` says "Unchanged" only of the folder that the link's author signed, and names what it did not check."""
 
+import json
 import shutil
 import tarfile
 import zipfile
@@ -80,6 +81,24 @@ def test_folder_without_its_list_passes_only_as_a_subset(link, capsys, names):
         said(capsys, command, "set", code=2)
     assert "the author's file list is missing" in said(capsys, "verify", "set", "--subset")
     assert "the author's file list is missing" in said(capsys, "verify", "set/ann", "set/facechain.fcproof")
+
+
+def test_folder_with_only_the_proof_and_the_list_gets_one_answer_from_verify_and_audit(link, capsys):
+    for name in ("registration", "sha256"):
+        Path(f"set/facechain.{name}").unlink()
+    for command in ("verify", "audit"):
+        assert "Unchanged" in said(capsys, command, "set")
+    write_tree("set", {"LICENSE": b"Public domain."})
+    for command in ("verify", "audit"):
+        assert "changed LICENSE" in said(capsys, command, "set", code=2)
+
+
+def test_list_is_not_called_missing_if_the_node_lacks_the_batch(link, capsys):
+    registration = Path("set/facechain.registration")
+    named = json.loads(registration.read_text())
+    registration.write_text(registration.read_text().replace(named["batch"], "ab" * 32))
+    text = said(capsys, "audit", "set", code=1)
+    assert ("not on this node's chain" in text, "facechain.files, is missing" in text) == (True, False)
 
 
 @pytest.mark.parametrize(

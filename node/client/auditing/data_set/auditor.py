@@ -37,8 +37,8 @@ from facechain.node.client.submitting.outbox import Outbox
 from .audit_options import AuditListener, AuditOptions
 from .batch_check import check_batch
 from .batch_download import BatchPruned, read_registered_batch, read_with_other_parts
-from .batch_proofs import ProofReader, choose_proof
-from .claimed_batch import find_folder_batch, named_in
+from .batch_proofs import ProofReader, choose_proof, claimed_ids
+from .claimed_batch import find_folder_batch
 from .earlier_proof import proofs_in_folder, with_removals_of
 from .expected_batch import ExpectedBatch
 from .fetched_proofs import proofs_inside, with_images_in
@@ -246,8 +246,8 @@ class Auditor(AuditOptions):
         if trust.client is None:
             batch = await in_thread(partial(choose_proof, folder, proofs, is_only=is_only))
             return folder, batch, trust.of_proof(batch.id, batch.provenance.network_id).source
-        named = await in_thread(named_in, folder)
-        nodes = None if named is None else await remembered_nodes(trust, named.batch, named.network_id)
+        claimed = await in_thread(claimed_ids, folder)
+        nodes = None if claimed is None else await remembered_nodes(trust, *claimed)
         if nodes is not None:
             batch, source = await self._read_at_first(nodes, partial(_read_folders_batch, folder))
             # The folder's files can name the fetched batch and still lead to another one.

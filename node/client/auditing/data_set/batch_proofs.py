@@ -26,7 +26,7 @@ from facechain.media.dataset.forms import holds_many
 from facechain.media.dataset.reader import open_data_set
 from facechain.media.errors import FileRejected
 from facechain.media.files.file_sources import read_path
-from facechain.media.files.listed_paths import OWN_PROOF
+from facechain.media.files.listed_paths import OWN_LIST, OWN_PROOF, listed_folders
 from facechain.media.files.unreadable_forms import why_unreadable
 from facechain.node.client.auditing.image.bulk_audit import ImageProblem
 from facechain.node.client.auditing.image.proof_files import NoProof, Proof
@@ -36,7 +36,7 @@ from facechain.node.client.base.errors import CheckFailedError, ClientError, Usa
 from facechain.node.client.batch.batch_rejection import BatchRejected
 
 from .batch_download import portable_batch
-from .claimed_batch import is_fetched_part, named_in, packed_records, records_in
+from .claimed_batch import is_fetched_part, named_in, own_proof_in, packed_records, records_in
 from .results import BatchAudit, DataSetAudit
 
 if TYPE_CHECKING:
@@ -136,6 +136,14 @@ def named_by(evidence: BatchEvidence) -> tuple[bytes, bytes] | None:
     ) == 1 or is_version else statement.header.batch.group, genesis.network_id
 
 
+def claimed_ids(folder: Contents) -> tuple[bytes, bytes] | None:
+    """Return the ids of the batch and the network that a folder's registration file names, or else its own proof."""
+    if (named := named_in(folder)) is not None:
+        return named.batch, named.network_id
+    evidence = own_proof_in(folder)
+    return None if evidence is None else named_by(evidence)
+
+
 def claimed_details(evidence: BatchEvidence) -> tuple[tuple[str, str], ...]:
     """Return the details of the clustering stage in a proof that is not verified yet."""
     first = evidence.parts[0].evidence
@@ -150,9 +158,13 @@ def claimed_details(evidence: BatchEvidence) -> tuple[tuple[str, str], ...]:
 def lacks_own_list(contents: Contents) -> bool:
     """Return whether files that were compared with no list have a `facechain.fcproof` of a batch with a file list.
 
-    `fetch` writes that file only together with the list, so the list was removed.
+    `fetch` writes that file only together with the list, so the list was removed. A folder that still has its list
+    is among the loose files only if the node lacks its batch, which the audit reports by itself.
     """
     for name in contents.proof_files():
+        beside = posixpath.join(posixpath.dirname(name), OWN_LIST)
+        if contents.location is None and beside in contents.names and listed_folders([beside]):
+            continue
         with suppress(FileRejected, DecodeError):
             if posixpath.basename(name) == OWN_PROOF:
                 evidence = BatchEvidence.decode(contents.read(name, MAX_BATCH_PROOF_BYTES))

@@ -9,13 +9,14 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from facechain.consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES
+from facechain.consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES, BatchEvidence
+from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.hashing import HASH_BYTES
 from facechain.consensus.image_records import RECORD_BYTES
 from facechain.media.dataset.layout import RECORDS_FILE, REGISTRATION_FILE
 from facechain.media.dataset.registration_file import FILE_BYTES_MAX, FolderRegistration, parse_registration
 from facechain.media.errors import FileRejected
-from facechain.media.files.listed_paths import OWN_REGISTRATION
+from facechain.media.files.listed_paths import OWN_PROOF, OWN_REGISTRATION
 from facechain.node.client.auditing.image.registration_evidence import CLAIMS_MAX
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import NotFoundError, UsageError
@@ -32,7 +33,7 @@ if TYPE_CHECKING:
 async def find_folder_batch(
     client: NodeApi, folder: Contents, *, trusted: bytes | None, trust_store: TrustStore | None
 ) -> RegisteredBatch:
-    """Return the batch that a folder's registration file names or, without one, that has the folder's records.
+    """Return the batch that a folder's registration file names. Without one, its proof or its records decide.
 
     If no batch has exactly those records, the oldest with its last or first image is taken, so that the differences
     get reported.
@@ -51,6 +52,10 @@ async def find_folder_batch(
         with suppress(NotFoundError):  # it may have been registered again, or on another network too
             whole = not await in_thread(is_fetched_part, folder, named.parts[0])
             return await read(named.parts if len(named.parts) > 1 else named.parts[0], whole=whole)
+    elif (evidence := await in_thread(own_proof_in, folder)) is not None:
+        parts = [part.evidence.batch.statement.id for part in evidence.parts]
+        with suppress(NotFoundError):
+            return await read(parts if len(parts) > 1 else parts[0])
     records = await in_thread(records_in, folder)
     nearest = None
     for record in (records[-RECORD_BYTES:], records[:RECORD_BYTES]) if len(records) >= RECORD_BYTES else ():
@@ -91,6 +96,14 @@ def named_in(folder: Contents) -> FolderRegistration | None:
         return None if text is None else parse_registration(text, folder.subject_prefix + name)
     except FileRejected as error:
         raise UsageError(error.message, advice=error.advice) from error
+
+
+def own_proof_in(folder: Contents) -> BatchEvidence | None:
+    """Return the proof beside a folder's file list, if it has one that can be decoded. It is not verified."""
+    if folder.is_listed and OWN_PROOF in folder.names:
+        with suppress(FileRejected, DecodeError):
+            return BatchEvidence.decode(folder.read(OWN_PROOF, MAX_BATCH_PROOF_BYTES))
+    return None
 
 
 def records_in(folder: Contents) -> bytes:

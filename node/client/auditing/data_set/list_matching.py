@@ -161,7 +161,7 @@ class ListMatcher:
                 name = self._moved_shard(shard, unlisted)
             if name is None:
                 if not self._subset:
-                    self._note(path, ImageProblem.MISSING, _MISSING_SHARD)
+                    self._note_missing_shard(path)
                 continue
             unlisted.remove(name)
             if is_intact := self._hash(name) == shard.digest:
@@ -174,6 +174,12 @@ class ListMatcher:
                 self._causes.setdefault(name, self.contents.cause_of(name, error))
                 if is_intact:
                     self._note(name, ImageProblem.UNREADABLE, error.message)
+
+    def _note_missing_shard(self, path: str) -> None:
+        """Report the shard in place of its images, whose thousands of names would hide the other missing files."""
+        self._note(path, ImageProblem.MISSING, _MISSING_SHARD)
+        inside = (self.members[stem] for stem in self._packed[path].values())
+        self.found.update(item.stem for item in inside if not (item.is_withdrawn or item.is_erased))
 
     def _moved_shard(self, shard: ListedFile, names: set[str]) -> str | None:
         """Return the name of a shard that has left its place, and report the move."""
