@@ -2,7 +2,8 @@
 
 The shell has a network of its own, in which faces.example.org is 127.0.0.1. A block whose first line names another
 machine runs with that machine's home folder and ports. Variables make the blocks come every second, the batch small,
-and answer the question for the passphrase. `test_single_server.py` has the standard preset.
+and answer the question for the passphrase. As the pages say for a trial, a machine's `facechain node start` takes the
+place of `systemctl start facechain`. `test_single_server.py` has the standard preset.
 """
 
 import re
@@ -35,6 +36,7 @@ class Machines:
 
     def __init__(self, shell, root):
         self.shell, self.root, self.copied = shell, root, {}
+        self.node_starts = {}
 
     def follow(self, step):
         place = re.match(r"# on (.*)", step.commands)
@@ -55,6 +57,10 @@ class Machines:
         if name != "lab":
             node = f"FACECHAIN_NODE_LISTEN=127.0.0.1:{port} FACECHAIN_NODE_API=127.0.0.1:{port + 1}"
             self.shell.type(f"export {node} FACECHAIN_API=http://127.0.0.1:{port + 1}")
+        if "facechain node start" in step.commands:
+            self.node_starts[name] = step
+        elif "systemctl start facechain" in step.commands:
+            step = self.node_starts[name]
         commands = step.commands
         for word, value in self.copied.items():
             commands = commands.replace(word, value)
@@ -93,9 +99,7 @@ def test_from_an_empty_server_to_three_organisations(tmp_path: Path) -> None:
         for step in steps:
             if 'db restore "$backup" --replace' in step.commands:
                 lost = publish(machines, "lost")
-                machines.follow(replace(step, shown="warning: …votes/ is newer…"))
-            else:
-                machines.follow(step)
+            machines.follow(step)
 
         prove_offline(machines, lost, "lost")
         assert "Example Lab" in machines.on("reader", verify), "the first proof is still valid, also offline"
