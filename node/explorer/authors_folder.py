@@ -22,9 +22,10 @@ from .readme_html import readme_html
 def folder_view(
     snapshot: ChainSnapshot, objects: ImageFileStore | None, data: Mapping[str, Any]
 ) -> dict[str, Any] | None:
-    """Return the template values. They are None without a file list, and empty if this node does not serve it.
+    """Return the template values for a batch's published folder.
 
-    `data` is the result of `data_set_view`. A path may name a person, so it is left out with its file.
+    Return None if the batch has no file list, and an empty dict if this node does not serve the list. `data`
+    is the result of `data_set_view`. The path of a withheld file is not shown, because it may name a person.
     """
     if FILE_LIST_DETAIL not in dict(stage_details(snapshot, data["header"])):
         return None
