@@ -127,7 +127,7 @@ def find_mistakes(
     attach: Sequence[str],
     register: Sequence[str],
 ) -> list[LikelyMistake]:
-    """Return what the `author` has probably not meant about a batch."""
+    """Return the mistakes that `author` has probably made in preparing this batch."""
     from facechain.node.client.base.api_tokens import ask_node
     from facechain.node.client.submitting.likely_mistakes import likely_mistakes
     from facechain.node.client.submitting.outbox import Outbox
@@ -150,7 +150,10 @@ def find_mistakes(
 
 
 def _typed_node_options() -> list[str]:
-    """Return the words of the running command that name its node and data directory, except an address with a password."""
+    """Return the `--api` and `--data-dir` arguments of the running command.
+
+    An `--api` URL that contains credentials is left out.
+    """
     context = click.get_current_context(silent=True)
     given = () if context is None else context.meta.get(ARGUMENTS, ())
     found: list[str] = []
@@ -172,7 +175,11 @@ def say_meant_command(mistakes: Sequence[LikelyMistake]) -> None:
 
 
 def warn_and_ask(mistakes: Sequence[LikelyMistake], *, may_ask: bool) -> None:
-    """Warn of the mistakes. With `may_ask`, ask a person at a terminal whether to go on, and raise RefusedError if not."""
+    """Print a warning for each mistake.
+
+    If a mistake needs confirmation and `may_ask` is true, a user at a terminal is asked whether to sign.
+    Raises RefusedError if the answer is no.
+    """
     for mistake in mistakes:
         say(f"warning: {mistake.warning}")
     if may_ask and can_ask() and any(mistake.is_asked_about for mistake in mistakes):
@@ -201,7 +208,10 @@ def _submit(
 
 
 def read_predecessor(text: str | None, target: SubmissionTarget) -> bytes | None:
-    """Return the id that --replaces names. If the node answers, a wrong one is refused before any other work."""
+    """Return the id of the batch that `--replaces` names, or None without that option.
+
+    If the node is reachable, a wrong id is rejected here, before any other work is done.
+    """
     from facechain.node.client.base.api_tokens import ask_node
     from facechain.node.client.submitting.outbox import Outbox
     from facechain.node.client.submitting.predecessor import replaced_id
@@ -269,7 +279,7 @@ class SubmissionReporter:
         self._progress, self._on_receipt = progress, on_receipt
         self._warned: set[str] = set()
         self.failed_uploads: list[CommandError] = []
-        """The errors of the transfers that failed, with which the command must end."""
+        """The errors of failed uploads. The command ends by raising the first of them."""
         self.options: DeliveryOptions = {
             "timeout_seconds": target.timeout,
             "on_progress": progress,

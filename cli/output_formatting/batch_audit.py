@@ -149,12 +149,15 @@ def brief_batch_lines(found: BatchAudit, *, is_offline: bool) -> list[str]:
 
 
 def _brief_reason(found: BatchAudit) -> str | None:
-    """Return why a folder is not exact, if that fits into the line."""
+    """Return the reason why a folder is not exact, or None if it is too long for the summary line."""
     return found.why_not_exact if len(found.why_not_exact or "") <= _REASON_CHARACTERS_MAX else None
 
 
 def _list_lines(found: BatchAudit) -> Iterator[str]:
-    """Yield what a file list confirms, and what the folder lacks of all that the author published."""
+    """Yield the lines that report how the folder compares with its author's file list.
+
+    They say what the list confirms, and whether the list itself or the published labels are missing.
+    """
     yield from missing_list_lines(found)
     if found.lacks_published_labels:
         yield _NO_LABELS

@@ -187,7 +187,10 @@ class _ProducerOptions:
     mark_signer: "MarkSigner"
 
     def of_one_batch(self) -> dict[str, bool]:
-        """Return whether each option is given that cannot apply to every round of a producer."""
+        """Map each option that applies only to a single batch to whether the user gave it.
+
+        A producer that runs in rounds cannot use these options.
+        """
         return {
             "--seed": self.asked.seed is not None,
             "--first": self.asked.first > 0,
@@ -566,7 +569,10 @@ def _open_producer(
 
 
 def _warn(producer: "BatchProducer") -> list[str]:
-    """Report on the reference faces. Print the warnings about the seed, the model and the filter, and return them."""
+    """Print a summary of the reference faces and any warnings, and return the warnings.
+
+    The warnings concern the seed, the model and the release filter.
+    """
     from facechain.media.dataset.published_model import RISKS
 
     options, reference = producer.description.options, producer.description.reference
