@@ -1,7 +1,8 @@
-"""Sorts the images of a folder into a few groups, such as `fake/*.jpg`, so that an author sees what is registered.
+"""Sorts the images of a folder into a few groups, so that an author can see what will be registered.
 
-Only paths and suffixes count. Images belong together unless their depth or their format differs, or a name says that
-they are something else, as `masks` does, or `teaser.png` among numbered files. So folders for people make one group.
+A group has a pattern such as `fake/*.jpg`. Only paths and suffixes are examined. Images are in the same group
+unless they differ in folder depth or format, or a name sets them apart. Examples are a folder `masks`, and
+`teaser.png` among numbered files. A data set with one folder for each person therefore forms a single group.
 """
 
 from __future__ import annotations
@@ -19,16 +20,19 @@ GROUPS_SHOWN_MAX: Final = 8
 GROUPS_ASKED_ABOUT_MAX: Final = 30
 """Most groups in a warning. It shows more than a receipt, because the smallest groups are the likeliest mistakes."""
 FOLDERS_NAMED_MAX: Final = 3
-"""Most like folders that are shown one by one. More are shown as one pattern."""
+"""The most folders of one group that are listed individually. More are shown as a single pattern."""
 _SIBLINGS_FEW: Final = 12
-"""Among more folders than this, a word in a longer name is probably part of a person's name."""
+"""The most sibling folders among which every name is searched for keywords.
+
+Among more folders, a keyword inside a longer name is probably part of a person's name.
+"""
 _LABEL_WORDS_MAX: Final = 3
 """A file name with more words may be a caption or a prompt, whose words say nothing about the kind of image."""
 _FIGURE_WORDS_MAX: Final = 4
 """Most words in the name of a figure, such as `results_real_vs_fake.png`. A caption has blanks or `_CAPTION_WORDS`."""
 _CAPTION_WORDS: Final = frozenset({"a", "an", "the", "of", "in", "with", "photo", "photograph", "portrait"})
 _NUMBERED_SHARE: Final = 0.75
-"""If at least this share of the names at one place has digits, the others stand out."""
+"""The share of names in a folder that must contain digits for the other names to count as outliers."""
 
 _GENERATED_WORDS: Final = "fake synthetic synth syn generated gen generation synthesized synthesised"
 _OTHER_WORDS: Final = (
@@ -45,12 +49,12 @@ _HASH: Final = re.compile(r"[a-f]{5,}|[A-F]{5,}")
 _SAME_FORMAT: Final = {"jpeg": "jpg", "jpe": "jpg", "tiff": "tif", "heif": "heic"}
 
 _Kind = tuple[int, str, frozenset[str]]
-"""What like images have in common: the number of folders above them, their format, and their telling words."""
+"""The key by which images are grouped: their folder depth, their format and the keywords in their paths."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ImageGroup:
-    """Images that are alike, as far as their paths show."""
+    """Images that appear to be of the same kind, judging by their paths."""
 
     pattern: str
     """A pattern for their paths. It may match other files too."""
@@ -64,7 +68,10 @@ class ImageGroup:
 
 
 def group_images(paths: Sequence[str]) -> list[ImageGroup]:
-    """Return the unlike groups among these images, the largest first. A plain set of faces has one."""
+    """Group images by their paths, and return the groups, largest first.
+
+    An ordinary set of faces gives a single group.
+    """
     by_folder: dict[str, list[str]] = defaultdict(list)
     for path in paths:
         by_folder[path.rpartition("/")[0]].append(path)
@@ -106,7 +113,7 @@ def describe_groups(counted: Sequence[tuple[str, int]], shown_max: int = GROUPS_
 
 
 def _folder_words(folders: Iterable[str]) -> dict[str, frozenset[str]]:
-    """Return the telling words of each folder, with those of the folders above it."""
+    """Map each folder to the keywords in its own name and in the names of its parent folders."""
     children: dict[str, set[str]] = defaultdict(set)
     for folder in folders:
         child = folder
@@ -141,7 +148,8 @@ def _telling_words(name: str) -> set[str]:
 def _unnumbered(names: Iterable[str]) -> set[str]:
     """Return the names without a digit, if most of the names have one.
 
-    The first of a series does not count, such as `face.png` beside `face (1).png`. Nor does a hash without a numeral.
+    Two kinds of name are never returned: the first of a series, such as `face.png` next to `face (1).png`,
+    and a hash that happens to contain no digit.
     """
     counts = Counter(names)
     stems = {name: name.rpartition(".")[0] or name for name in counts if not _NUMBER.search(name)}
@@ -157,7 +165,11 @@ def _format_of(name: str) -> str:
 
 
 def _pattern_of(paths: Sequence[str]) -> str:
-    """Return a pattern for paths of one depth, which keeps the names that they share and the ends of their files."""
+    """Return a glob pattern that matches `paths`, which must all have the same depth.
+
+    The pattern keeps the folder names that all paths share, and the common prefix and suffix of the file
+    names.
+    """
     *folders, files = ({*names} for names in zip(*(path.split("/") for path in paths), strict=True))
     parts = [glob.escape(min(names)) if len(names) == 1 else "*" for names in folders]
     if len(files) == 1:
