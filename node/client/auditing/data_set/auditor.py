@@ -138,7 +138,7 @@ class Auditor(AuditOptions):
     async def _read_at_first(
         self, nodes: BatchNodes, read: Callable[[NodeAndNetwork], Awaitable[RegisteredBatch]]
     ) -> tuple[RegisteredBatch, BatchSource | None]:
-        """Read a batch at the first node that has it, and tell the listener if that is not the expected one."""
+        """Read a batch from the first node that has it. Notify the listener if a fallback node was used."""
         async with nodes:
             there, batch = await nodes.first(read)
         for note in nodes.notes(there):
@@ -169,7 +169,10 @@ class Auditor(AuditOptions):
     def _compare_with_link(
         self, path: Path, found: Sequence[_Found], proofs: list[RegisteredBatch]
     ) -> list[RegisteredBatch]:
-        """Report each batch folder that is not the expected batch, and return the proofs that count for other images."""
+        """Report each batch folder that is not the batch that the user's link names.
+
+        Return the proofs against which images outside batch folders may be checked.
+        """
         if (expected := self.expected) is None:
             return proofs
         own = list(filter(expected.matches, proofs))
@@ -260,7 +263,10 @@ class Auditor(AuditOptions):
     async def _despite_lag(
         self, batch: RegisteredBatch, folder: Contents, source: BatchSource | None, *, is_further: bool
     ) -> RegisteredBatch:
-        """Add the withdrawals in a folder's own proof, if the node that answered is a further one or is cut off."""
+        """Add the withdrawals from the folder's own proof files to a batch, if the node may be behind.
+
+        A node may be behind if it is a fallback node (`is_further`), or is cut off from its network.
+        """
         async with self.trust.of(source) as there:
             if not is_further and await cut_off_warning(there.node) is None:
                 return batch

@@ -102,7 +102,7 @@ class ListMatcher:
         self._spellings = _other_spellings(files, contents.names)
         self._shards = {file.path: file for file in files.shards()}
         self._packed: dict[str, dict[str, str]] = {path: {} for path in self._shards}
-        """For each shard, the stems of its images by their names inside it."""
+        """For each shard, a mapping from an image's name inside the shard to its stem."""
         self._loose: dict[str, str] = {}
         for stem, path in self._paths.items():
             if self._shards and (shard := shard_holding(path, self._shards)) is not None:
@@ -115,7 +115,7 @@ class ListMatcher:
         self._intact_shards = self._unregistered = 0
         self._not_looked_into: list[str] = []
         self._strangers: dict[bytes, str] | None = None
-        """The files that are not on the list, by their hashes. They are looked up only if a shard is absent."""
+        """The names of the files that are not on the list, by hash. Computed only if a shard is missing."""
         self.found: set[str] = set()
         """The images that need not be reported as missing."""
         self.strays: list[Stray] = []
@@ -154,7 +154,10 @@ class ListMatcher:
         )
 
     def _entries_in_shards(self, unlisted: set[str]) -> Iterator[tuple[str, Entry]]:
-        """Compare each shard, take it off `unlisted`, and yield its listed images with their stems."""
+        """Check each shard against the list, and yield the stem and entry of each listed image in it.
+
+        The shards that are found are removed from `unlisted`.
+        """
         for path, shard in self._shards.items():
             name: str | None = self._name_of(path)
             if name not in unlisted:
@@ -259,7 +262,10 @@ class ListMatcher:
         return absent
 
     def _match_unlisted(self, names: set[str], attachments: dict[bytes, list[str]]) -> dict[str, str]:
-        """Tell moved files from added ones. Return the moved images, and take moved `attachments` off that mapping."""
+        """Report each file that is not at a listed path as either moved or added.
+
+        Return the new names of the moved images, by stem. Moved attachments are removed from `attachments`.
+        """
         digests = {
             name: self._hash(name)
             for name in sorted(names)
@@ -317,7 +323,10 @@ class ListMatcher:
         return False
 
     def _are_checksums_listed(self) -> bool:
-        """Return whether the lines for `sha256sum` are the list's, in order. Only those of absent files may lack."""
+        """Return whether the folder's `sha256sum` file has the lines of the file list, in the same order.
+
+        A line may be missing only if its file is absent from the folder, withdrawn or erased.
+        """
         gone = {
             item.record.file_hash for item in self.members.values() if item.is_withdrawn or item.is_erased
         }
@@ -336,7 +345,7 @@ class ListMatcher:
         return False
 
     def added_to(self, found: BatchAudit) -> BatchAudit:
-        """Return the result for the images, with what was found about the folder."""
+        """Return the audit of the images, `found`, with the findings about the folder added."""
         return replace(
             found,
             folder=self.contents.path,
