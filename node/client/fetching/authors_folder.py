@@ -1,6 +1,7 @@
-"""Fetches a batch that has a file list as its author's own tree, or adopts a folder that already has those files.
+"""Fetches a batch that has a file list, with the same paths as in the author's folder.
 
-Only the files `facechain.*` are added, at the top. Without the list, the images get the usual layout instead.
+An existing folder that already has those files can be adopted instead. Only the files `facechain.*` are
+added, at the top level. If the list is not available, the images get the standard layout of `fetch`.
 """
 
 from __future__ import annotations
@@ -62,7 +63,10 @@ _NUMBERED: Final = f"so the images are numbered in {IMAGES}/, without the author
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NoList:
-    """Why a batch is fetched in the usual layout. The fields are empty if it has no file list."""
+    """Why a batch is fetched in the standard layout, and not with its author's paths.
+
+    The fields keep their defaults if the batch has no file list.
+    """
 
     warning: str | None = None
     is_missing: bool = False
@@ -155,7 +159,7 @@ class AuthorsFolder:
         """The paths that are wanted, unless all are."""
         self._not_requested = 0
         self._shards = dict.fromkeys((file.path for file in self._files.shards()), False)
-        """Whether each shard is in the folder, with its listed bytes. No node has one to send."""
+        """For each shard, whether the folder has it with the listed hash. Nodes do not store shards."""
 
     def choose(self, patterns: Sequence[str]) -> None:
         """Take only the files that these patterns name. Raise UsageError if one names none."""
@@ -174,7 +178,7 @@ class AuthorsFolder:
         return self._chosen is None or (shard_holding(path, self._shards) or path) in self._chosen
 
     def _wanted_attachments(self) -> Iterator[ListedFile]:
-        """Yield the chosen attachments, and those of earlier runs, so that they are checked and counted."""
+        """Yield the chosen attachments and those already in the folder, to be checked and counted."""
         return (
             file
             for file in self._files.attachments()
@@ -193,7 +197,11 @@ class AuthorsFolder:
         self._tree.begin()
 
     def _check_adoption(self, on_progress: Progress) -> None:
-        """A folder may lack listed files or have others, but not both: it could then be an unrelated project."""
+        """Refuse to adopt an existing folder that does not match the file list.
+
+        The folder may lack listed files, or have extra files. If it does both, it could be an unrelated
+        project, and is refused.
+        """
         others = set(FolderSource(self._folder).names).difference(OWN_FILES)
         total, changed, lacking = len(others), self._users_files_with_own_names(), 0
         for file in self._files:
@@ -214,7 +222,11 @@ class AuthorsFolder:
             self._warnings.append(f"{self._folder} will not verify while {unlisted}")
 
     def _users_files_with_own_names(self) -> list[str]:
-        """The registration is written first, so without one, `fetch` has written none of its files."""
+        """Return the user's files whose names `fetch` needs for its own `facechain.*` files.
+
+        `fetch` writes the registration file first. If that file is missing, `fetch` has written none of the
+        others.
+        """
         if read_registration(self._folder, OWN_REGISTRATION) is not None:
             return []
         found = [name for name in OWN_FILES if os.path.lexists(self._folder / name)]
@@ -228,7 +240,10 @@ class AuthorsFolder:
     def image_files(
         self, images: Sequence[BatchMember], on_count: Callable[[int], object]
     ) -> ListedImageFiles:
-        """Look which of the batch's `images` are there. `on_count` is called with the number of finished ones."""
+        """Find which of the batch's `images` are already in the folder, and return their file store.
+
+        `on_count` is called with the number of finished images.
+        """
         paths = {image.stem: path for image, path in zip(images, self._paths, strict=True)}
         self._shards = {file.path: self._tree.has(file.path, file.digest) for file in self._files.shards()}
         return ListedImageFiles(self._folder, on_count, self._tree, paths, self._shards)
@@ -297,7 +312,7 @@ class AuthorsFolder:
             stream.writelines(file.checksum_line() for file in self._files if file.path not in absent)
 
     def added_to(self, found: FetchedBatch, attachments: AttachmentFiles) -> FetchedBatch:
-        """Return the result for the images, with that for the other files."""
+        """Return the result for the images, `found`, with the results for attachments and shards added."""
         failed = {**found.failed, **attachments.failed}
         unsupported = self._tree.unsupported(path for path, reason in failed.items() if reason == IN_THE_WAY)
         lacking = [path for path, is_here in self._shards.items() if not is_here and self.is_chosen(path)]

@@ -54,7 +54,7 @@ class FetchedBatch:
     not_requested: int = 0
     """The number of images that were left out because only some were asked for."""
     attachments_not_requested: int = 0
-    """The number of attachments that were left out for that reason."""
+    """The number of attachments that were left out because only some files were requested."""
     awaits_checkpoint: bool = False
     """Whether no checkpoint covers the batch yet, so that other machines need headers to verify the folder's proof."""
     title: str | None = None
@@ -66,9 +66,10 @@ class FetchedBatch:
     attachments: int | None = None
     """The number of attachments that are in the folder. None unless it has the author's own tree."""
     missing_attachments: tuple[str, ...] = ()
-    """The attachments, the file list, the published labels or the requested model, if no node sent them.
+    """The files besides images that no node sent.
 
-    A shard without registered images is among them if it is not in the folder.
+    These can be attachments, the file list, the published labels and the requested model. A shard without
+    registered images is included if it is not in the folder.
     """
     unsupported_paths: Mapping[str, str] = field(default_factory=dict)
     """The paths of a published folder that this system cannot have, each with the reason."""
