@@ -1,7 +1,8 @@
-"""Finds what an author has probably not meant, before a batch is signed: a registration cannot be undone.
+"""Detects an author's likely mistakes before a batch is signed, because a registration cannot be undone.
 
-Nothing here refuses a batch. The command asks a person at a terminal, and a script gets the warnings. These checks
-guard against the author's own mistakes, so they take the node's word, and are skipped if it does not answer.
+Nothing here refuses a batch. At a terminal, the command asks the user to confirm, and a script gets the
+warnings. These checks only guard against the author's own mistakes. They therefore trust the node's answers,
+and are skipped if the node does not answer.
 """
 
 from __future__ import annotations
@@ -55,7 +56,7 @@ IMAGES_LOOKED_UP: Final = 5
 PATTERNS_MAX: Final = 8
 """Most patterns in a suggested command."""
 PATHS_MAX: Final = 50
-"""Most paths in a suggested command. For more, the user puts in a pattern of the shell."""
+"""The most paths in a suggested command. Beyond that, it has a placeholder for a shell pattern."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,7 +67,7 @@ class LikelyMistake:
     options: tuple[tuple[str, str], ...] = ()
     """The options of `submit`, with their values, that were probably meant. Empty if that cannot be guessed."""
     is_asked_about: bool = True
-    """False for a mistake of an earlier version, which this batch is right to correct."""
+    """Whether the user is asked to confirm. False if this batch corrects a mistake of an earlier version."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -100,10 +101,11 @@ async def likely_mistakes(
     register: Sequence[str] = (),
     node_options: Sequence[str] = (),
 ) -> list[LikelyMistake]:
-    """Return the likely mistakes of a batch that is about to be signed. One that is signed already has none.
+    """Return the likely mistakes of a batch that is about to be signed.
 
-    `has_chosen` says that the author has chosen among the folder's images, with --attach or the patterns in `register`.
-    `node_options` are the words with which a suggested command reaches the same node and keys.
+    The result is empty for a batch that is signed already. `has_chosen` says whether the author selected
+    images with --attach or with the patterns in `register`. `node_options` are the command-line arguments
+    that a suggested command needs to use the same node and keys.
     """
     is_version = options.get("replaces") or any(predecessor_in(stage.details) for stage in folder.stages)
     if not (folder.image_groups or is_version):
@@ -141,7 +143,7 @@ async def planned_version_mistakes(
 
 
 def with_warnings(folder: BatchFolder, mistakes: Sequence[LikelyMistake]) -> BatchFolder:
-    """Return the batch with the warnings of these mistakes, which its plan and its receipt then have."""
+    """Return the batch with the warnings of these mistakes, to be shown in its plan and its receipt."""
     return replace(folder, likely_mistakes=tuple(mistake.warning for mistake in mistakes))
 
 
@@ -167,7 +169,7 @@ def _described(groups: Sequence[ImageGroup]) -> str:
 
 
 def _unlike_groups(folder: BatchFolder) -> LikelyMistake:
-    """Name a folder's groups of images, and guess which of them are the faces."""
+    """Return the warning that a folder has dissimilar groups of images, with a guess at which are faces."""
     groups = folder.image_groups
     faces = _likely_faces(groups)
     warning = (
@@ -195,7 +197,10 @@ def _likely_faces(groups: Sequence[ImageGroup]) -> ImageGroup:
 
 
 def _names_found_elsewhere(folder: BatchFolder, register: Sequence[str]) -> list[LikelyMistake]:
-    """Find a name without wildcards that also matches unlike images further down, as `faces` does in `real/faces`."""
+    """Warn of each `register` pattern without wildcards that also matches dissimilar images in subfolders.
+
+    For example, `faces` also matches `real/faces`.
+    """
     found = []
     for pattern in (pattern for pattern in register if glob.escape(pattern) == pattern):
         paths = paths_matching(folder.names, pattern)
@@ -213,7 +218,10 @@ def _names_found_elsewhere(folder: BatchFolder, register: Sequence[str]) -> list
 
 
 def _attach_options(folder: BatchFolder, groups: Sequence[ImageGroup]) -> tuple[tuple[str, str], ...]:
-    """Return the options that attach exactly the images of these groups, or none if no few patterns do."""
+    """Return the `--attach` options that match exactly the images of these groups.
+
+    The result is empty if no set of at most `PATTERNS_MAX` patterns is found.
+    """
     wanted = {path for group in groups for path in group.paths}
     for patterns in (
         [group.pattern for group in groups],
@@ -244,7 +252,10 @@ async def _dropped_from_predecessor(
 async def _still_claimed(
     client: NodeApi, first: bytes, folder: BatchFolder, draft: Draft, node_options: Sequence[str]
 ) -> list[LikelyMistake]:
-    """Say how to end the claim about the images that the earlier version registers, and that this one attaches."""
+    """Warn if this version attaches images that the earlier version still registers as AI-generated.
+
+    The warning includes the command that withdraws that claim.
+    """
     claimed: set[bytes] = set()
     for part in await all_parts(client, first) or (first,):
         withdrawals = Fields.of("withdrawals", await client.get(f"/v1/batches/{part.hex()}/withdrawals"))
@@ -333,7 +344,10 @@ async def _earlier_link(
 def _saved_from_same_folder(
     folder: BatchFolder, draft: Draft, saved: Sequence[tuple[OutboxBatch, Draft]]
 ) -> bytes | None:
-    """Return the first part of the last batch from this folder. One that only reuses the folder's name does not count."""
+    """Return the id of the first part of the last batch that was submitted from this folder.
+
+    A batch that had the same path but shares no image with the folder is ignored.
+    """
     for group, earlier in reversed(saved):
         if (
             Path(earlier.path).resolve() != folder.path.resolve()
@@ -348,7 +362,11 @@ def _saved_from_same_folder(
 
 
 async def _registered_with_same_images(client: NodeApi, folder: BatchFolder, draft: Draft) -> bytes | None:
-    """Return the first part of the author's batch that has most of a sample of the images, unless it is this very batch."""
+    """Look up a sample of the images, and find a batch of the same author that registers most of them.
+
+    Return the id of its first part. Return None if there is no such batch, or if it is the batch being
+    submitted.
+    """
     hashes = folder.records.file_hashes()
     sample, counts = hashes[:: -(-len(hashes) // IMAGES_LOOKED_UP)], Counter[bytes]()
     for digest in sample:
