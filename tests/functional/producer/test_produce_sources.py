@@ -98,7 +98,7 @@ def test_studio_is_proven_and_its_submitted_copies_accuse_nobody(capsys):
     assert run(["submit", "--batch", "copies", "--key", "sam", "--wait", "1"]) == 0
     assert "LICENSE" not in capsys.readouterr().err
     assert run(["audit", "copies/00000001.png"]) == 0
-    assert "Not proven: the image's registration names no seed" in report(capsys)
+    assert "Not proven: only `portraits` with a registered seed can be proven synthetic" in report(capsys)
     _, said = failure(capsys, "audit", "copies/00000001.png", "--regenerate", "--seed", "s")
     assert "the image's registration names no seed" in said
 

@@ -70,6 +70,8 @@ GROUP_IMAGES: Final = 16
 """The most portraits that a thread takes at once. The generator empties the processor's caches, so the work around
 it costs about twice as much if the two take turns for each image."""
 NOT_SAMPLED: Final = not_tried("outside the random sample of its batch; --regenerate checks all")
+NO_SEED: Final = not_tried("only `portraits` with a registered seed can be proven synthetic")
+"""The result for an image that was registered without a model or without a seed, unless the user asked to regenerate it."""
 
 Compare: TypeAlias = "Callable[[Record, AuditedImage | None], Reproduction]"
 """A blocking function that generates one image of a batch, and compares it with its record's pixel hash."""
@@ -265,14 +267,13 @@ class Regenerator:
         try:
             check_generated(provenance)
         except CannotRegenerate as error:
-            advice = (
-                "leave out --regenerate to check only its registration" if self._policy.regenerate else None
-            )
+            if not self._policy.regenerate:
+                return not_tried(error.message) if has_declared_origin(provenance) else NO_SEED
+            advice = "leave out --regenerate to check only its registration"
             found = self._cannot(CheckFailedError(error.message, advice=advice))
             if found.error is not None and has_declared_origin(provenance):
-                found.error.exit_code = (
-                    ExitCode.FAILED
-                )  # scripts get this for a single image since release 0.5.0
+                # Scripts get this for a single image since release 0.5.0.
+                found.error.exit_code = ExitCode.FAILED
             return found
         if not (names_portraits(provenance) or self._policy.regenerate):
             return not_tried(
