@@ -292,7 +292,7 @@ class SubmissionReceipt:
     replaces: bytes | None = None
     """The id of the first part of the batch that this one is a newer version of."""
     is_version: bool = False
-    """Whether the batch has a predecessor or a file list."""
+    """Whether the batch has a predecessor, a file list or a published model."""
     withdrawn: int = 0
     """How many images of a published batch are withdrawn already, here or through an earlier batch."""
     erased: int = 0
