@@ -12,6 +12,7 @@ from enum import IntEnum, StrEnum
 from typing import TYPE_CHECKING, Final, Protocol
 
 from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.withhold_or_erase_requests import KEEP_ATTACHED_TAG
 
 if TYPE_CHECKING:
     from .extract_provenance import StageFact
@@ -215,5 +216,8 @@ def _withdrawn(
     cause: Cause, what: str, author: bytes, reason: str, owner: bytes, *, severity: Severity = Severity.BAD
 ) -> Reason:
     who = "its author" if author == owner else f"administrator {author.hex()}"
+    reason = reason.removesuffix(
+        KEEP_ATTACHED_TAG
+    )  # The tag is meant for nodes, and is not the author's text.
     text = f"{what} was withdrawn by {who}" + (f": {reason}" if reason else "")
     return Reason(cause=cause, severity=severity, text=text)

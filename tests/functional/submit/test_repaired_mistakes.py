@@ -65,6 +65,8 @@ def test_version_after_the_withdrawal_may_attach_the_file_but_a_stranger_may_not
 def test_any_other_withdrawal_or_erasure_stops_the_file(capsys, later):
     second = output(capsys, *CORRECTED, "--replaces", output(capsys, *PUBLISH, "--register", "*")["link"])
     output(capsys, "retract", "ours/fake/logo.png", "--keep-attached", "--reason", "a logo", *SIGNED)
+    assert run(["audit", "ours/fake/logo.png"]) == 7
+    assert capsys.readouterr().out.splitlines()[0].endswith("withdrawn by its author: a logo")
     assert run([*later, "ours/fake/logo.png", *SIGNED]) == 0
     assert "would lose 1 of its attachments" in " ".join(capsys.readouterr().err.split())
     found = output(capsys, "fetch", second["link"], "--out", "theirs", code=1)
