@@ -46,15 +46,16 @@ _log = logging.getLogger(__name__)
 
 _STILL_LISTED: Final = (
     "the file list and the attachments of batch {batch} may still mention what is {done}. "
-    "To delete them from the node, run `facechain erase {batch} --attachments`"
+    "To delete them from the node, run `facechain erase {batch} --attachments --key KEY`"
 )
 _CAN_REDRAW: Final = (
     "batch {batch} has published its model, with which anybody can redraw an erased image. To delete the model from "
-    "the node, run `facechain erase {batch} --attachments`, and the same for each other batch that has it"
+    "the node, run `facechain erase {batch} --attachments --key KEY`, and the same for each other batch "
+    "that has it"
 )
 _MODEL_MAY_STAY: Final = (
     "batch {batch} has published its model, and anybody who has that can redraw the erased images. If another batch "
-    "publishes it too, run `facechain erase LINK --attachments` with that batch's link"
+    "publishes it too, run `facechain erase LINK --attachments --key KEY` with that batch's link"
 )
 _LABELS_GO: Final = (
     "nodes also delete the published labels of batch {batch}, for all its images. "
@@ -97,7 +98,7 @@ async def _copies_that_stay(client: NodeApi, outbox: Outbox, batch: bytes) -> li
             link = quote_url(str(await batch_link(client, other)))
             warnings.append(
                 f"batch {other.hex()} keeps its own attachments, and still has {join_names(names)}. "
-                f"To delete those too, run `facechain erase {link} --attachments`"
+                f"To delete those too, run `facechain erase {link} --attachments --key KEY`"
             )
     return warnings
 
