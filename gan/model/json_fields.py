@@ -74,7 +74,7 @@ def assign_field(fields: dict[str, Any], assignment: str) -> None:
     """Apply an assignment such as `loss.penalty_start=0.1` to nested `fields`, or raise `ConfigError`."""
     path, separator, text = assignment.partition("=")
     if not separator:
-        raise ConfigError(f"{assignment} is not an assignment", hint="write FIELD=VALUE").with_values(
+        raise ConfigError(f"{assignment} is not an assignment", advice="write FIELD=VALUE").with_values(
             expected="FIELD=VALUE", got=assignment
         )
     *parts, last = path.strip().split(".")
@@ -83,7 +83,7 @@ def assign_field(fields: dict[str, Any], assignment: str) -> None:
         target = target.get(part) if isinstance(target, dict) else None
     if not isinstance(target, dict) or last not in target or isinstance(target[last], dict):
         raise ConfigError(
-            f"no such field: {path}", hint=f"choose one of {', '.join(flat_fields(fields))}"
+            f"no such field: {path}", advice=f"choose one of {', '.join(flat_fields(fields))}"
         ).with_values(expected=", ".join(flat_fields(fields)), got=path)
     target[last] = _read_value(text)
 
