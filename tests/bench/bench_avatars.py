@@ -28,7 +28,7 @@ from facechain.media.matching import cutouts
 from facechain.media.verdict.examine_image import AuditedImage
 from facechain.media.verdict.registry_search import VisualSearch
 from facechain.node.client import NodeClient
-from facechain.node.client.auditing.image.near_duplicates import _with_cutouts, find_visual_match
+from facechain.node.client.auditing.image.near_duplicates import _with_cutouts, search_near_duplicates
 from facechain.node.client.base.image_responses import PerceptualMatch, PerceptualSearch
 from facechain.node.index.hamming_scan import HashQuery, scan
 from facechain.node.service import clock_ms
@@ -97,7 +97,7 @@ class Faces:
         checked = AuditedImage(
             path="", file_hash=b"", pixel_hash=None, look=b"", note=None, pixels=pixels(image)
         )
-        match = self.run(find_visual_match(self, checked))
+        match = self.run(search_near_duplicates(self, checked)).best
         if match is None:
             return "not found"
         if not match.is_confirmed:

@@ -9,13 +9,14 @@ from typing import Any
 import numpy as np
 from PIL import Image
 
-from facechain.gan.batch.folder import BatchFacts, encode_images, write_batch
+from facechain.gan.batch.folder import BatchFacts, encode_images
 from facechain.gan.device import open_device
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.load_generator import open_generator
 from facechain.media.pixels.pixel_hashing import Pixels
 from facechain.media.watermark.embedding import embed
 from facechain.media.watermark.registration_code import watermark_code
+from support.batch_folders import write_batch_folder
 from support.marking import marker
 from support.submitting import SEED
 
@@ -50,7 +51,7 @@ def make_faces(folder: Path, count: int) -> Faces:
         filter=None,
         store=None,
     )
-    write_batch(folder, encoded, labels=[0] * count, facts=facts)
+    write_batch_folder(folder, encoded, labels=[0] * count, facts=facts)
     return Faces(marked=encoded.files, others=tuple(samples[count:]))
 
 

@@ -12,6 +12,7 @@ from PIL import Image
 
 from facechain.media.formats.chunks import APP1, jpeg_segment, png_chunk
 from facechain.media.marks.source_type_reader import SOURCES
+from facechain.media.marks.source_type_writer import choose_source, with_source
 from support.portrait import make_portrait, picture_of
 
 RIGHTS = "<dc:rights><rdf:Alt><rdf:li>Example Lab</rdf:li></rdf:Alt></dc:rights>"
@@ -95,3 +96,8 @@ XMP_PLACES = {
     "avif": lambda xmp: saved("AVIF", xmp=xmp),
 }
 """Each makes a file with a given packet."""
+
+
+def labelled_synthetic(data: bytes) -> bytes:
+    """Return an image file with the XMP field that marking gives it."""
+    return with_source(data, choose_source(data)).data

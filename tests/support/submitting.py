@@ -8,10 +8,11 @@ import numpy as np
 import pytest
 
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.gan.batch.folder import BatchFacts, encode_images, write_batch
+from facechain.gan.batch.folder import BatchFacts, encode_images
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.provenance_records import StageRecord
 from support.api_thread import ApiThread
+from support.batch_folders import write_batch_folder
 from support.chain import make_genesis
 from support.pictures import make_picture
 
@@ -86,7 +87,7 @@ def batch_of(
         ),
         StageRecord(label="clustering", stage_type=StageType.CLUSTERING, name="k", inputs=("generation",)),
     )
-    return write_batch(
+    return write_batch_folder(
         path,
         encode_images(range(len(pixels)), pixels),
         labels=[0] * len(pixels),

@@ -15,7 +15,7 @@ from facechain.gan.data.fairface import (
 from facechain.media.anonymization.alignment import Placement
 from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
 from facechain.media.anonymization.detection import Face
-from facechain.media.anonymization.replacement import replace_faces
+from facechain.media.anonymization.replacement import Action, Treatment, apply_treatments
 
 from .photographs import decode, open_detector
 
@@ -43,7 +43,9 @@ class AlignedFace:
         """
         pixels = self.pixels()
         face = Face(box=(0, 0, pixels.shape[1], len(pixels)), placement=self.placement)
-        covered, *_ = replace_faces(pixels, [face], painter, steer=True, rng=rng)
+        covered, *_ = apply_treatments(
+            pixels, [Treatment(target=face, action=Action.REPLACE)], painter, steer=True, rng=rng
+        )
         return pixels if covered[0].is_replaced else None
 
 

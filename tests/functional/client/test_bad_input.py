@@ -28,9 +28,10 @@ from facechain.cli.testnet.create import PRODUCER, create_testnet
 from facechain.cli.testnet.process import clean_environment, facechain_command
 from facechain.cli.testnet.state_file import NetworkRecord
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.gan.batch.folder import BatchFacts, encode_images, write_batch
+from facechain.gan.batch.folder import BatchFacts, encode_images
 from facechain.gan.provenance_records import StageRecord
 from facechain.node.client.base.low_level_client import NodeApi
+from support.batch_folders import write_batch_folder
 from support.deadline import wait_until
 from support.node_processes import ANY_PORT, WarmNodeProcess, error_line
 from support.pictures import make_picture
@@ -194,7 +195,7 @@ def unreadable_part(world: World) -> tuple[str, ...]:
 def changed_record(world: World) -> tuple[str, ...]:
     stage = StageRecord(label="training", stage_type=StageType.TRAINING, name="a model")
     faces = np.random.default_rng(5).integers(0, 256, size=(3, 32, 32, 3), dtype=np.uint8)
-    folder = write_batch(
+    folder = write_batch_folder(
         world.root / "batch",
         encode_images(range(3), faces),
         labels=[0] * 3,

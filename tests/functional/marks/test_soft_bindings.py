@@ -15,7 +15,6 @@ from PIL import ExifTags, Image
 from facechain.media.marks.iscc import fingerprint, soft_binding
 from facechain.media.marks.manifest_parser import find_store, read_manifest, store_with_newest_manifest
 from facechain.media.marks.mark_summary import read_watermarks
-from facechain.media.marks.source_type_writer import add_source
 from facechain.media.pixels.pixel_hashing import decode_image
 from facechain.media.watermark.embedding import embed
 from facechain.media.watermark.registration_code import watermark_code
@@ -26,6 +25,7 @@ from facechain.node.api.base.c2pa_manifest_index import ManifestIndex
 from support.api import Served, serve, write_objects
 from support.chain import SUBMITTER, seed
 from support.marking import marker
+from support.metadata import labelled_synthetic
 from support.pictures import Picture, describe, encode_png, make_picture, picture_batch
 from support.portrait import make_portrait
 from support.registry import make_image_batch
@@ -106,7 +106,7 @@ async def test_the_manifest_of_a_stripped_copy_is_recovered(tmp_path: Path) -> N
 
 
 async def test_each_unit_of_a_binding_finds_the_manifest_and_the_same_bytes_score_100(tmp_path: Path) -> None:
-    source = add_source(make_picture(1, side=SIDE).data)
+    source = labelled_synthetic(make_picture(1, side=SIDE).data)
     with marker() as mark:
         pictures = (describe(mark(source)),)
     write_objects(tmp_path, pictures)

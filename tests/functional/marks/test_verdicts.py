@@ -10,7 +10,6 @@ from PIL import Image
 from facechain.cli.main import run
 from facechain.consensus.payloads import Retract
 from facechain.media.marks import MarkOptions, SourceType
-from facechain.media.marks.source_type_writer import add_source
 from facechain.media.matching.best_match import NOMINATED_MAX
 from facechain.media.pixels.limits import MAX_SIDE_PIXELS
 from facechain.media.pixels.pixel_hashing import decode_image
@@ -26,6 +25,7 @@ from support.chain import PRODUCER, SUBMITTER
 from support.commands import output, report
 from support.credentials import action, created, maker, signed
 from support.marking import marker, signer_files
+from support.metadata import labelled_synthetic
 from support.photographs import file_of
 from support.pictures import describe, make_picture, picture_batch
 from support.portrait import make_portrait, picture_of, portrait_file
@@ -282,7 +282,7 @@ def test_the_metadata_of_an_image_beyond_the_limits_is_reported(image_node, tmp_
     path = tmp_path / "wide.png"
     Image.new("L", (MAX_SIDE_PIXELS + 1, 8)).save(path)
     assert run(["detect", str(path)]) == 3
-    path.write_bytes(add_source(path.read_bytes()))
+    path.write_bytes(labelled_synthetic(path.read_bytes()))
     found = verdict(image_node, capsys, path)
     assert (found["result"], found["sure"]) == ("marked", "low")
     assert found["not_checked"][0].startswith("Watermark and registry were not checked")

@@ -6,13 +6,13 @@ from typing import Any
 
 import pytest
 
+from facechain.consensus import pixel_hash_index
 from facechain.consensus.base import merkle, sparse_merkle
 from facechain.consensus.base.encoding import pack
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.kv import Bucket
 from facechain.consensus.enums_and_permissions import Kind, Role
 from facechain.consensus.state import (
-    EMPTY_INDEX_ROOT,
     OPEN_END,
     SUB_ROOTS,
     ProposalEntry,
@@ -100,7 +100,7 @@ def test_state_root_commits_to_named_sub_roots() -> None:
     roots = sub_roots(chain.state())
     assert len(roots) == len(SUB_ROOTS)
     assert state_root(roots) == chain.tip.header.state_root
-    assert roots[5] == EMPTY_INDEX_ROOT == merkle.EMPTY_ROOT
+    assert roots[5] == pixel_hash_index.EMPTY_ROOT == merkle.EMPTY_ROOT
     leaves = [sub_root_leaf(name, root) for name, root in zip(SUB_ROOTS, roots, strict=True)]
     for index in range(len(leaves)):
         merkle.check_inclusion(

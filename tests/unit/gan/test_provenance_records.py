@@ -3,11 +3,9 @@ from pathlib import Path
 import pytest
 
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.consensus.payloads import Stage
 from facechain.gan.errors import StageError
 from facechain.gan.provenance_records import (
     StageRecord,
-    anchor,
     extend,
     find_label,
     make_details,
@@ -27,27 +25,6 @@ def test_stages_survive_their_file(tmp_path: Path) -> None:
     path = write_stages(tmp_path, (DATASET, TRAINING))
     assert read_stages(path) == (DATASET, TRAINING)
     assert read_stages(tmp_path / "missing.json") == ()
-
-
-def test_anchoring_replaces_labels_by_statement_ids() -> None:
-    sent: list[Stage] = []
-
-    def submit(payload: Stage, /) -> bytes:
-        assert Stage.decode(payload.encode()) == payload
-        sent.append(payload)
-        return bytes([len(sent)]) * 32
-
-    chained = StageRecord(
-        label="generation",
-        stage_type=StageType.GENERATION,
-        name="x",
-        inputs=("training", "ab" * 32),
-    )
-    ids = anchor((DATASET, TRAINING, chained), submit)
-    assert ids == {"dataset": b"\x01" * 32, "training": b"\x02" * 32, "generation": b"\x03" * 32}
-    assert sent[1].inputs == (ids["dataset"],)
-    assert sent[1].artifact == b"\x01" * 32
-    assert sent[2].inputs == (ids["training"], b"\xab" * 32)
 
 
 def test_order_and_labels_are_checked() -> None:

@@ -11,7 +11,7 @@ import pytest
 from PIL import Image
 
 from facechain.consensus.audit.checkpoint_chain import SeenLink
-from facechain.consensus.audit.combine_registrations import common_result
+from facechain.consensus.audit.combine_registrations import deciding_registration, result_of
 from facechain.consensus.audit.evidence_verification import Subject
 from facechain.consensus.audit.extract_provenance import erased_by
 from facechain.consensus.audit.judgement import (
@@ -278,7 +278,8 @@ def test_only_the_first_author_of_a_file_can_have_it_erased() -> None:
     assert primary is not None
     provenance = primary.story
     assert provenance is not None
-    assert (provenance.publication, common_result([primary])) == (Publication.PUBLISHED, Result.VERIFIED)
+    assert provenance.publication == Publication.PUBLISHED
+    assert result_of(deciding_registration([primary]).reasons) == Result.VERIFIED
     own = replace(provenance, erasure_requests=(SUBMITTER.public,))
     copied = replace(provenance, author=COPYIST.public, erasure_requests=(COPYIST.public,))
     assert erased_by(provenance, [provenance, None, own]) == SUBMITTER.public

@@ -26,7 +26,7 @@ from facechain.gan.faces.load_generator import (
     export_generator,
     open_generator,
 )
-from facechain.gan.faces.regenerate_image import reproduces
+from facechain.gan.faces.regenerate_image import RegisteredImage, regenerate
 from facechain.gan.model.checkpoints import LoadedGenerator, load_generator, save_generator
 from facechain.gan.model.config import hash_of_parts
 from facechain.gan.model.networks import make_generator
@@ -272,15 +272,10 @@ def test_watermarks_lead_to_the_records(cpu, tmp_path):
     ((_, plain),) = Renderer(loaded, seed=SEED, device=cpu, micro_batch=2).render([index])
     as_released = np.asarray(embed_v1(Image.fromarray(plain), watermark_code(SEED, index)))
     for registered in (record.pixel_hash, pixel_hash(decode_image(encode_png(as_released)))):
-        assert reproduces(
-            registered,
-            model=loaded.digest,
-            seed=SEED,
-            index=index,
-            micro_batch=2,
-            checkpoint=file,
-            device="cpu",
+        image = RegisteredImage(
+            pixel_hash=registered, model=loaded.digest, seed=SEED, index=index, micro_batch=2
         )
+        assert regenerate(image, generator=file, device="cpu", trustmarks=None).is_exact
 
 
 def test_small_images_carry_no_watermark_and_nothing_is_rendered(run_folder, cpu, tmp_path):

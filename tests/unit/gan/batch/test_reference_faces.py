@@ -4,12 +4,12 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from facechain.gan.batch.build_release_filter import open_reference_filter
 from facechain.gan.data.datasets import open_dataset
 from facechain.gan.data.face_framing import framed_like_portraits
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.load_generator import open_any_generator
 from support.faces import made_faces, write_folder
+from support.reference_filters import reference_filter
 
 OPTIONS = {"holdout_share": 0.5, "false_match_rate": 1e-4}
 SIDE = 24
@@ -22,9 +22,9 @@ def test_a_portrait_that_copies_a_wider_crop_is_rejected(tmp_path):
         Image.fromarray(pixels).resize((64, 64), Image.Resampling.BICUBIC).save(tmp_path / f"{index}.png")
     wide = open_dataset(tmp_path, resolution=64)
     copies = np.stack([Image.fromarray(face[20:, 10:54]).resize((128, 128)) for face in wide.images])
-    release_filter = open_reference_filter(tmp_path, resolution=SIDE, is_for_portraits=True, **OPTIONS)
+    release_filter = reference_filter(tmp_path, resolution=SIDE, is_for_portraits=True, **OPTIONS)
     assert release_filter.check(copies).accepted.mean() < 0.2
-    assert open_reference_filter(tmp_path, resolution=SIDE, **OPTIONS).check(copies).accepted.mean() > 0.9
+    assert reference_filter(tmp_path, resolution=SIDE, **OPTIONS).check(copies).accepted.mean() > 0.9
     assert framed_like_portraits(tmp_path, wide).digest == wide.digest
 
 
@@ -32,7 +32,7 @@ def test_faces_that_an_earlier_release_split_by_a_placeholder_are_all_compared(t
     folder = write_folder(made_faces(people=256, per_person=1), tmp_path / "faces")
     header, *rows = (folder / "labels.csv").read_text().splitlines()
     (folder / "labels.csv").write_text("\n".join([header, *(f"{row.split(',')[0]},unknown" for row in rows)]))
-    release_filter = open_reference_filter(folder, resolution=16, **OPTIONS)
+    release_filter = reference_filter(folder, resolution=16, **OPTIONS)
     assert not release_filter.check(open_dataset(folder, resolution=16).images).accepted.any()
 
 
@@ -40,7 +40,7 @@ def test_faces_that_an_earlier_release_split_by_a_placeholder_are_all_compared(t
 def test_every_reference_face_is_rejected_whatever_is_held_out(tmp_path, share):
     faces = made_faces(people=200, per_person=2)
     folder = write_folder(faces, tmp_path)
-    release_filter = open_reference_filter(folder, resolution=16, holdout_share=share, false_match_rate=1e-4)
+    release_filter = reference_filter(folder, resolution=16, holdout_share=share, false_match_rate=1e-4)
     assert not release_filter.check(faces.images).accepted.any()
     assert not release_filter.check(faces.images[:, :, ::-1]).accepted.any()
     assert release_filter.facts()["references"] == len(faces)

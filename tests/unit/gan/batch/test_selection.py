@@ -7,7 +7,6 @@ import numpy as np
 import pytest
 
 from facechain.gan.batch import image_spool, ray_engine
-from facechain.gan.batch.build_release_filter import open_reference_filter
 from facechain.gan.batch.engine import Candidates
 from facechain.gan.batch.image_spool import open_spool
 from facechain.gan.batch.produce import produce
@@ -20,6 +19,7 @@ from facechain.gan.faces.load_generator import open_any_generator
 from facechain.node.client.batch.batch_reader import read_batch
 from support.faces import made_faces, write_zip
 from support.onnx_generators import write_generator
+from support.reference_filters import reference_filter
 
 SEED = bytes(32)
 IMAGES = np.random.default_rng(0).integers(0, 256, (60, 8, 8, 3), dtype=np.uint8)
@@ -135,7 +135,7 @@ def work(tmp_path):
 def test_a_ray_worker_with_other_reference_faces_or_another_generator_refuses(work, tmp_path):
     faces = made_faces(people=80, per_person=3)
     path = write_zip(faces, tmp_path / "faces.zip")
-    make = partial(open_reference_filter, path, resolution=16, holdout_share=0.5, false_match_rate=1e-4)
+    make = partial(reference_filter, path, resolution=16, holdout_share=0.5, false_match_rate=1e-4)
     work = replace(work, make_filter=make, reference_digest=make().reference_digest)
     assert len(ray_engine._render(uuid4(), work, 0).accepted) == 4
     write_zip(faces.subset(np.arange(len(faces)) >= 3), path)

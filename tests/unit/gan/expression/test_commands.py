@@ -10,10 +10,11 @@ from click.testing import CliRunner, Result
 from facechain.cli.errors import ExitCode
 from facechain.cli.main import run
 from facechain.cli.production.expression import PRESETS, expression
-from facechain.gan.batch.folder import BatchFacts, encode_images, write_batch
+from facechain.gan.batch.folder import BatchFacts, encode_images
 from facechain.gan.expression import config
 from facechain.gan.expression.classes import CLASSES
 from facechain.gan.expression.training_run import DEFAULT_CHECKPOINT_IMAGES
+from support.batch_folders import write_batch_folder
 from support.commands import joined
 from support.deadline import wait_until
 from support.expressions import expression_files, grey_png, made_expression, table, unpacked, zipped
@@ -50,7 +51,7 @@ def make_batch(path: Path, *, count: int = 5) -> Path:
         store=None,
     )
     chart = grey_png(made_expression(0, draw))
-    return write_batch(
+    return write_batch_folder(
         path,
         encoded,
         labels=[0] * count,

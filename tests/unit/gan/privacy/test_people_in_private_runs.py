@@ -8,7 +8,6 @@ import pytest
 from click.testing import CliRunner
 
 from facechain.cli import producer
-from facechain.gan.batch.build_release_filter import open_reference_filter
 from facechain.gan.data.datasets import open_dataset, split_by_identity
 from facechain.gan.data.identities import PeopleRule
 from facechain.gan.errors import DatasetError, PrivacyError
@@ -22,6 +21,7 @@ from facechain.gan.training.dp.adjust_config import private_recipe
 from facechain.gan.training.dp.group_privacy import group_epsilon
 from facechain.gan.training.train_generator import TrainingRun
 from support.faces import made_faces, png, write_folder
+from support.reference_filters import reference_filter
 
 FACES = made_faces(people=44, per_person=3)
 EXTRA = png(made_faces(people=1, per_person=1, seed=9).images[0])
@@ -191,7 +191,7 @@ def test_a_guarantee_per_image_states_the_epsilon_of_a_person_and_later_steps_us
     places = ("--out", tmp_path / "batch", "--store", tmp_path / "store", "--no-submit")
     invoke(producer.produce, "--count", 1, "--clusters", 1, *options, *places)
     people = load_generator(out / "generator.safetensors").config.people
-    on_worker = open_reference_filter(
+    on_worker = reference_filter(
         data, resolution=16, holdout_share=SHARE, false_match_rate=1e-4, people=people
     )
     faces = open_dataset(data, resolution=16)

@@ -28,7 +28,7 @@ from facechain.gan.model.networks import make_generator
 from facechain.gan.model.presets import TINY
 from facechain.gan.privacy.membership_attacks import CALIBRATED, NEAREST
 from facechain.gan.privacy.report import REPORT_SEED, ReportOptions, report_on
-from facechain.gan.provenance_records import anchor, read_stages, write_stages
+from facechain.gan.provenance_records import extend, read_stages, write_stages
 from facechain.gan.training import moment_matching
 from facechain.gan.training.train_generator import TrainingRun
 from support.faces import made_faces, write_zip
@@ -165,7 +165,7 @@ def test_the_record_is_appended_once_and_can_be_anchored(
         "filter_threshold",
     } <= set(record)
     assert not any("person_" in value for value in record.values())
-    assert set(anchor(stages, lambda _: bytes(32))) == {"dataset", "training", "privacy"}
+    assert [stage.label for stage in extend(stages)] == ["dataset", "training", "privacy"]
     _, known = open_generator(folder)
     assert known == stages
 

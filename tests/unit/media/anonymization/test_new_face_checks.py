@@ -15,7 +15,7 @@ from facechain.media.anonymization.crop_geometry_and_attributes import MARGIN, P
 from facechain.media.anonymization.detection import Face, FaceSearch
 from facechain.media.anonymization.new_face_checks import find_flaw
 from facechain.media.anonymization.painter import FacePainter
-from facechain.media.anonymization.replacement import DRAWS, replace_faces
+from facechain.media.anonymization.replacement import DRAWS, Action, Treatment, apply_treatments
 from support.commands import output
 from support.photographs import DETECTOR, drawn_faces, file_of, scene
 
@@ -37,7 +37,8 @@ def replace_one(image, scale, network, colours=(TAN,) * DRAWS):
     painter.model.paint = lambda *_: crop(next(draws))
     face = Face(box=(30, 30, 40, 40), placement=Placement(origin=MARGIN * scale * (1 + 1j), step=scale))
     rng = np.random.default_rng(0)
-    (covered,), kept = replace_faces(image, [face], painter, steer=True, rng=rng, network=network)
+    treatment = Treatment(target=face, action=Action.REPLACE)
+    (covered,), kept = apply_treatments(image, [treatment], painter, steer=True, rng=rng, network=network)
     assert covered.cover == (None if covered.is_replaced else "fill")
     assert image[kept == 0].any(axis=1).all()  # no erased pixel is left black
     return covered

@@ -8,7 +8,7 @@ from facechain.media.anonymization.alignment import LANDMARKS, Placement
 from facechain.media.anonymization.crop_geometry_and_attributes import CROP
 from facechain.media.anonymization.detection import Face
 from facechain.media.anonymization.painter import FacePainter, shipped_painter
-from facechain.media.anonymization.replacement import replace_faces
+from facechain.media.anonymization.replacement import Action, Treatment, apply_treatments
 from support.photographs import scene
 from support.stand_ins import Frontal, made_stand_ins
 
@@ -50,10 +50,11 @@ class Watched(FacePainter):
 
 def replaced(image, faces, painter, *, steer, stand_ins=None):
     image = image.copy()
-    covered, kept = replace_faces(
-        image, faces, painter, steer=steer, rng=np.random.default_rng(1), stand_ins=stand_ins
+    treatments = [Treatment(target=face, action=Action.REPLACE) for face in faces]
+    covered, kept = apply_treatments(
+        image, treatments, painter, steer=steer, rng=np.random.default_rng(1), stand_ins=stand_ins
     )
-    return image, covered, kept
+    return image, tuple(sorted(filter(None, covered), key=lambda face: face.box)), kept
 
 
 @pytest.mark.parametrize("steer", [False, True])

@@ -12,8 +12,8 @@ from PIL import Image, ImageOps
 
 from facechain.media.marks.iscc import soft_binding
 from facechain.media.marks.iscc_parser import DATA_CODE, INSTANCE_CODE, is_featureless, read_units
-from facechain.media.marks.source_type_writer import add_source
 from support.marking import marker, picture
+from support.metadata import labelled_synthetic
 
 
 def png(image, **options):
@@ -101,6 +101,6 @@ def test_a_manifest_has_what_the_conformance_programme_asks_of_a_generator():
     assert binding["bindingMetadata"]["io.iscc.generator"]["name"] == "facechain"
     (block,) = binding["blocks"]
     _, data, instance = map(text_of, read_units(base64.b64decode(block["value"])))  # as the library prints it
-    source = add_source(picture())
+    source = labelled_synthetic(picture())
     assert data == iscc_lib.gen_data_code_v0(source, 256)["iscc"]
     assert instance == iscc_lib.gen_instance_code_v0(source, 256)["iscc"]

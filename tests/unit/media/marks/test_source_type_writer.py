@@ -11,11 +11,11 @@ from facechain.media.marks.c2pa_reader import open_context
 from facechain.media.marks.mark_summary import read_marks
 from facechain.media.marks.marker import MarkOptions
 from facechain.media.marks.source_type_reader import SOURCES, read_sources, term_of
-from facechain.media.marks.source_type_writer import COMPOSITE, TRAINED, SourceType, add_source, with_source
+from facechain.media.marks.source_type_writer import COMPOSITE, TRAINED, SourceType, with_source
 from facechain.media.metadata.blocks import JPEG_XMP_BYTES_MAX, find_packets
 from facechain.media.pixels.pixel_hashing import decode_image
 from support.marking import marker
-from support.metadata import RIGHTS, XMP_PLACES, packet, saved, source_packet, with_chunks
+from support.metadata import RIGHTS, XMP_PLACES, labelled_synthetic, packet, saved, source_packet, with_chunks
 
 EDITED = MarkOptions(source_type=SourceType.COMPOSITE)
 GENERATED = MarkOptions(source_type=SourceType.GENERATED)
@@ -103,7 +103,7 @@ def test_a_camera_in_the_manifest_or_its_parent_is_refused_unless_declared_edite
 def test_a_camera_in_a_second_packet_is_not_overlooked():
     second = png_chunk(b"tEXt", b"XML:com.adobe.xmp\0" + source_packet("digitalCapture"))
     with pytest.raises(MarkError, match="camera"):
-        add_source(with_chunks(add_source(saved("PNG")), late=second))
+        labelled_synthetic(with_chunks(labelled_synthetic(saved("PNG")), late=second))
 
 
 @pytest.mark.parametrize("term", [term_of(COMPOSITE), "compositeSynthetic", "algorithmicMedia"])

@@ -16,15 +16,16 @@ from facechain.media.formats.chunks import jpeg_segment, png_chunk
 from facechain.media.formats.identification import PNG_SIGNATURE, format_of
 from facechain.media.marks.mark_summary import read_marks
 from facechain.media.marks.marker import MARKABLE
-from facechain.media.marks.source_type_reader import read_packet
 from facechain.media.marks.xmp_writer import put_packet
+from facechain.media.metadata.blocks import find_packets
 from facechain.media.metadata.jpeg_mpf_index import find_index, first_image_end
 from facechain.media.pixels.frames import read_frames
 from facechain.media.pixels.full_depth_frame import flatten
 from facechain.media.pixels.open_image import ORIENTATION, open_with_pillow
 from facechain.media.pixels.pixel_hashing import Pixels, decode_as_displayed, decode_image, is_lossy
+from facechain.media.reencoding.reencode import WRITERS
 from facechain.media.watermark import interface
-from facechain.media.watermark.add_to_file import SAVING, add_watermark, watermark_file
+from facechain.media.watermark.add_to_file import add_watermark
 from facechain.media.watermark.interface import BUILT_IN_WATERMARKS
 from facechain.media.watermark.reading import read_in_file
 from support.marking import marker
@@ -44,6 +45,10 @@ FORMATS = [
     ("TIFF", {}),
     ("AVIF", {"speed": 9}),
 ]
+
+
+def watermarked(data):
+    return add_watermark(data, CODE, BUILT_IN_WATERMARKS).data
 
 
 @pytest.fixture(autouse=True, scope="module")
@@ -93,8 +98,8 @@ def test_every_format_keeps_its_metadata_and_stands_as_it_did(form, options):
     lying = FACE.transpose(Image.Transpose.ROTATE_90)
     before = saved(form, lying, icc_profile=PROFILE, exif=exif.tobytes(), xmp=xmp, **options)
     before = put_packet(before, xmp) if form in {"PNG", "TIFF"} else before
-    after = watermark_file(before, CODE)
-    assert (format_of(after), is_lossy(after), read_packet(after)) == (
+    after = watermarked(before)
+    assert (format_of(after), is_lossy(after), next(iter(find_packets(after)), b"")) == (
         format_of(before),
         is_lossy(before),
         xmp,
@@ -111,18 +116,14 @@ def test_every_format_keeps_its_metadata_and_stands_as_it_did(form, options):
 
 @pytest.mark.parametrize("orientation", [2, 3, 4, 5, 7, 8])
 def test_every_orientation_is_read_as_it_is_displayed(orientation):
-    after = watermark_file(saved("PNG", FACE, exif=exif_with(orientation)), CODE)
+    after = watermarked(saved("PNG", FACE, exif=exif_with(orientation)))
     assert distance(opened(after), FACE) < 3
     assert code_in(ImageOps.exif_transpose(opened(after))) == CODE
 
 
 def test_a_watermark_that_was_set_as_stored_is_still_read():
-    data = saved("PNG", opened(watermark_file(saved("PNG", FACE), CODE)), exif=exif_with(6))
+    data = saved("PNG", opened(watermarked(saved("PNG", FACE))), exif=exif_with(6))
     assert read_in_file(data, decode_image(data), BUILT_IN_WATERMARKS.read) == CODE
-
-
-def test_all_formats_that_are_marked_can_be_saved():
-    assert set(SAVING) == set(MARKABLE)
 
 
 def test_a_png_keeps_its_chunks_and_trailer_and_reports_the_chunk_that_it_may_not_copy():
@@ -177,7 +178,7 @@ def test_grey_stays_grey_and_inks_stay_inks(form, mode):
 
 @pytest.mark.parametrize("form, options", FORMATS[:1] + FORMATS[2:5])
 def test_transparency_stays_exactly(form, options):
-    after = watermark_file(saved(form, cut_out(), **options), CODE)
+    after = watermarked(saved(form, cut_out(), **options))
     assert opened(after).getchannel("A").tobytes() == cut_out().getchannel("A").tobytes()
     assert BUILT_IN_WATERMARKS.read(decode_as_displayed(after)) == CODE
 
@@ -192,7 +193,7 @@ def test_a_transparent_colour_becomes_an_alpha_channel():
 
 def test_an_image_that_is_all_transparent_is_refused():
     with pytest.raises(MarkError, match="without a watermark"):
-        watermark_file(saved("PNG", Image.new("RGBA", FACE.size)), CODE)
+        watermarked(saved("PNG", Image.new("RGBA", FACE.size)))
 
 
 def test_16_bits_stay():
@@ -204,7 +205,7 @@ def test_16_bits_stay():
     colour = PNG_SIGNATURE + header + png_chunk(b"IDAT", zlib.compress(rows)) + png_chunk(b"IEND", b"")
     grey = Image.fromarray(samples[..., 1])
     for before in (colour, saved("PNG", grey), saved("TIFF", grey, compression="tiff_lzw")):
-        ((old, _),), ((new, _),) = frames(before), frames(watermark_file(before, CODE))
+        ((old, _),), ((new, _),) = frames(before), frames(watermarked(before))
         assert new.dtype == np.uint16
         assert ((new.astype(int) - old) % 257 == 0).mean() > 0.98, "the fine detail is the original's"
         assert code_in(new) == CODE
@@ -221,7 +222,7 @@ def test_every_frame_stays_with_its_timing_and_has_the_watermark(form, options):
         "loop": 3,
     }
     before = saved(form, FACE, **more, **options)
-    after = watermark_file(before, CODE)
+    after = watermarked(before)
     assert opened(after).info.get("loop") == opened(before).info.get("loop")
     assert len(frames(after)) == opened(after).n_frames == 3
     for (old, old_ms), (new, new_ms) in zip(frames(before), frames(after), strict=True):
@@ -252,7 +253,7 @@ def test_a_jpeg_keeps_its_segments_and_trailer():
     added = iptc + jpeg_segment(chunks.COMMENT, b"a comment") + jpeg_segment(b"\xe7", b"a maker's own")
     before = with_segments(with_extended_xmp(packet(), FACE), added) + b"trailer"
     kept = before[: before.index(b"\xff\xdb")]
-    after = watermark_file(before, CODE)
+    after = watermarked(before)
     assert after.startswith(kept)
     assert after.endswith(b"\xff\xd9trailer")
 
@@ -280,11 +281,15 @@ def test_a_webp_keeps_unknown_chunks():
 
 def test_an_avif_keeps_its_colour_space():
     before = saved("AVIF", FACE, speed=9).replace(b"nclx\0\1\0\x0d", b"nclx\0\x0c\0\x10")
-    assert b"nclx\0\x0c\0\x10" in watermark_file(before, CODE)
+    assert b"nclx\0\x0c\0\x10" in watermarked(before)
 
 
 @pytest.mark.parametrize("size", [(256, 256), (480, 283)])
 def test_an_opaque_alpha_channel_does_not_strengthen_the_watermark_of_a_small_image(size):
     image = FACE.resize(size)
-    plain, with_alpha = (watermark_file(saved("PNG", image.convert(mode)), CODE) for mode in ("RGB", "RGBA"))
+    plain, with_alpha = (watermarked(saved("PNG", image.convert(mode))) for mode in ("RGB", "RGBA"))
     assert decode_image(with_alpha).rgb == decode_image(plain).rgb
+
+
+def test_every_format_that_can_be_marked_has_an_encoder():
+    assert set(WRITERS) == set(MARKABLE)

@@ -7,9 +7,7 @@ import zlib
 import pytest
 from PIL import Image
 
-from facechain.media.pixels.open_image import ImageUnreadable, eight_bits, find_orientation, open_with_pillow
-
-GREY_WITH_ALPHA = 4
+from facechain.media.pixels.open_image import ImageUnreadable, find_orientation, open_with_pillow
 
 
 def png(width: int, height: int, *, depth: int, colour: int, pixels: bytes) -> bytes:
@@ -48,8 +46,3 @@ def test_the_reader_of_heic_is_made_known_when_it_is_needed(monkeypatch: pytest.
 def test_damaged_metadata_turns_nothing() -> None:
     picture = open_with_pillow(saved("PNG", exif=b"Exif\x00\x00no metadata"))
     assert find_orientation(picture) is None
-
-
-def test_grey_of_16_bits_with_alpha_cannot_be_read_exactly() -> None:
-    data = png(2, 1, depth=16, colour=GREY_WITH_ALPHA, pixels=b"\x00" + b"\x12\x34\xff\xff" * 2)
-    assert eight_bits(open_with_pillow(data), data) is None

@@ -15,13 +15,14 @@ from PIL import Image
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.image_records import NO_CLUSTER
-from facechain.gan.batch.folder import BatchFacts, encode_images, write_batch
+from facechain.gan.batch.folder import BatchFacts, encode_images
 from facechain.gan.provenance_records import StageRecord, write_stages
 from facechain.media.files import nested_archives
 from facechain.node.client.batch import decode_and_hash as examining_module
 from facechain.node.client.batch import parallel_hashing as images_module
 from facechain.node.client.batch.batch_reader import BatchFolder, read_batch, read_image_files
 from facechain.node.client.batch.batch_rejection import BatchRejected
+from support.batch_folders import write_batch_folder
 from support.registry import make_png
 
 SEED = bytes(range(32))
@@ -44,7 +45,7 @@ def produce(path: Path, *, count: int = 5, public: bool = True) -> Path:
             label="clusters", stage_type=StageType.CLUSTERING, name="k-means", inputs=("generation",)
         ),
     )
-    return write_batch(
+    return write_batch_folder(
         path,
         encode_images(range(10, 10 + 2 * count, 2), images),
         labels=[index % 3 for index in range(count)],

@@ -5,8 +5,6 @@ import pytest
 from facechain.media.watermark.registration_code import NUMBERING_FILE, Numbering
 from facechain.node.client.batch.batch_reader import read_batch, read_images
 from facechain.node.client.batch.batch_rejection import BatchRejected
-from facechain.node.client.batch.open_folder_or_archive import open_source
-from facechain.node.client.batch.watermark_seeds_and_numbers import numbered
 from support.pictures import make_picture
 
 SEED = bytes(range(32))
@@ -59,12 +57,6 @@ def test_each_image_has_the_seed_of_its_nearest_sidecar(folder):
     assert batch.names == ("more/c.png", "a.png", "b.png")
     assert batch.seeds == ((1, other.seed), (1, SEED), (1, None))
     assert [record.generator_index for record in batch.records] == [7, 1, 8]
-
-
-def test_the_numbers_of_a_sidecar_can_be_looked_up_by_name(folder):
-    with open_source(folder) as source:
-        assert numbered(folder, source, ["a.png", "b.png"]) == (SEED, [1, 2])
-        assert numbered(folder, source, ["b.png"]) is None
 
 
 def test_a_damaged_numbering_is_refused(folder):
