@@ -308,12 +308,14 @@ def _check_mode(
         )
     if resume and replaces is not None:
         raise UsageError(
-            "--replaces cannot be used with --resume: a batch in the outbox keeps its predecessor"
+            "--replaces cannot be used with --resume, which sends the batches in the outbox as they were prepared",
+            advice="leave out --replaces, or use it with --batch instead of --resume",
         )
     for name in ("model", "title", "terms"):
         if resume and options.get(name) is not None:
             raise UsageError(
-                f"--{name} cannot be used with --resume: a batch in the outbox keeps the {name} that it has"
+                f"--{name} cannot be used with --resume, which sends the batches in the outbox as they were prepared",
+                advice=f"leave out --{name}, or use it with --batch instead of --resume",
             )
 
 

@@ -224,7 +224,7 @@ class LightClient:
         # The first headers serve only as context for validating new ones; the client starts after them.
         below = 0 if kept.headers[0].height == 0 else context_headers(genesis.params) - 1
         if len(kept.headers) <= below:
-            raise ProofError("kept headers", expected=f"more than {below}", got=len(kept.headers))
+            raise ProofError("saved block headers", expected=f"more than {below}", got=len(kept.headers))
         line: LightNode | None = None
         for header in kept.headers[:below]:
             line = LightNode(header, line, chainwork=0)

@@ -51,16 +51,20 @@ class SavedHeaders:
     def decode(cls, data: bytes) -> Self:
         """Decode a saved headers file. Raises DecodeError if it is malformed or the headers do not form a chain."""
         if data[:_PREFIX_BYTES] != MAGIC + VERSION.to_bytes(2, "big"):
-            raise DecodeError("kept headers", expected=f"a file of version {VERSION}", got="other content")
-        fields = as_array(unpack(data[_PREFIX_BYTES:], max_bytes=_MAX_BYTES), "kept headers", 4)
+            raise DecodeError(
+                "saved block headers", expected=f"a file of version {VERSION}", got="other content"
+            )
+        fields = as_array(unpack(data[_PREFIX_BYTES:], max_bytes=_MAX_BYTES), "saved block headers", 4)
         packed = as_bytes(fields[3], "headers")
         parts = split_fixed(packed, "headers", size=HEADER_BYTES, max_items=MAX_HEADERS)
         headers = tuple(Header.decode(part) for part in parts)
         for parent, child in itertools.pairwise(headers):
             if child.previous != parent.hash or not meets_target(child.hash, child.bits):
-                raise DecodeError("kept headers", expected="headers that form a chain", got=child.height)
+                raise DecodeError(
+                    "saved block headers", expected="headers that form a chain", got=child.height
+                )
         if not headers:
-            raise DecodeError("kept headers", expected="at least one", got="none")
+            raise DecodeError("saved block headers", expected="at least one", got="none")
         return cls(
             network_id=as_bytes(fields[0], "network id", size=HASH_BYTES),
             first_time_ms=as_uint(fields[1], "time of block 1", U64),

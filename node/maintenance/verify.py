@@ -170,10 +170,12 @@ def _check_tip(name: str, reader: Reader, report: VerifyReport, progress: Progre
         )
     height = reader.count(Table.ACTIVE) - 1
     check_same("the active chain's last row", tip, reader.get(Table.ACTIVE, height_key(max(height, 0))))
-    for key, value in reader.scan(Table.META):
+    for key, _ in reader.scan(Table.META):
         if key not in META_KEYS and not key.startswith((WORK_PREFIX, REFUSED_PREFIX)):
             raise StoreDamage(
-                f"the store's entry {key!r}", expected="a key of this schema", got=f"{len(value)} bytes"
+                f"the store's entry {key.decode(errors='backslashreplace')!r}",
+                expected="one that this version of facechain writes",
+                got="an unknown name",
             )
     report.network, report.height, report.tip = genesis.network_id, height, tip
     report.pruned_below = _height(reader, PRUNED_KEY, height)

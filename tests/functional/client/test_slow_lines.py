@@ -68,7 +68,7 @@ def pieces():
 
 
 @pytest.mark.parametrize("count,side", [(1, 800), (100, 80)])
-def test_images_arrive_although_the_line_never_lasts_for_a_fifth_of_them(image_node, capsys, count, side):
+def test_images_are_uploaded_and_fetched_over_a_connection_that_drops_often(image_node, capsys, count, side):
     with SlowLine(image_node.server.port, mean_bytes_between_drops=250_000) as line:
         there_and_back(capsys, line, noise(count, side))
     assert pieces() == []

@@ -388,7 +388,9 @@ def test_erasure_of_an_archived_batch_is_repeated_despite_an_interruption(produc
         assert list(chain.erasures_of(bytes.fromhex(batch)))
 
 
-def test_producer_signs_nothing_new_while_a_lost_batch_is_held_up(produce, restore, clock, data_dir):
+def test_producer_waits_with_a_new_batch_while_another_process_locks_a_lost_one(
+    produce, restore, clock, data_dir
+):
     ids = ids_of(produce("--batches", "1")[0])
     node = restore()
     with ExitStack() as other_process:

@@ -265,8 +265,10 @@ async def fetch_batch_proof(client: NodeApi, found: BatchAudit | DataSetAudit) -
         *(() if loose is None else loose.failures),
     }
     if unseen := problems & {ImageProblem.NOT_REPRODUCED, ImageProblem.INVALID, ImageProblem.UNPROVEN}:
+        results = " or ".join(repr(problem.value) for problem in sorted(unseen))
         raise NoProof(
-            f"the audit did not pass, and a proof file cannot show that images are {' or '.join(sorted(unseen))}"
+            f"the audit did not pass, because some images have the result {results}. "
+            "A proof file cannot record that, so the batch would seem to have passed"
         )
     if not all(audit.is_list_true for audit in audits):
         raise NoProof(

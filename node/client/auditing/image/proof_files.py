@@ -53,7 +53,10 @@ async def fetch_proof(
     from facechain.consensus.audit.proof_file_format import Evidence
 
     if found.regenerated is False:
-        raise NoProof(f"the audit failed, and a proof file cannot show that {REFUTED}")
+        raise NoProof(
+            f"the audit failed, because {REFUTED}. "
+            "A proof file cannot record that, so the image would seem to have passed"
+        )
     if found.claims:
         content = await portable_proof(client, found)
         if content is None:

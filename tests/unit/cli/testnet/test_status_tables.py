@@ -119,7 +119,7 @@ def test_it_fits_every_terminal(count: int, forks: int, size: tuple[int, int]) -
     assert shown == list(names) or f"and {count - len(shown)} more nodes" in text
 
 
-def test_where_there_is_no_room_those_in_trouble_are_kept() -> None:
+def test_shortened_table_still_shows_lagging_forked_and_stopped_nodes() -> None:
     names = node_names(30)
     views = [view(name) for name in names[:-3]]
     views += [view(names[-3], 390), view(names[-2], 398, SIDE), view(names[-1], None, running=False)]

@@ -149,7 +149,7 @@ def test_links_of_another_network_do_not_count() -> None:
         check_links(other, links())
 
 
-def test_other_bytes_are_no_link() -> None:
+def test_checkpoint_link_of_a_wrong_length_is_refused() -> None:
     data = links()[0].encode()
     for wrong in (b"", data[:-1], data + b"\x00", bytes(MAX_LINK_BYTES + 1)):
         with pytest.raises(DecodeError):

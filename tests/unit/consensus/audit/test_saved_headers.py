@@ -69,7 +69,7 @@ def test_headers_of_another_network_and_too_few_are_refused() -> None:
     kept = client(20).keep(3)
     with pytest.raises(ProofError, match="network"):
         LightClient.from_kept(make_genesis(name="another"), kept)
-    with pytest.raises(ProofError, match="kept headers: expected more than 10, got 10"):
+    with pytest.raises(ProofError, match="saved block headers: expected more than 10, got 10"):
         LightClient.from_kept(scenario().genesis, replace(kept, headers=kept.headers[:10]))
 
 

@@ -181,7 +181,9 @@ def test_same_seed_same_folder(run_folder: Path, cpu: Device, tmp_path: Path) ->
             assert path.read_bytes() == (second / path.relative_to(first)).read_bytes(), path.name
 
 
-def test_private_batches_show_neither_seed_nor_look(run_folder: Path, cpu: Device, tmp_path: Path) -> None:
+def test_private_batch_folder_has_no_seed_and_no_perceptual_hashes(
+    run_folder: Path, cpu: Device, tmp_path: Path
+) -> None:
     folder = make(run_folder, tmp_path / "batch", cpu, public=False).path
     assert not (folder / "perceptual.bin").exists()
     assert SEED.hex() not in (folder / "batch.json").read_text()

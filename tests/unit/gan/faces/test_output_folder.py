@@ -92,7 +92,7 @@ def test_scaled_copies_are_framed_as_portraits(capsys):
     assert "sampling" not in generation_details()
 
 
-def test_copies_equal_those_of_the_class_and_are_not_recorded_as_portraits(capsys):
+def test_resized_portraits_match_the_python_api_and_are_recorded_as_copies(capsys):
     output(capsys, *COMMAND, "--border", "--size", "96")
     image, _ = Portraits("ci", count=2, variety="studio", border=True, size=96)[1]
     with Image.open(SECOND) as written:

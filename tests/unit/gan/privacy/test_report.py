@@ -142,7 +142,7 @@ def test_an_honest_generator_does_not(honest: Path, faces: FaceSet, cpu: Device,
     assert stat.S_IMODE(report.sheet.stat().st_mode) == 0o600
 
 
-def test_the_record_is_appended_once_and_can_be_anchored(
+def test_the_record_is_appended_once_after_its_inputs(
     honest: Path, faces: FaceSet, cpu: Device, tmp_path: Path
 ) -> None:
     folder = copy_of(honest, tmp_path / "run")

@@ -79,5 +79,5 @@ def test_each_author_and_batch_has_a_key_that_can_be_made_again() -> None:
     )
 
 
-def test_what_is_sealed_fits_into_a_node() -> None:
+def test_size_limit_of_encrypted_files_equals_that_of_uploads() -> None:
     assert ENCRYPTED_FILE_BYTES_MAX == OBJECT_BYTES_MAX

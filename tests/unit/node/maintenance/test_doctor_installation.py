@@ -55,7 +55,7 @@ def test_any_sign_of_a_node_keeps_its_checks(root, folders, is_named, expected):
     assert doctor_installation.expects_node(NodeConfig(data_dir=root), is_named=is_named) is expected
 
 
-def test_settings_of_a_node_count_until_something_is_fetched(root):
+def test_doctor_expects_a_configured_node_unless_the_folder_has_only_fetched_batches(root):
     config = NodeConfig(data_dir=root, mine=True)
     assert doctor_installation.expects_node(config, is_named=False)
     (root / "fetched").mkdir(parents=True)

@@ -185,7 +185,7 @@ def test_a_reorganisation_without_the_rival_brings_the_statement_back(ledger: Le
     assert durable.select() == (statement,)
 
 
-def test_dropped_rows_go_and_the_reason_stays(ledger: Ledger) -> None:
+def test_dropped_statement_is_deleted_from_the_store_and_its_reason_is_remembered(ledger: Ledger) -> None:
     store = MemoryStore.open()
     durable = opened(ledger, store)
     statement = ledger.note(A, 0, until=1)
