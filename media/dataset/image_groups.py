@@ -170,7 +170,11 @@ def _pattern_of(paths: Sequence[str]) -> str:
     The pattern keeps the folder names that all paths share, and the common prefix and suffix of the file
     names.
     """
-    *folders, files = ({*names} for names in zip(*(path.split("/") for path in paths), strict=True))
+    levels = [set[str]() for _ in paths[0].split("/")]
+    for path in paths:  # splitting all paths at once would take more memory than anything else in `submit`
+        for names, name in zip(levels, path.split("/"), strict=True):
+            names.add(name)
+    *folders, files = levels
     parts = [glob.escape(min(names)) if len(names) == 1 else "*" for names in folders]
     if len(files) == 1:
         return "/".join((*parts, glob.escape(min(files))))
