@@ -156,10 +156,13 @@ def claimed_details(evidence: BatchEvidence) -> tuple[tuple[str, str], ...]:
 
 
 def lacks_own_list(contents: Contents) -> bool:
-    """Return whether files that were compared with no list have a `facechain.fcproof` of a batch with a file list.
+    """Return whether the file list was removed from files that `fetch` wrote.
 
-    `fetch` writes that file only together with the list, so the list was removed. A folder that still has its list
-    is among the loose files only if the node lacks its batch, which the audit reports by itself.
+    Call this for files that were not compared with a file list. It looks for a `facechain.fcproof` of a batch
+    that has a file list. `fetch` writes that proof only together with the list.
+
+    A folder that still has its list is skipped. Such a folder is among the loose files only if the node lacks
+    its batch, which the audit reports separately.
     """
     for name in contents.proof_files():
         beside = posixpath.join(posixpath.dirname(name), OWN_LIST)
