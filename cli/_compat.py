@@ -150,4 +150,4 @@ def audit_many(
     run = AuditRun(
         policy=RegenerationPolicy(), trust_network=trust_network, api=api, data_dir=data_dir, as_json=as_json
     )
-    return run.audit(subjects, out=out, proof=None)
+    return run.audit(subjects, out=out, proof=None, as_list=True)

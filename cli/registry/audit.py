@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from facechain.cli.common.audit_one_image import run_audit
+from facechain.cli.common.audit_one_image import run_audit as run_audit  # noqa: PLC0414 - a released name
 from facechain.cli.common.options import (
     LongNameOption,
     api_option,
@@ -19,19 +19,15 @@ from facechain.cli.common.options import (
     network_option,
     verbose_option,
 )
-from facechain.cli.common.output import emit_report
 from facechain.cli.common.regeneration import (
     regenerate_choice,
     regenerate_flags,
     regeneration_options,
     regeneration_policy,
 )
-from facechain.cli.common.saved_proof import write_proof
 from facechain.cli.help_pages import USUAL, SectionedCommand
-from facechain.cli.output_formatting.audit import audit_json, audit_lines
-from facechain.node.client.auditing.data_set.subjects import may_be_batch
 
-from .audit_many import AuditRun, is_many
+from .audit_many import AuditRun
 from .data_set_options import exact_choice, exact_option, subset_option
 
 if TYPE_CHECKING:
@@ -138,17 +134,4 @@ def audit(
         exact=exact,
         verbose=verbose,
     )
-    if out is not None or exact or is_many(subjects) or run.names_batch(subject):
-        return run.with_advice(subjects, partial(run.audit, subjects, out=out, proof=proof))
-    return run.with_advice(subjects, partial(_audit_one, run, subject, proof))
-
-
-def _audit_one(run: AuditRun, subject: str, proof: Path | None) -> int:
-    result = run_audit(subject, trust_network=run.trust_network, api=run.api, data_dir=run.data_dir)
-    if may_be_batch(result) and run.find_batch(subject) is not None:
-        return run.audit([subject], out=None, proof=proof)
-    result = run.complete(result)
-    if proof is not None:
-        write_proof(result, proof, trust_network=run.trust_network, api=run.api, data_dir=run.data_dir)
-    emit_report(audit_json(result), as_json=run.as_json, lines=audit_lines(result, is_brief=not run.verbose))
-    return result.result.exit_code
+    return run.with_advice(subjects, partial(run.audit, subjects, out=out, proof=proof))

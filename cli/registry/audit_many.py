@@ -1,35 +1,44 @@
-"""Implements `facechain audit` for batches, data sets and many images, with one overall exit code."""
+"""Runs `facechain audit` for one image, or for batches, data sets and many images with one overall exit code."""
 
 from __future__ import annotations
 
 import os
 import re
 import sys
-from collections.abc import Awaitable, Callable, Iterator, Sequence
-from contextlib import aclosing, nullcontext
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AbstractContextManager, aclosing, nullcontext
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from facechain.cli.common.audit_one_image import network_and_trust_store
-from facechain.cli.common.output import say
+from facechain.cli.common.audit_one_image import network_and_trust_store, run_audit
+from facechain.cli.common.output import emit_report, say
 from facechain.cli.common.progress import bars
 from facechain.cli.common.saved_proof import write_proof
 from facechain.cli.common.trusted_network import is_api_named, trusted_network
 from facechain.cli.errors import ExitCode, UsageError
-from facechain.media.dataset.link import is_web_address
+from facechain.cli.output_formatting.audit import audit_json, audit_lines
 from facechain.node.client.auditing.data_set.audit_options import AuditListener
-from facechain.node.client.auditing.data_set.subjects import BatchIds, may_be_batch, names_batch
-from facechain.node.client.base.errors import NotFoundError, UnreachableError
-from facechain.node.client.base.hash_parsing import hash_unless_file, parse_short_id
+from facechain.node.client.auditing.data_set.subjects import (
+    BatchSubject,
+    DataSetSubject,
+    ImageSubject,
+    Subject,
+    SubjectResolver,
+    listed_subject,
+    lone_hash,
+)
+from facechain.node.client.base.errors import UnreachableError
 
 from .data_set_options import expected_batch
 from .next_commands import NextCommands
 
 if TYPE_CHECKING:
+    from facechain.cli.output_formatting.audit_file import AuditFile
     from facechain.consensus.audit.batch_evidence import RegisteredBatch
     from facechain.node.client.auditing.data_set.auditor import Auditor
+    from facechain.node.client.auditing.data_set.batch_download import BatchPruned
     from facechain.node.client.auditing.data_set.results import BatchAudit, DataSetAudit
     from facechain.node.client.auditing.image.audit import Audit
     from facechain.node.client.auditing.image.regenerator import RegenerationPolicy
@@ -46,18 +55,15 @@ _CHECKSUM_LINE: Final = re.compile(
 _ONE_PROOF: Final = "--proof works with only one image or one registered batch"
 _ADVISED_MAX: Final = 3
 """For how many arguments an error names a command."""
-CUT_HASH_DIGITS: Final = 32
-"""So many digits are more likely a wrong hash than a typed id, which is a usage error also when no node answers."""
 STANDARD_INPUT: Final = "-"
 LIST_BYTES_MAX: Final = 2**27
 """The size limit of a list of images to audit that is read from standard input. It allows two million hashes."""
 
 
 def is_many(subjects: Sequence[str]) -> bool:
-    """Return whether the arguments can name several images: more than one argument, `-`, or a data set."""
-    from facechain.media.dataset.forms import holds_many
-
-    return len(subjects) > 1 or subjects[0] == STANDARD_INPUT or holds_many(Path(subjects[0]))
+    """Return whether the arguments can name several images. It remains for programs written against earlier releases."""
+    is_list = len(subjects) > 1 or subjects[0] == STANDARD_INPUT
+    return is_list or isinstance(listed_subject(subjects[0]), DataSetSubject)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -72,90 +78,127 @@ class AuditRun:
     subset: bool = False
     exact: bool = False
     verbose: bool = False
-    _batches: BatchIds = field(default_factory=BatchIds)
+    _resolver: SubjectResolver = field(init=False)
     _codes: set[int] = field(default_factory=set)
 
-    def complete(self, audit: Audit) -> Audit:
-        """Generate the image of a single audit again, and note whether the node is cut off."""
+    def __post_init__(self) -> None:
+        self._resolver = SubjectResolver(
+            data_dir=self.data_dir,
+            trusted_network=partial(trusted_network, self.trust_network, self.data_dir),
+            auditor=lambda client: self._auditor(client, AuditListener()),
+            on_pruned=self._note_pruned,
+        )
+
+    def _note_pruned(self, error: BatchPruned) -> None:
+        say(f"note: {error}")
+        self._codes.add(ExitCode.UNVOUCHED)
+
+    def audit(
+        self, arguments: Sequence[str], *, out: Path | None, proof: Path | None, as_list: bool = False
+    ) -> int:
+        """Audit what the arguments name, print the results, and return the most severe exit code.
+
+        A single image gets a full report. With `as_list`, `out` or `--exact`, it gets one line, as in a list.
+        """
+        is_one_argument = len(arguments) == 1 and arguments[0] != STANDARD_INPUT
+        with nullcontext() if out is None else self._open(out) as file:
+            if proof is not None and not is_one_argument:
+                raise UsageError(_ONE_PROOF)
+            subjects = self._read_subjects(arguments)
+            has_report = is_one_argument and not (as_list or self.exact or out is not None)
+            if has_report and isinstance(subjects[0], ImageSubject):
+                code = self._report_image(arguments[0], proof)
+                if code is not None:
+                    return code
+            output = self._output(file, out)
+            output.counts_verified_files = len(subjects) == 1 and not self.verbose
+            if proof is not None:
+                output.refuses_plain_folder = UsageError(_ONE_PROOF)
+            self._audit_list(subjects, output, proof)
+            return output.finish(self._codes)
+
+    def _read_subjects(self, arguments: Sequence[str]) -> list[Subject]:
+        """Return each subject that the arguments name once. The argument `-` stands for the lines of standard input."""
+        subjects: list[Subject] = []
+        for argument in filter(None, arguments):
+            if argument == STANDARD_INPUT:
+                lines = (_checksum_in(line) or line for line in _read_list() if line.strip())
+                subjects += map(listed_subject, lines)
+            else:
+                subjects.append(self._resolver.subject(argument))
+        if not subjects:
+            raise UsageError(
+                "there is nothing to audit: the list is empty", advice="give one hash or path on each line"
+            )
+        return list(dict.fromkeys(subjects))
+
+    def _report_image(self, argument: str, proof: Path | None) -> int | None:
+        """Audit one image, print the report, and return the exit code. Return None if its hash is a batch's id."""
         from facechain.node.client.auditing.image.audit import with_cut_off
         from facechain.node.client.auditing.image.regenerator import regenerate_one
 
-        async def run(client: NodeApi) -> Audit:
-            return await regenerate_one(client, await with_cut_off(client, audit), self.policy)
+        found = run_audit(argument, trust_network=self.trust_network, api=self.api, data_dir=self.data_dir)
 
-        return self._ask(run)
+        async def complete(client: NodeApi) -> Audit | None:
+            if await self._resolver.batch_instead_of(client, found) is not None:
+                return None
+            return await regenerate_one(client, await with_cut_off(client, found), self.policy)
 
-    def names_batch(self, subject: str) -> bool:
-        """Return whether an argument can only mean a batch: a link, the start of an id, or a fetched batch's id."""
-        return names_batch(
-            subject, self.data_dir, partial(trusted_network, self.trust_network, self.data_dir)
-        )
-
-    def find_batch(self, subject: str) -> RegisteredBatch | None:
-        """Return the registered batch whose id an argument is, if it is one."""
-        digest = hash_unless_file(subject)
-        return None if digest is None else self._ask(lambda client: self._find_batch(client, digest))
-
-    async def _find_batch(self, client: NodeApi, digest: bytes) -> RegisteredBatch | None:
-        from facechain.node.client.auditing.data_set.batch_download import BatchPruned
-
-        try:
-            return await self._batches.find(self._auditor(client, AuditListener()), digest)
-        except BatchPruned as error:
-            say(f"note: {error}")
-            self._codes.add(ExitCode.UNVOUCHED)
+        if (audit := self._ask(complete)) is None:
             return None
+        self._write_proof(audit, proof)
+        emit_report(
+            audit_json(audit), as_json=self.as_json, lines=audit_lines(audit, is_brief=not self.verbose)
+        )
+        return audit.result.exit_code
 
-    def audit(self, subjects: Sequence[str], *, out: Path | None, proof: Path | None) -> int:
-        """Audit batches and data sets as wholes and other images one by one, and return the most severe exit code."""
+    def _audit_list(self, subjects: Sequence[Subject], output: AuditOutput, proof: Path | None) -> None:
+        """Audit batches and data sets as wholes, and the other images one by one."""
+        if (digest := lone_hash(subjects)) and (
+            batch := self._ask(partial(self._resolver.batch, digest=digest))
+        ):
+            self._write_proof(self._audit_id(batch, output), proof)
+            return
+        is_only = len(subjects) == 1
+        images: list[Path | str] = []
+        for subject in subjects:
+            found: BatchAudit | DataSetAudit | ImageSubject | None
+            if isinstance(subject, DataSetSubject):
+                self._audit_images(images, output)
+                images, found = [], self._audit_data_set(subject.path, output, is_only=is_only)
+            elif isinstance(subject, BatchSubject):
+                found = self._audit_named(subject, output, is_alone=is_only and output.file is None)
+            else:
+                found = subject
+            if isinstance(found, ImageSubject):
+                images.append(found.source)
+            elif found is not None:
+                self._write_proof(found, proof)
+        if images and proof is not None:
+            raise UsageError(_ONE_PROOF)
+        self._audit_images(images, output)
+
+    def _open(self, out: Path) -> AbstractContextManager[AuditFile]:
         from facechain.cli.output_formatting.audit_file import open_audit_file
-        from facechain.media.dataset.forms import holds_many
 
+        return open_audit_file(out, regenerate=bool(self.policy.regenerate))
+
+    def _output(self, file: AuditFile | None, out: Path | None) -> AuditOutput:
         from .audit_output import AuditOutput
 
-        regenerate = bool(self.policy.regenerate)
-        with nullcontext() if out is None else open_audit_file(out, regenerate=regenerate) as file:
-            if proof is not None and (len(subjects) > 1 or subjects[0] == STANDARD_INPUT):
-                raise UsageError(_ONE_PROOF)
-            batches = set(filter(self.names_batch, subjects))
-            parsed = ([subject] if subject in batches else _parse_subject(subject) for subject in subjects)
-            given = list(dict.fromkeys(item for items in parsed for item in items))
-            if not given:
-                raise UsageError(
-                    "there is nothing to audit: the list is empty",
-                    advice="give one hash or path on each line",
-                )
-            output = AuditOutput(
-                file,
-                out,
-                self._commands(),
-                as_json=self.as_json,
-                regenerate=regenerate,
-                exact=self.exact,
-                verbose=self.verbose,
-            )
-            output.counts_verified_files = len(given) == 1 and not self.verbose
-            if proof is not None:
-                output.refuses_plain_folder = UsageError(_ONE_PROOF)
-            singles: list[Path | str] = []
-            for item in given:
-                found: BatchAudit | DataSetAudit | None = None
-                if isinstance(item, Path) and holds_many(item):
-                    self._audit_images(singles, output)
-                    singles, found = [], self._audit_data_set(item, output, is_only=len(given) == 1)
-                elif isinstance(item, Path):
-                    singles.append(item)
-                else:
-                    found = self._audit_hash(item, output, is_batch=item in batches, is_only=len(given) == 1)
-                    singles += _parse_subject(item) if found is None else ()
-                if found is not None and proof is not None:
-                    write_proof(
-                        found, proof, trust_network=self.trust_network, api=self.api, data_dir=self.data_dir
-                    )
-            if singles and proof is not None:
-                raise UsageError(_ONE_PROOF)
-            self._audit_images(singles, output)
-            return output.finish(self._codes)
+        return AuditOutput(
+            file,
+            out,
+            self._commands(),
+            as_json=self.as_json,
+            regenerate=bool(self.policy.regenerate),
+            exact=self.exact,
+            verbose=self.verbose,
+        )
+
+    def _write_proof(self, found: Audit | BatchAudit | DataSetAudit, proof: Path | None) -> None:
+        if proof is not None:
+            write_proof(found, proof, trust_network=self.trust_network, api=self.api, data_dir=self.data_dir)
 
     def with_advice(self, subjects: Sequence[str], audit: Callable[[], int]) -> int:
         """Run `audit`. If no node answers or knows the images, name the commands that check them with a proof file."""
@@ -215,40 +258,14 @@ class AuditRun:
             finally:
                 output.release()
 
-    def _audit_hash(
-        self, subject: str, output: AuditOutput, *, is_batch: bool, is_only: bool
-    ) -> BatchAudit | None:
-        """Audit the batch that an argument names. Return None if it is to be audited as the hash of an image."""
-        if is_batch:
-            return self._audit_named(subject, output, is_alone=is_only and output.file is None)
-        batch = self.find_batch(subject) if is_only else None
-        return None if batch is None else self._audit_id(batch, output)
-
-    def _audit_named(self, subject: str, output: AuditOutput, *, is_alone: bool) -> BatchAudit | None:
-        """Audit a batch by its link or id. Return None for an id that the node cannot show, as for any unknown hash."""
-        from facechain.node.client.auditing.data_set.batch_download import BatchPruned
-        from facechain.node.client.base.links import read_link
-
-        given = read_link(subject) if is_web_address(subject) else subject
-        is_cut_hash = len(parse_short_id(subject) or "") >= CUT_HASH_DIGITS
-        is_whole_id = hash_unless_file(subject) is not None
-        try:
-            found = self._run(
-                lambda auditor: auditor.audit_named(given), output, prints_every_image=is_whole_id
-            )
-        except BatchPruned as error:
-            if hash_unless_file(subject):
-                return None
-            error.exit_code = ExitCode.UNVOUCHED
-            raise
-        except (NotFoundError, UnreachableError) as error:
-            if is_web_address(subject) or (isinstance(error, UnreachableError) and not is_cut_hash):
-                raise
-            if is_alone and parse_short_id(subject):  # a cut hash must not look like an unregistered image
-                what = f"{subject!r} is neither an existing file nor a hash of 64 hex digits"
-                raise UsageError(f"{what}; {error.message}", advice=error.advice) from error
-            return None
-        output.batch(found)
+    def _audit_named(
+        self, subject: BatchSubject, output: AuditOutput, *, is_alone: bool
+    ) -> BatchAudit | ImageSubject:
+        found = self._run(
+            partial(subject.audit, is_alone=is_alone), output, prints_every_image=subject.is_whole_id
+        )
+        if not isinstance(found, ImageSubject):
+            output.batch(found)
         return found
 
     def _audit_id(self, batch: RegisteredBatch, output: AuditOutput) -> BatchAudit:
@@ -289,9 +306,7 @@ class AuditRun:
             done, audits = 0, audit_each(client, iter(remaining), trusted=trusted, keeper=store)
             async with aclosing(regenerate_each(client, audits, self.policy)) as results:
                 async for item in results:
-                    batch = None
-                    if item.audit is not None and may_be_batch(item.audit, list_length=len(given)):
-                        batch = await self._find_batch(client, item.audit.digest)
+                    batch = await self._resolver.batch_instead_of(client, item.audit, list_length=len(given))
                     if batch is not None:
                         batches.append(batch)
                     else:
@@ -310,18 +325,6 @@ class AuditRun:
         from facechain.node.client.base.api_tokens import ask_node
 
         return ask_node(self.api, self.data_dir, question)
-
-
-def _parse_subject(subject: str) -> Iterator[Path | str]:
-    """Yield the image that one command-line argument names, as a `Path` or as a hash in hex.
-
-    If the argument is `-`, yield one image for each line of standard input.
-    """
-    lines = [subject]
-    if subject == STANDARD_INPUT:
-        lines = [_checksum_in(line) or line for line in _read_list() if line.strip()]
-    for line in filter(None, lines):
-        yield line if hash_unless_file(line) is not None else Path(line)
 
 
 def _checksum_in(line: str) -> str | None:

@@ -305,6 +305,9 @@ def test_pruned_node_gets_the_advice_to_ask_another(register, capsys, image_node
     prune_store(image_node.node.chain.store, KEEP_MIN)
     code, said = failure(capsys, "fetch", batch, "--out", "faces")
     assert (code, "pruned" in said, "ask another node" in said) == (5, True, True)
+    for arguments in ([batch, "--out", "lines.csv"], [batch[:12]]):
+        assert run(["audit", *arguments]) == 8
+        assert capsys.readouterr().err.count("has pruned the blocks that prove batch") == 1
 
 
 def test_changed_repeated_missing_and_foreign_rows_are_named(register):

@@ -1,58 +1,174 @@
-"""Decides whether the subject of an audit is one image or a whole batch.
+"""Decides whether the subject of an audit is one image, a data set or a registered batch.
 
-1. An existing path is a file or a data set, even if its name looks like a hash.
-2. A link, the start of an id, and the id of a batch that was fetched here can only mean a batch (`names_batch`).
-3. Any other hash is first looked up as an image, and then as the id of a batch (`BatchIds`).
+1. An existing path is an image file or a data set, even if its name looks like a hash.
+2. A link, the start of an id, and the id of a batch that was fetched here can only mean a batch.
+3. Any other hash is first looked up as an image, and then as the id of a batch. Only where it is the whole list is
+   the batch tried first, because the caller must know before the audit whether it will get a batch.
+
+The first two steps ask no node. `SubjectResolver` takes all three.
 """
 
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
-from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 from facechain.media.dataset.link import is_web_address
-from facechain.node.client.base.errors import NotFoundError
+from facechain.node.client.base.errors import (
+    ClientError,
+    ExitCode,
+    NotFoundError,
+    UnreachableError,
+    UsageError,
+)
 from facechain.node.client.base.hash_parsing import hash_unless_file, parse_short_id
 
 if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import RegisteredBatch
     from facechain.node.client.auditing.image.audit import Audit
+    from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.settings.data_dir import DataDir
 
     from .auditor import Auditor
+    from .batch_download import BatchPruned
+    from .results import BatchAudit
 
 IDS_MAX: Final = 256
 """In a longer list, unknown hashes are not tried as the ids of batches, which takes further requests for each."""
+CUT_HASH_DIGITS: Final = 32
+"""So many digits are more likely a wrong hash than a typed id, which is a usage error also when no node answers."""
 
 
-def names_batch(subject: str, data_dir: DataDir, trusted_network: Callable[[], bytes | None]) -> bool:
-    """Return whether a subject can only mean a batch. This asks no node."""
-    from facechain.node.client.auditing.trust.fetched_batches import FetchedBatches
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ImageSubject:
+    """The path of an image file, or a hash in hex. A hash may yet turn out to be the id of a batch."""
 
-    if (digest := hash_unless_file(subject)) is None:
-        return (is_web_address(subject) or bool(parse_short_id(subject))) and not os.path.lexists(subject)
-    if not data_dir.fetched.is_dir():
-        return False
-    return bool(FetchedBatches(data_dir.fetched).find(digest, trusted_network()))
+    source: Path | str
 
 
-def may_be_batch(audit: Audit, *, list_length: int = 1) -> bool:
-    """Return whether a subject that was audited as an image is to be tried as the id of a batch."""
-    return audit.image is None and not audit.claims and list_length <= IDS_MAX
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DataSetSubject:
+    """A folder, an archive, or a Parquet or Arrow file."""
+
+    path: Path
 
 
-class BatchIds:
-    """Asks a node whether hashes are the ids of batches, once for each."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BatchSubject:
+    """The link of a batch, its id, or the start of its id."""
 
-    def __init__(self) -> None:
-        self._batches: dict[bytes, RegisteredBatch | None] = {}
+    text: str
 
-    async def find(self, auditor: Auditor, digest: bytes) -> RegisteredBatch | None:
-        """Return the batch with this id, or None. If the node has pruned it, the first call raises `BatchPruned`."""
+    @property
+    def is_whole_id(self) -> bool:
+        return hash_unless_file(self.text) is not None
+
+    async def audit(self, auditor: Auditor, *, is_alone: bool) -> BatchAudit | ImageSubject:
+        """Audit the batch. If the node cannot show an id, return it as an image, to be reported like any unknown hash.
+
+        Raises:
+            UsageError: the subject is the only one (`is_alone`), and is the start of no batch's id.
+        """
+        from facechain.node.client.base.links import read_link
+
+        from .batch_download import BatchPruned
+
+        is_link = is_web_address(self.text)
+        try:
+            return await auditor.audit_named(read_link(self.text) if is_link else self.text)
+        except BatchPruned as error:
+            if not self.is_whole_id:
+                error.exit_code = ExitCode.UNVOUCHED
+                raise
+        except NotFoundError as error:
+            if is_link:
+                raise
+            self._refuse_cut_hash(error, is_alone=is_alone)
+        except UnreachableError as error:
+            if len(parse_short_id(self.text) or "") < CUT_HASH_DIGITS:
+                raise
+            self._refuse_cut_hash(error, is_alone=is_alone)
+        return _image(self.text)
+
+    def _refuse_cut_hash(self, error: ClientError, *, is_alone: bool) -> None:
+        """Raise UsageError for a hash that lacks digits, which must not look like an unregistered image."""
+        if is_alone and parse_short_id(self.text):
+            what = f"{self.text!r} is neither an existing file nor a hash of 64 hex digits"
+            raise UsageError(f"{what}; {error.message}", advice=error.advice) from error
+
+
+Subject: TypeAlias = ImageSubject | DataSetSubject | BatchSubject
+
+
+def listed_subject(line: str) -> ImageSubject | DataSetSubject:
+    """Return what a line in a list of hashes and paths names."""
+    from facechain.media.dataset.forms import holds_many
+
+    image = _image(line)
+    if isinstance(image.source, Path) and holds_many(image.source):
+        return DataSetSubject(path=image.source)
+    return image
+
+
+def lone_hash(subjects: Sequence[Subject]) -> bytes | None:
+    """Return the hash that is the only subject of a list, and so is first tried as a batch's id. Otherwise return None."""
+    match subjects:
+        case [ImageSubject(source=str(text))]:
+            return hash_unless_file(text)
+    return None
+
+
+def _image(text: str) -> ImageSubject:
+    return ImageSubject(source=Path(text) if hash_unless_file(text) is None else text)
+
+
+@dataclass(slots=True, kw_only=True)
+class SubjectResolver:
+    """Finds out what the subjects of one audit are. It asks the node at most once whether a hash is a batch's id."""
+
+    data_dir: DataDir
+    trusted_network: Callable[[], bytes | None]
+    """Returns the id of the network that the user trusts."""
+    auditor: Callable[[NodeApi], Auditor]
+    """Returns the auditor that reads a batch from a node. It is called only if a hash may be a batch's id."""
+    on_pruned: Callable[[BatchPruned], None]
+    """Is told of an id whose batch the node has pruned. The id then counts as an unknown hash."""
+    _batches: dict[bytes, RegisteredBatch | None] = field(default_factory=dict)
+
+    def subject(self, argument: str) -> Subject:
+        """Return what a path, a hash, a link or the start of an id names."""
+        return BatchSubject(text=argument) if self._can_only_be_batch(argument) else listed_subject(argument)
+
+    def _can_only_be_batch(self, text: str) -> bool:
+        from facechain.node.client.auditing.trust.fetched_batches import FetchedBatches
+
+        if (digest := hash_unless_file(text)) is None:
+            return (is_web_address(text) or bool(parse_short_id(text))) and not os.path.lexists(text)
+        if not self.data_dir.fetched.is_dir():
+            return False
+        return bool(FetchedBatches(self.data_dir.fetched).find(digest, self.trusted_network()))
+
+    async def batch_instead_of(
+        self, client: NodeApi, audit: Audit | None, *, list_length: int = 1
+    ) -> RegisteredBatch | None:
+        """Return the batch whose id was audited as an image's hash. Return None if the image's `audit` is the answer."""
+        if audit is None or audit.image is not None or audit.claims or list_length > IDS_MAX:
+            return None
+        return await self.batch(client, audit.digest)
+
+    async def batch(self, client: NodeApi, digest: bytes) -> RegisteredBatch | None:
+        """Return the registered batch whose id is `digest`, or None if the node cannot show one."""
+        from .batch_download import BatchPruned
+
         if digest not in self._batches:
             self._batches[digest] = None
-            with suppress(NotFoundError):
-                self._batches[digest] = await auditor.read_batch(digest)
+            try:
+                self._batches[digest] = await self.auditor(client).read_batch(digest)
+            except NotFoundError:
+                return None
+            except BatchPruned as error:
+                self.on_pruned(error)
         return self._batches[digest]
