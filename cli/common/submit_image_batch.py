@@ -88,9 +88,6 @@ def submit_batch_folder(
         CommandError: the submission failed. The batch stays in the outbox, the local folder of signed
             batches.
     """
-    from facechain.media.dataset.published_model import RISKS, PublishedModel
-    from facechain.node.client.submitting.likely_mistakes import with_warnings
-
     options: DraftOptions = {"wait": wait, "private": private, "encrypt": encrypt, "unpublished": unpublished}
     options |= {"key_name": key}
     options |= {"upload": with_objects, "model": model, "title": title, "terms": terms, "replaces": replaces}
@@ -104,14 +101,12 @@ def submit_batch_folder(
             register=register,
             upload=with_objects,
         )
-        if warn_of_model and any(PublishedModel.in_stage(stage.details) for stage in folder.stages):
-            say(f"warning: {RISKS}")
+        if warn_of_model:
+            _warn_of_published_model(folder)
         reporter = SubmissionReporter(target, progress, on_receipt)
         author = ledger_key_info(target.data_dir, key).public
         mistakes = find_mistakes(folder, target, options, author, attach=attach, register=register)
-        known = {mistake.warning for mistake in accepted}
-        warn_and_ask([mistake for mistake in mistakes if mistake.warning not in known], may_ask=may_ask)
-        folder = with_warnings(folder, mistakes)
+        folder = _despite(mistakes, accepted, folder, may_ask=may_ask)
         receipt = reporter.finish(_submit(folder, key, target, reporter.options, options))
     if reporter.failed_uploads:
         raise reporter.failed_uploads[0]
@@ -185,6 +180,28 @@ def warn_and_ask(mistakes: Sequence[LikelyMistake], *, may_ask: bool) -> None:
     if may_ask and can_ask() and any(mistake.is_asked_about for mistake in mistakes):
         say_meant_command(mistakes)
         confirm_signing("Sign the batch as it is? That cannot be undone.", is_waived=False)
+
+
+def _despite(
+    mistakes: Sequence[LikelyMistake],
+    accepted: Sequence[LikelyMistake],
+    folder: BatchFolder,
+    *,
+    may_ask: bool,
+) -> BatchFolder:
+    """Warn and ask about the mistakes that are not yet `accepted`, and return the batch with the warnings of all."""
+    from facechain.node.client.submitting.likely_mistakes import with_warnings
+
+    known = {mistake.warning for mistake in accepted}
+    warn_and_ask([mistake for mistake in mistakes if mistake.warning not in known], may_ask=may_ask)
+    return with_warnings(folder, mistakes)
+
+
+def _warn_of_published_model(folder: BatchFolder) -> None:
+    from facechain.media.dataset.published_model import RISKS, PublishedModel
+
+    if any(PublishedModel.in_stage(stage.details) for stage in folder.stages):
+        say(f"warning: {RISKS}")
 
 
 def _submit(

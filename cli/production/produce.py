@@ -72,6 +72,7 @@ if TYPE_CHECKING:
     from facechain.media.marks.marker import Marker
     from facechain.media.watermark.interface import Watermarks
     from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
+    from facechain.node.client.submitting.likely_mistakes import LikelyMistake
     from facechain.node.client.submitting.planning import DraftOptions
     from facechain.node.settings.data_dir import DataDir
 
@@ -475,15 +476,12 @@ def produce(
     with _open_producer(making, target.data_dir, key, out, schedule) as producer, ExitStack() as run:
         warnings, may_ask, mistakes = _warn(producer), not (yes or as_json), []
         if submit and key and not out.exists():
-            check_model(producer, target, ledger_key_info(target.data_dir, key).public)
-            mistakes = find_version_mistakes(producer, target, predecessor)
-            warn_and_ask(mistakes, may_ask=may_ask)
+            mistakes = _check_plan(producer, target, key, predecessor, may_ask=may_ask)
         with bars() as report:
             # The run ends last, so that the same command continues after a stop during the wait.
             batch = run.enter_context(producer.batch(out, report))
             write_predecessor(out, predecessor)
-            if seed_file := _seed_file(producer, batch):
-                say(f"the seed of this private batch is kept in {seed_file}")
+            _say_seed_file(producer, batch)
             if submit and key:
                 receipt = submit_batch_folder(
                     out,
@@ -499,6 +497,21 @@ def produce(
         _report(producer, batch, receipt, warnings, as_json=as_json, verbose=verbose)
         if receipt is not None and wait is Wait.FINAL:
             await_final(target, [receipt])
+
+
+def _check_plan(
+    producer: "BatchProducer", target: SubmissionTarget, key: str, predecessor: bytes | None, *, may_ask: bool
+) -> "list[LikelyMistake]":
+    """Refuse a withdrawn model and ask about likely mistakes, before any face is generated. Return those mistakes."""
+    check_model(producer, target, ledger_key_info(target.data_dir, key).public)
+    mistakes = find_version_mistakes(producer, target, predecessor)
+    warn_and_ask(mistakes, may_ask=may_ask)
+    return mistakes
+
+
+def _say_seed_file(producer: "BatchProducer", batch: "ProducedBatch") -> None:
+    if seed_file := _seed_file(producer, batch):
+        say(f"the seed of this private batch is kept in {seed_file}")
 
 
 def _folder_of_title(title: str | None) -> Path:
