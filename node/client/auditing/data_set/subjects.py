@@ -1,9 +1,10 @@
 """Decides whether the subject of an audit is one image, a data set or a registered batch.
 
 1. An existing path is an image file or a data set, even if its name looks like a hash.
-2. A link, the start of an id, and the id of a batch that was fetched here can only mean a batch.
-3. Any other hash is first looked up as an image, and then as the id of a batch. Only where it is the whole list is
-   the batch tried first, because the caller must know before the audit whether it will get a batch.
+2. These always mean a batch: a link, a prefix of an id, and the id of a batch that was fetched with this
+   data directory.
+3. Any other hash is first looked up as an image, and then as the id of a batch. The order is reversed if the
+   hash is the only entry of a list, because the caller must know before the audit whether it gets a batch.
 
 The first two steps ask no node. `SubjectResolver` takes all three.
 """
