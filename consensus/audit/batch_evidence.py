@@ -187,7 +187,7 @@ class RegisteredBatch:
 
     @property
     def is_version(self) -> bool:
-        """Whether the batch has a predecessor or a file list."""
+        """Whether the batch has a predecessor, a file list or a published generator."""
         return bool(version_key(self.details))
 
     @property

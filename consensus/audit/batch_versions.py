@@ -5,7 +5,7 @@ never an input of that stage, because withdrawing it would then affect the new v
 checks these details.
 
 Two versions may have the same images, and therefore the same group id. For that reason, a batch with a
-predecessor or a file list is identified by the id of its first part, however many parts it has.
+predecessor, a file list or a published generator is identified by the id of its first part, however many parts it has.
 
 Source: ``docs/formats.md``, section "Versions".
 """

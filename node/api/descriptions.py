@@ -29,7 +29,7 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "use any `title`, so show it only with the author. `download_bytes` is estimated from a sample. `width` and "
     "`height_pixels` are null if the images differ in size. `removed_images` counts those that were withdrawn or "
     "erased. The zip has `available_images`, and `left_out` counts the others by cause. `version` is null for a batch "
-    "with neither a predecessor nor a file list. `replaced_by` is the id of its newest version. "
+    "with no predecessor, file list or published model. `replaced_by` is the id of its newest version. "
     "A `pruned` batch must be fetched from another node. A word of `q` may also be the first "
     "12 or more digits of an id or of an author's key. `truncated` is true while the node is indexing its chain: the "
     "page and `total` then cover only the newest blocks, and there is no next page. " + _NEXT_PAGE,
