@@ -22,7 +22,7 @@ def images_text(count: int) -> str:
 
 
 def newer_version_lines(newer: NewerVersion | None) -> list[str]:
-    """Return the lines that lead to a batch's newer version, if it has one."""
+    """Return output lines with the title and link of a batch's newer version, or none if `newer` is None."""
     if newer is None:
         return []
     title = "" if newer.title is None else f', "{newer.title}"'

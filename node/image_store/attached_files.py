@@ -341,7 +341,10 @@ class AttachedFiles:
         return removed
 
     def images_among(self, batch: bytes, digests: Collection[bytes]) -> list[bytes]:
-        """Return those of `digests` that a batch has attached, wholly or in part, and that are images."""
+        """Return the hashes in `digests` that belong to images stored as attachments of this batch.
+
+        An attachment whose upload is unfinished counts too.
+        """
         entries = _entries(self.root / batch.hex()) if digests else ()
         names = (entry.name.removesuffix(PARTIAL_SUFFIX) for entry in entries)
         found = map(bytes.fromhex, filter(_NAME.fullmatch, names))

@@ -106,10 +106,12 @@ def withholds_image(
     `status` is the status of the image's file, and `author` is the key that attached it. `since` is the place
     of the first batch that attached it, or None for a batch in the mempool.
 
-    As for other images, the key that first registered the file decides. There is one exception, because a
-    file list makes its hashes public: a registration by another key after `since` does not affect the
-    attachment. In that case, only an erasure or an administrator's withdrawal stops the file from being
-    served.
+    As for other images, the key that first registered the file decides. An erasure always stops the file,
+    and so does an administrator's withdrawal without `--keep-attached`. Otherwise there are two exceptions:
+
+    - A file that was withdrawn with `--keep-attached` stays an attachment of the key that registered it.
+    - A registration by another key after `since` does not affect the attachment, because a file list makes
+      its hashes public.
     """
     if status is None or status.state is FileState.PUBLISHED:
         return False

@@ -213,7 +213,10 @@ class UploadList:
         return [row[0] for row in self._rows("SELECT DISTINCT batch FROM attachments")]
 
     def batches_attaching(self, digest: bytes, *, with_lost: bool = False) -> list[bytes]:
-        """Return the ids of a few batches that have an attached file with this hash. `with_lost` adds those that lost it."""
+        """Return the ids of up to 16 batches that have an attachment with this hash.
+
+        A batch whose copy of the file has gone missing from this node is included only if `with_lost` is set.
+        """
         query = "SELECT batch FROM attachments WHERE digest = ? AND (? OR NOT is_lost) LIMIT 16"
         return [row[0] for row in self._rows(query, digest, with_lost)]
 

@@ -172,7 +172,7 @@ class UploadedFiles(HashedFiles):
 
     @property
     def is_surveyed(self) -> bool:
-        """Whether the files have been surveyed since the start, so that `size_bytes` counts all of them."""
+        """Whether `survey` has finished a scan of the files on disk. Until then, `size_bytes` may miss some."""
         return self._surveyed.is_set()
 
     def wait_for_totals(self) -> None:

@@ -218,10 +218,11 @@ class Catalogue(GroupIndex, StageIndex, WatermarkIndex):
         return entry.with_text(title, model)
 
     def _resolved(self, entry: DataSetEntry) -> DataSetEntry:
-        """Update the id and the parts of a split data set.
+        """Return the entry with the id and the parts under which its data set can be fetched now.
 
-        Any key may add parts to a group, so the group's id may by now resolve to another batch. The data set is
-        then identified by its first part.
+        A large data set is registered in several parts, and is normally identified by their common group id.
+        Any key may register parts with that group id, so looking it up may now find a different batch. In that
+        case, and for a data set that is listed in the table `versions`, the id of the first part is used.
         """
         first = entry.parts[0]
         if len(entry.parts) == 1:

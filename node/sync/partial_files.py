@@ -29,7 +29,10 @@ class PartialFile:
 
 
 class PartialFiles:
-    """The parts that each connection has delivered, also after it has ended."""
+    """Unfinished downloads of image files, stored by peer connection and file hash.
+
+    The received bytes are kept after the connection closes, so that another connection can resume the download.
+    """
 
     def __init__(self) -> None:
         self._parts: dict[tuple[PeerId, bytes], PartialFile] = {}

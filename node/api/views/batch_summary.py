@@ -46,7 +46,7 @@ class PartSummary:
 
     @property
     def available(self) -> int:
-        """How many of its images are not left out."""
+        """The number of this part's images that are not withdrawn, erased, unpublished or hidden."""
         return self.header.record_count - sum(map(len, self.images.left_out.values()))
 
     def absent(self) -> set[int]:
