@@ -10,9 +10,9 @@ from __future__ import annotations
 import glob
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, partial
 from itertools import takewhile
 from typing import Final
 
@@ -33,6 +33,12 @@ _FIGURE_WORDS_MAX: Final = 4
 _CAPTION_WORDS: Final = frozenset({"a", "an", "the", "of", "in", "with", "photo", "photograph", "portrait"})
 _NUMBERED_SHARE: Final = 0.75
 """The share of names in a folder that must contain digits for the other names to count as outliers."""
+_NAMES_SAMPLED: Final = 2_000
+"""About how many file names are searched for random ids."""
+_RANDOM_IDS_MIN: Final = 8
+"""The fewest unlike ids of one length from which the ids of that length count as random."""
+_UNLIKE_SHARE: Final = 0.9
+"""The share of the ids of one length that must differ in their letters for the ids to count as random."""
 
 _GENERATED_WORDS: Final = "fake synthetic synth syn generated gen generation synthesized synthesised"
 _OTHER_WORDS: Final = (
@@ -46,6 +52,8 @@ _TELLING: Final = _GENERATED | frozenset(_OTHER_WORDS.split())
 _WORD: Final = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")
 _NUMBER: Final = re.compile(r"[0-9]+")
 _HASH: Final = re.compile(r"[a-f]{5,}|[A-F]{5,}")
+_TOKEN: Final = re.compile(r"[A-Za-z0-9]{6,}")
+_MIXED_TOKEN: Final = re.compile(r"[0-9][A-Za-z]+[0-9]")
 _SAME_FORMAT: Final = {"jpeg": "jpg", "jpe": "jpg", "tiff": "tif", "heif": "heic"}
 
 _Kind = tuple[int, str, frozenset[str]]
@@ -76,9 +84,10 @@ def group_images(paths: Sequence[str]) -> list[ImageGroup]:
     for path in paths:
         by_folder[path.rpartition("/")[0]].append(path)
     folder_words, file_words = _folder_words(by_folder), cache(_file_words)
+    without_ids = _random_id_remover(paths)
     kinds: dict[_Kind, list[str]] = defaultdict(list)
     for folder, inside in by_folder.items():
-        names = [_NUMBER.sub("0", path.rpartition("/")[2]) for path in inside]
+        names = [_NUMBER.sub("0", without_ids(path.rpartition("/")[2])) for path in inside]
         odd = _unnumbered(names) if len(by_folder) <= _SIBLINGS_FEW else set()
         for path, name in zip(inside, names, strict=True):
             words = folder_words[folder] | file_words(name) | ({"unnumbered"} if name in odd else set())
@@ -110,6 +119,30 @@ def describe_groups(counted: Sequence[tuple[str, int]], shown_max: int = GROUPS_
     text = ", ".join(f"{pattern} ({count:,})" for pattern, count in counted[:shown_max])
     rest = sum(count for _, count in counted[shown_max:])
     return f"{text} and {rest:,} more" if rest else text
+
+
+def _random_id_remover(paths: Sequence[str]) -> Callable[[str], str]:
+    """Return a function that replaces the random ids in a file name by a digit, if these files have such ids.
+
+    Among thousands of names such as `7QK2GT5XWD.jpg`, some have no digit or contain a keyword by chance. Ids count
+    as random if they mix letters and digits, and nearly all differ in their letters. A part of a name is replaced
+    only if it has the length of such ids, and no character that they lack.
+    """
+    by_length: dict[int, set[str]] = defaultdict(set)
+    for path in paths[:: len(paths) // _NAMES_SAMPLED + 1]:
+        for token in filter(_MIXED_TOKEN.search, _TOKEN.findall(path.rpartition("/")[2])):
+            by_length[len(token)].add(token)
+    alphabets = {
+        length: frozenset("".join(tokens))
+        for length, tokens in by_length.items()
+        if len({_NUMBER.sub("0", token) for token in tokens})
+        >= max(_RANDOM_IDS_MIN, _UNLIKE_SHARE * len(tokens))
+    }
+
+    def replacement(found: re.Match[str]) -> str:
+        return "0" if alphabets.get(len(found[0]), frozenset()).issuperset(found[0]) else found[0]
+
+    return partial(_TOKEN.sub, replacement) if alphabets else str
 
 
 def _folder_words(folders: Iterable[str]) -> dict[str, frozenset[str]]:

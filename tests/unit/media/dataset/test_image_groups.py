@@ -1,5 +1,8 @@
 """A folder's images are shown as a few groups, and a plain set of faces is one."""
 
+import random
+from string import ascii_letters, ascii_lowercase, ascii_uppercase, digits
+
 import pytest
 
 from facechain.media.dataset.image_groups import counted_patterns, describe_groups, group_images
@@ -53,6 +56,26 @@ def test_plain_set_is_one_group(paths, expected):
 )
 def test_other_images_are_groups_of_their_own(paths, expected):
     assert [group.pattern for group in group_images(paths)] == expected
+
+
+def random_ids(alphabet, length, count=3_000):
+    chance = random.Random(1)
+    return ["".join(chance.choices(alphabet, k=length)) for _ in range(count)]
+
+
+@pytest.mark.parametrize(
+    "letters, length", [(ascii_uppercase, 10), (ascii_lowercase, 8), (ascii_letters, 12)]
+)
+def test_random_names_are_one_group_although_some_lack_digits_or_contain_a_keyword(letters, length):
+    names = random_ids(letters + digits, length)
+    assert any(map(str.isalpha, names))
+    assert len(group_images([f"{name}.jpg" for name in names])) == 1
+
+
+def test_words_beside_random_names_still_set_images_apart():
+    ids = random_ids(ascii_uppercase + digits, 8, count=200)
+    paths = [*(f"{name}{end}.png" for name in ids for end in ("", "_mask")), "overview.png"]
+    assert [group.pattern for group in group_images(paths)] == ["*.png", "*_mask.png", "overview.png"]
 
 
 def test_many_groups_are_cut_short():
