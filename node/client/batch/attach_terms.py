@@ -17,6 +17,11 @@ if TYPE_CHECKING:
     from .batch_reader import BatchFolder
 
 
+def has_fixed_terms(folder: BatchFolder) -> bool:
+    """Return whether the batch is from `facechain produce`, so that no terms can be added to it."""
+    return any(stage.stage_type is StageType.CLUSTERING for stage in folder.stages)
+
+
 def with_terms(folder: BatchFolder, terms: str | None) -> BatchFolder:
     """Return the batch with `terms` appended to its model's terms of use, or unchanged if `terms` is None.
 
@@ -26,7 +31,7 @@ def with_terms(folder: BatchFolder, terms: str | None) -> BatchFolder:
     """
     if terms is None:
         return folder
-    if any(stage.stage_type is StageType.CLUSTERING for stage in folder.stages):
+    if has_fixed_terms(folder):
         raise BatchRejected(
             f"{folder.path} is a produced batch, whose terms are fixed",
             advice="give --terms to `facechain produce`",

@@ -37,6 +37,7 @@ from facechain.node.client.base.errors import CheckFailedError, ClientError
 from facechain.node.client.base.links import batch_link
 from facechain.node.client.base.responses import Fields
 from facechain.node.client.base.versions import newer_version
+from facechain.node.client.batch.attach_terms import has_fixed_terms
 from facechain.node.client.batch.published_folder import matching_names
 
 from .batch_parts import all_parts, clustering_details
@@ -55,6 +56,8 @@ IMAGES_LOOKED_UP: Final = 5
 """How many images of a folder are looked up, to find out whether its author has published it before."""
 PATTERNS_MAX: Final = 8
 """Most patterns in a suggested command."""
+FIGURES_MAX: Final = 5
+"""Most files that may be a project's figures, although their names speak of generated images."""
 PATHS_MAX: Final = 50
 """The most paths in a suggested command. Beyond that, it has a placeholder for a shell pattern."""
 
@@ -79,15 +82,16 @@ class _EarlierVersion:
     """The details of its clustering stage."""
     terms: str
 
-    def dropped(self, *, has_title: bool, has_terms: bool) -> list[LikelyMistake]:
-        """Name its title and its terms, if the new version has none."""
+    def dropped(self, *, has_title: bool, has_terms: bool, takes_terms: bool = True) -> list[LikelyMistake]:
+        """Name its title and its terms, if the new version has none. With `takes_terms`, suggest --terms."""
         found, title = [], safe_title(title_in(self.details) or "")
         if title and not has_title:
             warning = f'the earlier version has the title "{title}", and this one has none'
             found.append(LikelyMistake(warning=warning, options=(("--title", title),)))
         if self.terms and not has_terms:
             warning = f'the earlier version has the terms "{self.terms}", and this one has none'
-            found.append(LikelyMistake(warning=warning, options=(("--terms", self.terms),)))
+            options = (("--terms", self.terms),) if takes_terms else ()
+            found.append(LikelyMistake(warning=warning, options=options))
         return found
 
 
@@ -110,6 +114,7 @@ async def likely_mistakes(
     is_version = options.get("replaces") or any(predecessor_in(stage.details) for stage in folder.stages)
     if not (folder.image_groups or is_version):
         return []
+    takes_terms = not has_fixed_terms(folder)  # as it was read, because the draft adds stages
     folder, draft = await in_thread(partial(draft_batch, folder, **options))
     saved = await in_thread(_signed_batches, outbox, draft)
     if any(_is_same(draft, earlier) for _, earlier in saved):
@@ -117,7 +122,9 @@ async def likely_mistakes(
     found: list[LikelyMistake] = []
     with suppress(ClientError):
         if draft.replaces is not None:
-            found += await _dropped_from_predecessor(client, outbox, folder, draft, node_options)
+            found += await _dropped_from_predecessor(
+                client, outbox, folder, draft, node_options, takes_terms=takes_terms
+            )
         elif link := await _earlier_link(client, folder, draft, saved):
             warning = (
                 f"this folder was published before, as {link}. Without --replaces, that link does not lead to this "
@@ -193,7 +200,19 @@ def _unlike_groups(folder: BatchFolder) -> LikelyMistake:
 
 
 def _likely_faces(groups: Sequence[ImageGroup]) -> ImageGroup:
-    return max(groups, key=lambda group: (group.seems_generated, not group.words, len(group.paths)))
+    def rank(group: ImageGroup) -> tuple[bool, bool, bool, int]:
+        is_generated = group.seems_generated
+        return is_generated and not _may_be_figures(group), not group.words, is_generated, len(group.paths)
+
+    return max(groups, key=rank)
+
+
+def _may_be_figures(group: ImageGroup) -> bool:
+    """Return whether a group is a few files that only their own names set apart, such as `generation_steps.png`."""
+    if len(group.paths) > FIGURES_MAX:
+        return False
+    folders = [path.rpartition("/")[0].lower() for path in group.paths]
+    return not any(word in folder for word in group.words for folder in folders)
 
 
 def _names_found_elsewhere(folder: BatchFolder, register: Sequence[str]) -> list[LikelyMistake]:
@@ -233,12 +252,18 @@ def _attach_options(folder: BatchFolder, groups: Sequence[ImageGroup]) -> tuple[
 
 
 async def _dropped_from_predecessor(
-    client: NodeApi, outbox: Outbox, folder: BatchFolder, draft: Draft, node_options: Sequence[str]
+    client: NodeApi,
+    outbox: Outbox,
+    folder: BatchFolder,
+    draft: Draft,
+    node_options: Sequence[str],
+    *,
+    takes_terms: bool,
 ) -> list[LikelyMistake]:
     """Return what the earlier version had and this one lacks: its title, its terms, and its choice of attachments."""
     earlier = await _earlier_version(client, outbox, draft.replaces or b"")
     first, has_terms = earlier.first_part, draft.terms is not None or draft.has_earlier_model
-    found = earlier.dropped(has_title=draft.title is not None, has_terms=has_terms)
+    found = earlier.dropped(has_title=draft.title is not None, has_terms=has_terms, takes_terms=takes_terms)
     if (recorded := RecordedFile.in_stage(earlier.details, AttachmentKind.FILE_LIST)) is not None:
         with suppress(ClientError, FileRejected):  # the list may be erased
             files = FileList.of(await download_list(client, first, recorded))

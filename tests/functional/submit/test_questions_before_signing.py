@@ -115,6 +115,12 @@ def test_question_names_the_smallest_of_many_groups_and_suggests_only_the_genera
     assert meant(asked)[-2:] == ["--register", "x/generation/a/1.png"]
 
 
+def test_suggestion_registers_the_faces_and_not_a_figure_about_their_generation(typed):
+    faces = {f"images/{number}.png": image(number) for number in range(3)}
+    write_tree("ours", faces | {"face_generation_steps.png": image(5)})
+    assert meant(typed(*PUBLISH, code=5))[-2:] == ["--register", "images/*.png"]
+
+
 @pytest.fixture
 def producing(typed, capsys, monkeypatch):
     """Publish a version with a title and terms, and return a `produce` command that replaces it without them."""
@@ -148,8 +154,12 @@ def test_produce_goes_on_after_one_warning(typed, producing, options, answer, qu
 def test_produced_folder_that_drops_the_title_is_asked_about_when_it_is_submitted(typed, producing, capsys):
     output(capsys, *producing, "--no-submit")
     submit = ("submit", "--batch", "second", *SIGNED)
-    assert "--title" in meant(typed(*submit, code=5))
-    assert "has the title" in output(capsys, *submit)["likely_mistakes"][0]
+    asked = typed(*submit, code=5)
+    assert "has the title" in words(asked)
+    receipt = output(capsys, *meant(asked))
+    assert receipt["title"] == "Our faces"
+    (warning,) = receipt["likely_mistakes"]
+    assert "has the terms" in warning  # they cannot be added to a produced folder
 
 
 @pytest.mark.parametrize("has_outbox", [True, False])
@@ -194,8 +204,9 @@ def test_erasing_attachments_names_the_versions_that_still_have_them(typed, caps
     write_tree("ours", {"README.md": b"Corrected"})
     second = output(capsys, *PUBLISH, *(("--replaces", first) if is_version else ()))["link"]
     text = words(typed("erase", second, "--attachments", *SIGNED))
-    assert ("still has staff.csv." in text, meant(text)) == (True, ["erase", first, "--attachments"])
-    assert "warning" not in typed(*meant(text), *SIGNED)
+    assert "still has staff.csv." in text
+    assert meant(text) == ["erase", first, "--attachments", "--key", "KEY"]
+    assert "warning" not in typed(*meant(text.replace("KEY", "sam")), "--wait", "1")
 
 
 def test_python_client_gets_the_warning_and_can_choose(typed):
