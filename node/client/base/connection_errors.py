@@ -1,4 +1,7 @@
-"""Says why a request got no answer, and what to do: for a bad line, a proxy, a certificate and a node that is down."""
+"""Builds the error message and the advice for a request that got no answer.
+
+The causes covered are a poor connection, a proxy, a TLS certificate and a node that is down.
+"""
 
 from __future__ import annotations
 

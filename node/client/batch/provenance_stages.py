@@ -132,7 +132,11 @@ def mark_composite(
 def mark_terms(
     stages: tuple[StageDraft, ...], model: str | None, terms: str
 ) -> tuple[tuple[StageDraft, ...], str]:
-    """Record terms of use in a model's stage, as `mark_unpublished` records its flag."""
+    """Add terms of use to the stage (provenance statement) that describes the generator model.
+
+    `model` is that stage's label. If it is None, a stage for an unnamed model is created. Return all stages
+    and the label.
+    """
     label = model or MODEL_LABEL
     if (stated := _with_detail(stages, model, (TERMS, terms), label)) is None:
         raise BatchRejected(f"The stage of model {model} cannot take terms", advice="leave out --terms")

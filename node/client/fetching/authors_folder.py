@@ -63,9 +63,9 @@ _NUMBERED: Final = f"so the images are numbered in {IMAGES}/, without the author
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NoList:
-    """Why a batch is fetched in the standard layout, and not with its author's paths.
+    """Why `fetch` cannot use a file list, and so names the images by number instead of by their original paths.
 
-    The fields keep their defaults if the batch has no file list.
+    If the batch never had a file list, nothing is wrong, and the fields keep their defaults.
     """
 
     warning: str | None = None

@@ -168,8 +168,9 @@ class FetchNodes:
         return answers[-1]
 
     async def _is_usable(self, there: NodeAndNetwork) -> bool:
-        """Return whether a node has the batch on its chain.
+        """Return whether a node may be asked for the batch's files.
 
+        The node must answer. If its chain is longer than that of the current proof, it must prove the batch too.
         Raise `_NewWithdrawals` if the node shows withdrawals or erasures that are not known yet.
         """
         if there.node.api in self._asked:

@@ -135,7 +135,7 @@ class WrittenFiles:
         return bool(_inode(state) == inode or state.st_ctime_ns == changed_ns)
 
     def close(self) -> None:
-        """Sync the record, without the paths that were not written after all."""
+        """Save the list of written files to disk. Paths that the fetch planned but never wrote are left out."""
         if self._file is not None and (self._has_news or self._journal is not None):
             self._end_journal()
             try:

@@ -309,10 +309,10 @@ class SubmissionReceipt:
 
     @property
     def batch(self) -> bytes | None:
-        """The id with which to fetch, audit or withdraw the batch. None while a statement is missing.
+        """The id with which to fetch, audit or withdraw the batch. None until a node has accepted all its statements.
 
-        This is the first part's id if the batch has only one part, or if `is_version` is set. Otherwise it is
-        `group`.
+        A large batch is registered in several parts, and `group` is their common id. That id is returned, unless
+        the batch has only one part or `is_version` is set. Then the first part's id is returned.
         """
         if self.missing:
             return None

@@ -484,9 +484,9 @@ class OutboxBatch:
 
     @property
     def is_being_resent(self) -> bool:
-        """Whether the batch is being sent again after a loss, and that delivery is unfinished.
+        """Whether the chain lost this batch, as after a restore, and submitting it again has begun but not finished.
 
-        Its erasures may still have to be repeated, or a new link reported.
+        The client may still have to repeat the batch's erasure requests, or tell the user its new link.
         """
         return "former_link" in (self.receipt() or {})
 

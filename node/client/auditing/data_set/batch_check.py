@@ -89,7 +89,7 @@ class _Job:
 def _without_model(
     unchecked: tuple[str, ...], folder: Contents, model: PublishedModel | None
 ) -> tuple[str, ...]:
-    """Take the batch's published generator off the list of unchecked files, if it has the registered hash."""
+    """Return the `unchecked` file names without the model's file, if that file has the registered hash."""
     if model is not None and model.name in unchecked:
         with suppress(FileRejected), folder.open(model.name) as file:
             if RecordedFile.of_pieces(pieces_of(file)) == model.content:
