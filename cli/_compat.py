@@ -1,4 +1,7 @@
-"""Definitions that earlier releases offered and that facechain no longer uses. `facechain.moves` keeps their old paths."""
+"""Keeps definitions from earlier releases that facechain itself no longer uses.
+
+Programs can still import them by their old paths, which are listed in `facechain.moves`.
+"""
 
 from __future__ import annotations
 
@@ -53,9 +56,9 @@ def detect_each(
 
 
 def images_of_batch(found: Audit, *, api: str, data_dir: DataDir) -> tuple[str, ...]:
-    """Return the pixel hashes, in hex, of the images in a batch, if the user audited a batch's id instead of an image.
+    """Return the pixel hashes, in hex, of the images in an audited batch.
 
-    `found` is the result of that audit. If it was not about a batch, the tuple is empty.
+    `found` is the result of auditing a batch's id. If it is not about a batch, the tuple is empty.
     """
     from facechain.node.client.auditing.image.published_seed import pixel_hashes
     from facechain.node.client.base.api_tokens import ask_node

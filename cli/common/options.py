@@ -219,9 +219,10 @@ def key_option(command: Command) -> Command:
 
 
 def api_option(command: Command) -> Command:
-    """Add `--api`, the node's URL, passed to the command as `api: str`.
+    """Add the option `--api`, the node's URL, which the command receives as `api: str`.
 
-    If neither the option nor its variable is given, the command gets the URL of its data directory's node, if any.
+    If neither the option nor its environment variable is set, and the command's data directory has a node,
+    the command receives that node's URL.
     """
 
     @wraps(command)

@@ -76,9 +76,12 @@ def submit_batch_folder(
 ) -> SubmissionReceipt:
     """Register the batch of images at `path` through a node, and return the receipt.
 
-    With `encrypt` the batch is private, and its images are uploaded encrypted. With `warn_of_model`, the risks
-    of a published model are printed first. Likely mistakes are warned of, and with `may_ask`, a person at a terminal
-    is asked whether to go on. The `accepted` ones were warned of before, so only the receipt repeats them.
+    With `encrypt` the batch is private, and its images are uploaded encrypted. With `warn_of_model`, the
+    risks of a published model are printed first.
+
+    A warning is printed for each likely mistake. With `may_ask`, a user at a terminal is then asked whether
+    to go on. `accepted` lists the mistakes that the user has already been warned about. Their warnings appear
+    only in the receipt.
 
     `on_receipt` is called with the receipt on success. It is also called after a failure, if the node had
     already acknowledged a part of the batch. That receipt lists what is missing.
@@ -189,7 +192,10 @@ def _despite(
     *,
     may_ask: bool,
 ) -> BatchFolder:
-    """Warn and ask about the mistakes that are not yet `accepted`, and return the batch with the warnings of all."""
+    """Return `folder` with a warning added for each of the `mistakes`.
+
+    The mistakes that are not in `accepted` are first passed to `warn_and_ask`.
+    """
     from facechain.node.client.submitting.likely_mistakes import with_warnings
 
     known = {mistake.warning for mistake in accepted}

@@ -112,7 +112,8 @@ force_option = click.option(
 def loss_guard(question: str, *, instead: Sequence[str], force: bool, is_waived: bool) -> LossGuard:
     """Return a guard that warns which batches would lose images, and then asks `question`.
 
-    `instead` lists alternative commands. They are printed only if the target is a whole batch.
+    `instead` lists commands that the user could run instead. They are printed only if the user named a whole
+    batch, and `force` is false.
     """
     from facechain.node.client.submitting.shared_images import LossGuard
 

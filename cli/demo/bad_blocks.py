@@ -1,6 +1,6 @@
-"""Sends a validator two invalid blocks over the peer protocol, and returns the reasons for which it refuses them.
+"""Sends a validator two invalid blocks over the peer protocol, and reports why it rejects them.
 
-Each block is the validator's newest one with another nonce, and breaks exactly one rule.
+Each block is a copy of the validator's newest block with a different nonce, and breaks exactly one rule.
 """
 
 from __future__ import annotations

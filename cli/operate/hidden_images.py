@@ -31,9 +31,10 @@ def picture() -> None:
 def hide_command(*, image: str, api: str, data_dir: DataDir) -> None:
     """Stop this node from showing an image, a batch or a statement's text.
 
-    An attachment is named like an image, by its file or its hash. Name a batch by its link, or by the id of its group or of any part. That hides its images, its title and
-    the text of its stages and withdrawals. A model keeps its name while another batch uses it. The id of any
-    other statement, such as a model or a withdrawal, hides that statement's text.
+    Name an image or attachment by its file or hash. Name a batch by its link, or by the id of its group or of
+    any part. Hiding a batch hides its images, its title and the text of its stages and withdrawals. A model
+    keeps its name while another batch uses it. The id of any other statement, such as a model or a
+    withdrawal, hides that statement's text.
 
     A running node applies this at once. The registration stays on the chain, signed statements and proofs are
     still served, and other nodes are not affected. To delete a file from all nodes, use `facechain erase`.

@@ -180,7 +180,10 @@ def _approves(genesis: Genesis) -> bool:
 
 
 def _on_free_ports(config: NodeConfig, named: Container[str]) -> NodeConfig:
-    """Move a second node on this machine off the default ports, and say where it is."""
+    """Return `config` with free ports in place of default ports that are taken, and print the new ones.
+
+    This lets a second node run on the same machine.
+    """
     from facechain.media.system.command_lines import join_words
     from facechain.node.settings.free_ports import avoid_taken_ports
 

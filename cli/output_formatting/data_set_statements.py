@@ -122,7 +122,7 @@ def _by_kind(names: Sequence[str]) -> list[str]:
 
 
 def missing_list_lines(found: BatchAudit | LooseAudit) -> Iterator[str]:
-    """Yield a line if the author's file list was not compared, and advice if that fails the audit."""
+    """Yield a line if the data set lacks its author's file list, and advice if that fails the audit."""
     if found.lacks_file_list:
         yield NO_LIST
     if found.is_list_removed:

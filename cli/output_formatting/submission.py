@@ -82,7 +82,7 @@ def brief_receipt_lines(
 
 
 def public_folder_rows(folder: FolderSummary, *, is_uploaded: bool) -> Iterator[tuple[str, object]]:
-    """Say what a published folder makes public besides its images."""
+    """Yield the output rows that list what a published folder makes public besides its images."""
     yield (
         "public",
         f"the path, size and hash of each file ({folder.files:,})"

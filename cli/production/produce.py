@@ -502,7 +502,10 @@ def produce(
 def _check_plan(
     producer: "BatchProducer", target: SubmissionTarget, key: str, predecessor: bytes | None, *, may_ask: bool
 ) -> "list[LikelyMistake]":
-    """Refuse a withdrawn model and ask about likely mistakes, before any face is generated. Return those mistakes."""
+    """Check the planned batch before any face is generated, and return the user's likely mistakes.
+
+    A withdrawn model is refused. The mistakes are passed to `warn_and_ask`.
+    """
     check_model(producer, target, ledger_key_info(target.data_dir, key).public)
     mistakes = find_version_mistakes(producer, target, predecessor)
     warn_and_ask(mistakes, may_ask=may_ask)

@@ -165,7 +165,11 @@ def check_model(producer: BatchProducer, target: SubmissionTarget, author: bytes
 def find_version_mistakes(
     producer: BatchProducer, target: SubmissionTarget, predecessor: bytes | None
 ) -> list[LikelyMistake]:
-    """Return what the planned batch would drop from the version that it replaces, before any face is generated."""
+    """Return the likely mistakes in a planned batch that replaces `predecessor`.
+
+    A mistake is something that the predecessor has and the new version would lack, such as a title. The check
+    runs before any face is generated.
+    """
     from facechain.node.client.base.api_tokens import ask_node
     from facechain.node.client.submitting.likely_mistakes import planned_version_mistakes
     from facechain.node.client.submitting.outbox import Outbox

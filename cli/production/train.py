@@ -352,7 +352,7 @@ def _finish(
 
 
 def _say_verdict(verdict: "RunVerdict", advice: TrainingAdvice) -> None:
-    """Say how a finished run came out, and what the user can run next."""
+    """Print the verdict on a finished training run, and the commands that the user can run next."""
     say(verdict.describe_variety() if verdict.is_varied else f"warning: {verdict.describe_variety()}")
     say(verdict.describe_losses())
     for step in filter(None, (advice.generate(), advice.train_further())):

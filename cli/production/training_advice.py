@@ -76,7 +76,10 @@ class TrainingAdvice:
             raise ConfigError(f"{self.out} already contains a training run, which is finished", advice=advice)
 
     def train_further(self) -> str | None:
-        """Return how to go on training a finished run, or None if its privacy budget forbids that."""
+        """Return advice with a command that trains a finished run further.
+
+        Return None for a differentially private run, which has spent its privacy budget.
+        """
         from facechain.gan.training.next_run import after_end
 
         plan = after_end(self.out, self.config)

@@ -110,12 +110,12 @@ def audit(
     labels that their tables give them.
 
     The command asks a node for evidence and verifies it here, so you need not trust the node. Your trust
-    anchor is the network's genesis file. A link, and a batch that you fetched, need no options. If their node
-    is gone, the link's mirrors and your own node are asked.
-    A registration proves which key registered these pixels, and when.
-    That the image is synthetic is its author's claim, unless it is a public image of the built-in `portraits`: that
-    is generated again here and compared. A generator that is not an ONNX file needs the extra 'producer'.
-    Only a folder that has exactly what `fetch` writes is proven as a whole.
+    anchor is the network's genesis file. A link or a fetched batch needs no options. If the link's node is
+    gone, its mirrors and your own node are asked.
+    A registration proves which key registered these pixels, and when. The author only claims that the image
+    is synthetic. For a public image of the built-in `portraits`, the command checks this by regenerating it.
+    A generator that is not an ONNX file needs the extra 'producer'. Only a folder that has exactly what
+    `fetch` writes is proven as a whole.
 
     Exit codes: 0 verified, 1 not found or missing, 2 altered copy or failed check, 3 wrong usage, 4 no node answers, 7
     withdrawn or disputed, 8 inconclusive (you have no trust anchor, the node may not know all

@@ -98,7 +98,8 @@ class AuditRun:
     ) -> int:
         """Audit what the arguments name, print the results, and return the most severe exit code.
 
-        A single image gets a full report. With `as_list`, `out` or `--exact`, it gets one line, as in a list.
+        A single image normally gets a full report. If `as_list`, `out` or `--exact` is given, its result is
+        printed on one line, as for each image in a list.
         """
         is_one_argument = len(arguments) == 1 and arguments[0] != STANDARD_INPUT
         with nullcontext() if out is None else self._open(out) as file:
@@ -118,7 +119,10 @@ class AuditRun:
             return output.finish(self._codes)
 
     def _read_subjects(self, arguments: Sequence[str]) -> list[Subject]:
-        """Return each subject that the arguments name once. The argument `-` stands for the lines of standard input."""
+        """Return the subjects that the arguments name, without duplicates.
+
+        The argument `-` stands for the lines of standard input.
+        """
         subjects: list[Subject] = []
         for argument in filter(None, arguments):
             if argument == STANDARD_INPUT:
@@ -133,7 +137,10 @@ class AuditRun:
         return list(dict.fromkeys(subjects))
 
     def _report_image(self, argument: str, proof: Path | None) -> int | None:
-        """Audit one image, print the report, and return the exit code. Return None if its hash is a batch's id."""
+        """Audit one image, print the report, and return the exit code.
+
+        Return None if `argument` turns out to be the id of a batch instead of an image's hash.
+        """
         from facechain.node.client.auditing.image.audit import with_cut_off
         from facechain.node.client.auditing.image.regenerator import regenerate_one
 

@@ -34,7 +34,8 @@ def exact_choice(regenerate: bool | None, *, exact: bool) -> bool | None:  # noq
 def expected_batch(batch: str | None, network: str | None) -> ExpectedBatch | None:
     """Return the batch that the data set is expected to be, or None if no option names one.
 
-    A batch named by `--batch` is required. Without that option, a link in `--trust-network` is used.
+    If `--batch` names the batch, a mismatch fails the check. Without that option, the batch comes from a link
+    in `--trust-network`, and a mismatch is only reported.
     """
     from facechain.media.dataset.link import is_web_address
     from facechain.node.client.auditing.data_set.expected_batch import ExpectedBatch

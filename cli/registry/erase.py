@@ -92,7 +92,7 @@ def erase(
 
 
 def _milder_commands() -> list[str]:
-    """Return the commands that take a batch back without deleting the images of its other versions."""
+    """Return alternatives to erasing a batch, which keep the images that its other versions use."""
     given = click.get_current_context().meta.get(ARGUMENTS, ())
     retract = ["retract" if word == "erase" else word for word in given]
     return [

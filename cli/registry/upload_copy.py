@@ -1,4 +1,4 @@
-"""Implements `facechain submit --upload-only`, which puts a copy of a registered batch back on a node."""
+"""Implements `facechain submit --upload-only`, which uploads the files of an already registered batch."""
 
 from __future__ import annotations
 
