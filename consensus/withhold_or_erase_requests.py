@@ -1,12 +1,15 @@
-"""Requests from authors to nodes about image files: to leave them unpublished, to erase them, or to keep them attached.
+"""Defines the requests with which an author tells nodes how to treat image files.
 
-The requests are carried in free-text fields that no validity rule reads, so they work under every protocol
+An author can ask nodes to leave files unpublished, to erase them, or to keep serving them as attachments. The
+requests are carried in free-text fields that no validity rule reads, so they work under every protocol
 version.
 
-An erasure request is the note of a `cancel` statement, because every role can send one and older nodes ignore
-it. A new kind of statement would need a new protocol version, and older nodes would report a `retract` as a
-withdrawal. The request names a batch and not files, so one statement covers a batch of any size. Someone who
-registers a file's hash before its author does can keep that file from being published.
+An erasure request is written in the note of a `cancel` statement, because every role can send that statement
+and older nodes ignore the note. A new kind of statement would need a new protocol version, and older nodes
+would report a `retract` as a withdrawal. The request names a batch and not files, so one statement covers a
+batch of any size.
+
+Someone who registers a file's hash before its author does can keep that file from being published.
 
 Source: ``docs/protocol.md``, section "Requests about files".
 """

@@ -253,11 +253,11 @@ def _erasure_requests(evidence: Evidence) -> tuple[bytes, ...]:
 
 
 def erased_by(provenance: Provenance, claims: Iterable[Provenance | None]) -> bytes | None:
-    """Return the public key that asked nodes to erase an image's file, or None if no valid request is shown.
+    """Return the public key that asked nodes to erase an image's file, or None if there is no valid request.
 
-    `provenance` is that of one registration of the image, and `claims` has that of every registration,
-    oldest first. Several authors can register the same file. A request counts only if it refers to a
-    registration by the first of them.
+    `provenance` describes one registration of the image. `claims` describes all its registrations, oldest
+    first. Several authors can register the same file. A request counts only if it refers to a registration by
+    the first of these authors.
 
     If the request was signed by someone other than that author, this function relies on the node to have
     checked that the signer is an administrator.

@@ -64,7 +64,10 @@ def _ancestors(details: Mapping[str, str]) -> set[str]:
 
 
 def without_inherited_credit(terms: str | None) -> str | None:
-    """Return `terms` without the credit inherited from `portraits`, as releases up to 0.8.0 read them."""
+    """Return `terms` without the duty to give credit that a model inherits from `portraits`.
+
+    Releases up to 0.8.0 did not add that duty to a model's terms.
+    """
     return _without(FROM_PORTRAITS_TERMS, terms)
 
 

@@ -106,7 +106,10 @@ NO_PEERS: Final = "has no peers"
 
 
 def why_cut_off(status: Mapping[str, Any]) -> str | None:
-    """Return why the node with this JSON `status` may lack the newest blocks, such as "has no peers", or None."""
+    """Return why a node may lack the newest blocks, or None if nothing suggests that it does.
+
+    `status` is the node's status as JSON. The reason is a phrase such as "has no peers".
+    """
     if status.get("syncing"):
         return "is still fetching blocks"
     if status.get("peers") == 0 and not status.get("sole_producer"):
