@@ -58,7 +58,10 @@ def canonical_json(value: object) -> bytes:
 
 
 def read_rows(path: Path) -> list[dict[str, Any]]:
-    """Return the rows of a JSON Lines file, without a last one that a power cut or a full disk left incomplete."""
+    """Return the rows of a JSON Lines file.
+
+    The last row is skipped if it is incomplete, as it can be after a power cut or on a full disk.
+    """
     *lines, last = path.read_bytes().split(b"\n") if path.exists() else [b""]
     rows = [json.loads(line) for line in lines]
     with suppress(ValueError):

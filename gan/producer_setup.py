@@ -83,7 +83,11 @@ class ProducerSetup:
 
     @contextmanager
     def open(self, description: BatchDescription) -> Iterator[BatchProducer]:
-        """Load the marker and the classifier, so that they fail before any image is made, and yield the producer."""
+        """Yield a `BatchProducer` for the described batch.
+
+        The marker and the classifier are loaded here, so that an error in either occurs before any image is
+        made.
+        """
         with nullcontext() if self.open_marker is None else self.open_marker() as mark:
             yield BatchProducer(
                 description=description,

@@ -64,9 +64,12 @@ def write_data_set(
     predicted: Mapping[str, Sequence[object]],
     label_secret: Callable[[], bytes],
 ) -> tuple[BatchFacts, tuple[str, ...]]:
-    """Write the table and the card into a batch folder. Return `facts` with the labels' digest, and the published columns.
+    """Write the table of labels and the data card into a batch folder.
 
-    `labels` has each image's cluster, `model_stages` describe the model, and `predicted` has a classifier's columns.
+    Return two values: `facts` with the digest of the labels added, and the published columns.
+
+    `labels` gives each image's cluster. `model_stages` describe the model. `predicted` holds the columns that
+    a classifier predicted.
     """
     images_hash, is_declared = sha256(encoded.manifest()), isinstance(source, ImageFolder)
     columns = {}
@@ -152,7 +155,7 @@ def write_title(folder: Path, title: str | None) -> None:
 
 
 def write_predecessor(folder: Path, batch: bytes | None) -> None:
-    """Record in a complete batch folder which batch it replaces, or that it replaces none."""
+    """Record in a finished batch folder that it replaces `batch`. None removes that record."""
     _write_detail(folder, REPLACES_DETAIL, None if batch is None else batch.hex())
 
 

@@ -130,15 +130,20 @@ def produce(
     label_secret: Callable[[], bytes] = secrets.token_bytes,
     damaged: DamagedFolder | None = None,
 ) -> ProducedBatch:
-    """Make a batch in the folder `out` from the images of `loaded`, without those that `release_filter` rejects.
+    """Generate images with `loaded`, and write them as a batch to the folder `out`.
 
-    If given, `engine` renders, filters and stores the images instead of this process. `annotate` may add
-    off-chain files before the folder gets its final name, and return a dict of columns for `metadata.jsonl`.
+    Images that `release_filter` rejects are left out. If `engine` is given, it renders, filters and stores
+    the images instead of this process. If `damaged` is given, the existing folder `out` is repaired.
+
     `watermarks` embeds a watermark in each image. `mark` then adds signed metadata to each file before it is
-    hashed, so the same seed gives different files.
-    `fit_clusters` may lower the number of clusters, once the number of images is known. The candidates are saved in
-    `run`, and those that it already has are not generated again. `keep_names` gets the chosen indices.
-    `label_secret` returns the secret from which the salt of the labels is derived. With `damaged`, `out` is repaired.
+    hashed. With `mark`, the same seed therefore gives different files each time.
+
+    The candidate images are saved in `run`, so that a resumed run does not generate them again.
+    `fit_clusters` may lower the number of clusters, once the number of images is known. `keep_names` is
+    called with the indices of the selected images.
+
+    `annotate` may add off-chain files before the folder gets its final name, and may return a dict of columns
+    for `metadata.jsonl`. `label_secret` returns the secret from which the salt of the labels is derived.
     """
     job = _Job(
         loaded=loaded,

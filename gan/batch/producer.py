@@ -102,12 +102,13 @@ class BatchProducer:
 
     @contextmanager
     def batch(self, out: Path, on_progress: Progress = lambda *_: None) -> Iterator[ProducedBatch]:
-        """Make the batch folder `out`, or continue its stopped run. The `with` block is for delivering it.
+        """Produce a batch in the folder `out` and yield it, so that the `with` block can deliver it.
 
-        If the block fails, the next call yields the same batch at once. A folder with empty or short files is repaired.
+        An interrupted run for `out` is resumed, and a folder with empty or truncated files is repaired. If
+        the `with` block fails, the next call yields the same batch without generating it again.
 
         Raises:
-            BatchFolderError: `out` exists, or belongs to a stopped run of another batch.
+            BatchFolderError: `out` exists, or belongs to an interrupted run of another batch.
         """
         if not unfinished_folder(out).exists() and not is_damaged(out):
             check_new(out)
@@ -160,8 +161,8 @@ class BatchProducer:
     def _first_seed(self, damaged: DamagedFolder | None, *, is_drawn: bool) -> bytes:
         """Return the seed for a new run, as opposed to a resumed one.
 
-        If `is_drawn`, this is a random seed, or the original seed of the `damaged` folder. Otherwise it is
-        the seed in the options.
+        If `is_drawn` is false, this is the seed in the options. Otherwise it is a random seed, except that a
+        `damaged` folder keeps its original seed.
         """
         if not is_drawn:
             return self.description.options.seed

@@ -14,7 +14,8 @@ from .release_filter import MAX_FALSE_MATCH_RATE, MIN_IDENTITIES, TooFewFacesErr
 _DEVIATIONS: Final = 2.5
 """The safety margin in the advised number of faces, in standard deviations.
 
-It is needed because a hash of each name decides who is held out, so the size of that set varies.
+People are assigned to the held-out set by a hash of their name. The size of that set therefore varies by
+chance, and the margin allows for this.
 """
 _PEOPLE_MAX: Final = 10**9
 

@@ -1,7 +1,10 @@
-"""Lists the images on which a run trained, so that a release filter can tell how many of them it has.
+"""Lists a run's training images, so that a release filter can count them among its reference faces.
 
-The list has two short hashes for each image, of its file and of its pixels as training saw them. It therefore recognises
-renamed and zipped files. It also confirms that a photograph was trained on, so it stays in `RUN/operator-only`.
+The list has two short hashes for each image: one of its file, and one of its pixels as training saw them. An
+image is therefore recognised even if it was renamed or zipped.
+
+Anyone with the list could confirm that a given photograph was trained on. For that reason, the list stays in
+`RUN/operator-only`.
 
 Source: ``docs/formats.md``, section "Training images".
 """

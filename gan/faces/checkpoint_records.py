@@ -135,7 +135,10 @@ def _of_unfinished_run(
 
 
 def _data_record(run: Path) -> tuple[StageRecord, ...]:
-    """Return the record of a run's data set, or none if its `dataset.json` is missing or damaged."""
+    """Return a tuple with the provenance record of a run's data set.
+
+    The tuple is empty if the run's `dataset.json` is missing or damaged.
+    """
     with suppress(OSError, KeyError, ValueError, ProducerError):
         known = read_document(run / DATASET_FILE) or {}
         facts, digest = {name: known[name] for name in _DATA_FACTS}, bytes.fromhex(str(known["digest"]))

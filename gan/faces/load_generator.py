@@ -76,11 +76,14 @@ def open_generator(checkpoint: Path | None) -> tuple[LoadedGenerator, tuple[Stag
 def open_any_generator(
     source: str | Path, *, any_range: bool = False
 ) -> tuple[AnyGenerator, tuple[StageRecord, ...]]:
-    """Load a generator of any kind, and the records of how it was made. `find_generator` explains `source`.
+    """Load a generator of any kind, and the provenance records that say how it was made.
 
-    A file gets the records beside it only if they name its hash. A checkpoint gets records that are derived from
-    those of its run. Any other file gets one record with its name, and keeps the terms of a built-in ancestor.
-    `load_onnx_generator` explains `any_range`.
+    The records stored next to the generator's file are used only if they contain its hash. A checkpoint's
+    records are derived from those of its training run. For any other file, a single record is built from the
+    file's name. If that generator was trained from a built-in one, the record says so, and the built-in
+    generator's terms still apply.
+
+    See `find_generator` for `source`, and `load_onnx_generator` for `any_range`.
 
     Raises:
         CheckpointError: there is no such generator, or its file cannot be used.

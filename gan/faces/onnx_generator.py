@@ -208,7 +208,10 @@ def _about(network: OnnxNetwork) -> dict[str, Any]:
 
 
 def recorded_start(generator: OnnxGenerator) -> dict[str, str]:
-    """Return which weights training started from, if `facechain train` exported the file."""
+    """Return the details that identify the weights from which the generator's training started.
+
+    Only a file that `facechain train` exported contains them.
+    """
     about = _about(generator.network)
     config = about.get("config")
     names = ("start_sha256", "start_parts") if isinstance(config, dict) else ()

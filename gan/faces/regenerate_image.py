@@ -40,9 +40,12 @@ MICRO_BATCHES_KEPT: Final = 4
 ROUNDING_LEVELS: Final = 1
 """The largest difference of a value, in levels of 255, that is put down to another device's rounding."""
 WATERMARKED_ROUNDING_LEVELS: Final = 2
-"""Embedding a watermark rounds a second time."""
+"""Replaces `ROUNDING_LEVELS` for a watermarked image. Embedding the watermark rounds the values again."""
 WATERMARK_MEAN_LEVELS: Final = 4
-"""An invisible watermark changes the values by less than this on average. Another face differs by tens of levels."""
+"""The limit on the mean pixel difference that an invisible watermark can explain, in levels of 255.
+
+Images of two different faces differ by tens of levels.
+"""
 WATERMARK_BLOCK_PIXELS: Final = 32
 WATERMARK_BLOCK_LEVELS: Final = 16
 """A watermark changes each square of `WATERMARK_BLOCK_PIXELS` by less than this on average.

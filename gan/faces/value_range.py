@@ -35,7 +35,10 @@ _log = logging.getLogger(__name__)
 
 
 def check_value_range(trials: Iterable[NDArray[np.float32]], path: Path) -> None:
-    """Read batches of images from `trials` until their values fit [-1, 1]. Log a warning if the range stays unclear.
+    """Check that a generator's sample images have values in [-1, 1].
+
+    Batches of images are read from `trials` until they confirm that range. If they never do, and the values
+    look suspicious but are not clearly wrong, a warning is logged.
 
     Raises:
         CheckpointError: the generator `path` clearly has another range.

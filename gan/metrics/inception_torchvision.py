@@ -1,7 +1,7 @@
 """Load Inception-v3 with torchvision's ImageNet weights, for a Fréchet distance and an Inception score.
 
-FID is defined with the TensorFlow weights of 2015, which are not on huggingface.co. These weights give figures of a
-similar size, but not the same ones, so their metrics have names of their own.
+FID is defined with the TensorFlow weights of 2015, which are not on huggingface.co. Torchvision's weights
+give similar but not identical results, so the metrics computed with them have different names.
 """
 
 from __future__ import annotations

@@ -265,7 +265,7 @@ def deviations(preset: str) -> tuple[str, ...]:
 
 
 def slow_start_notice(config: TrainingConfig) -> str:
-    """Return what a user should know about the first part of a run with `config`, or an empty string.
+    """Return a notice that the run's preset needs many images before faces appear, or an empty string.
 
     Only `ppsa-paper` has such a notice, and only if it starts from random weights.
     """

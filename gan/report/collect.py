@@ -81,7 +81,10 @@ class Sources:
 
     @property
     def is_built_in(self) -> bool:
-        """Whether `run` is the package's folder of `celeba-32`, which has its records but not its training run."""
+        """Whether `run` is the folder of the built-in generator `celeba-32`.
+
+        That folder has the generator's provenance records, but not the files of its training run.
+        """
         return self.run.resolve() == ASSETS.resolve()
 
 

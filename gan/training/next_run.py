@@ -39,7 +39,10 @@ class NextRun:
 
     config: TrainingConfig
     start: Path | None = None
-    """The earlier run's folder or checkpoint to start from. None means whatever that run started from."""
+    """The earlier run's folder or checkpoint from which the new run starts.
+
+    With None, the new run has the same starting weights as the earlier run had.
+    """
 
     def assignments(self) -> list[str]:
         """Return the arguments of `--set` that turn the preset into `config`."""
@@ -72,7 +75,10 @@ def after_collapse(run: Path, config: TrainingConfig) -> NextRun:
 
 
 def after_lack_of_memory(run: Path, config: TrainingConfig, *, processes: int) -> NextRun | None:
-    """Plan a run with a smaller batch, which the `processes` share evenly. Return None if there is no smaller one."""
+    """Plan a run with a smaller batch size, or return None if it cannot be reduced.
+
+    The new size is a multiple of `processes`, so that each process gets an equal share.
+    """
     batch = min(config.batch // 2, _preset(config).batch) // processes * processes
     if not batch:
         return None
@@ -100,7 +106,10 @@ def _preset(config: TrainingConfig) -> TrainingConfig:
 
 
 def _with_noise_unset(config: TrainingConfig) -> TrainingConfig:
-    """Let a private run compute its noise anew, since that depends on the batch."""
+    """Return `config` with the noise multiplier of differential privacy unset.
+
+    The multiplier depends on the batch size, so the new run must compute it again.
+    """
     return replace(config, privacy=replace(config.privacy, noise_multiplier=0.0))
 
 

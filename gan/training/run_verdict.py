@@ -1,7 +1,8 @@
 """Judge a finished run: how varied its faces are, and whether its losses have settled.
 
-The second is the equilibrium check that ends algorithm 1 of the PPSA-GAN paper, which does not define it. Neither
-shows that the faces are good, only whether something is plainly wrong or unfinished.
+The check of the losses is the equilibrium check at the end of algorithm 1 in the PPSA-GAN paper. The paper
+does not define it. Neither check shows that the faces are good. They show only whether training has plainly
+failed or is unfinished.
 """
 
 from __future__ import annotations
@@ -17,11 +18,11 @@ LOW_VARIETY: Final = 0.4
 Real faces score 1. One face drawn 64 times scored 0.17.
 """
 LOSSES: Final = {"d_loss": "discriminator loss", "g_loss": "generator loss"}
-"""The losses in a run's statistics, and what messages call them. A run may lack the first."""
+"""Maps each loss in a run's statistics to its name in messages. A run may lack `d_loss`."""
 PARTS: Final = 5
 """The number of equal parts into which a run is divided. The losses of the last two are compared."""
 REPORTS_MIN: Final = 2
-"""Each of those two parts needs this many progress reports."""
+"""The minimum number of progress reports in each of the two parts of a run that are compared."""
 SETTLED_SHARE: Final = 0.1
 SETTLED_DIFFERENCE: Final = 0.02
 """The absolute change in a loss's mean that always counts as settled, for losses near zero.

@@ -135,7 +135,10 @@ def keep_ancestor(run: Path, start: StartingWeights | None) -> None:
 
 
 def kept_ancestor(run: Path, config: TrainingConfig) -> str | None:
-    """Return what `keep_ancestor` noted for the run with this configuration."""
+    """Return the generator name that `keep_ancestor` saved, or None.
+
+    A name that was saved for other starting weights than those in `config` is ignored.
+    """
     kept = read_document(run / ANCESTOR_FILE) or {}
     return kept.get(TRAINED_FROM) if kept.get("start_sha256") == config.start_sha256 else None
 
