@@ -1,4 +1,7 @@
-"""Definitions that earlier releases offered and that facechain no longer uses. `facechain.moves` keeps their old paths."""
+"""Keeps definitions from earlier releases that facechain itself no longer uses.
+
+Programs can still import them by their old paths, which are listed in `facechain.moves`.
+"""
 
 from __future__ import annotations
 

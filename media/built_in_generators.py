@@ -26,9 +26,10 @@ class BuiltInGenerator:
     file: Path
     """The path of the current version of the generator's file."""
     is_provable: bool
-    """Whether the chain's data suffices to regenerate the same pixels, on any machine and micro-batch.
+    """Whether the data on the chain is enough to regenerate exactly the same pixels.
 
-    Only then does an audit say "Proven", and only then may `--keep` delete files that were never uploaded.
+    This must be true on any machine and with any micro-batch size. Only for such a generator does an audit
+    say "Proven", and may `--keep` delete files that were never uploaded.
     """
 
 

@@ -168,7 +168,10 @@ def _tar_members(file: IO[bytes]) -> Iterator[tuple[str, IO[bytes]]]:
 
 
 def _has_image_column(name: str, file: IO[bytes]) -> bool:
-    """Search all binary values of a Parquet or Arrow file, and the text of its first row."""
+    """Return whether a Parquet or Arrow file contains images.
+
+    All binary values are searched, but text values only in the first row.
+    """
     budget = NestingBudget()
     budget.add_outer(file.seek(0, io.SEEK_END))
     has_files = describe_columnar(file, name).has_files

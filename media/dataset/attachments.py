@@ -39,7 +39,11 @@ _READ_BYTES: Final = 2**18
 
 
 class AttachmentKind(StrEnum):
-    """The files that a stage can record. The details are named `VALUE_sha256` and `VALUE_bytes`."""
+    """The kinds of attached file that a stage can record.
+
+    A file is recorded in two stage details that are named after its kind, such as `file_list_sha256` and
+    `file_list_bytes`.
+    """
 
     LABELS = "published_labels"
     FILE_LIST = "file_list"
@@ -70,7 +74,10 @@ class RecordedFile:
     def in_stage(
         cls, details: Iterable[tuple[str, str]], kind: AttachmentKind = AttachmentKind.LABELS
     ) -> Self | None:
-        """Read a stage's details. Return None if they name no file of this kind, or are malformed."""
+        """Return the hash and size that a stage's details record for the file of this kind.
+
+        Return None if they are missing or malformed.
+        """
         stated = dict(details)
         digest, size = stated.get(f"{kind}_sha256", ""), stated.get(f"{kind}_bytes", "")
         if re.fullmatch("[0-9a-f]{64}", digest) and re.fullmatch("[0-9]{1,18}", size):

@@ -82,7 +82,10 @@ __all__ = [
 
 CARD_BYTES_MAX: Final = 2**23
 CARD_VERSION: Final = 3
-"""The version of the wording. Audits of fetched folders need the earlier ones too; see the package `cards`."""
+"""The version of the text with which new data cards are written.
+
+The package `cards` also keeps the earlier versions, which are needed to audit folders fetched with them.
+"""
 WORDINGS: Final[Mapping[int, Wording2]] = {1: Wording1(), 2: Wording2(), 3: Wording3()}
 _HEADING: Final = re.compile(
     rf"^---(?:\r?\n)+# (?:.*(?:\r?\n)+(?P<below>.*?), titled by .*{ABOUT_TITLES}|(?P<heading>[^\r\n]*))",

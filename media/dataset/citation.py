@@ -1,6 +1,7 @@
 """Writes the BibTeX entry of a batch, for its page and for `citeAs` in its Croissant file.
 
-The entry is a part of the texts of a fetched folder, so a change to it needs a new writer (see `fetched_texts`).
+An audit compares the Croissant file of a fetched folder byte for byte. Any change to the entry therefore
+needs a new version in `fetched_texts.WRITERS`.
 """
 
 from __future__ import annotations

@@ -45,7 +45,7 @@ class Row:
     files: list[tuple[str, bytes | None]] = field(default_factory=list)
     """Each binary value, with its path or else its column. The bytes are None for an image that has only a path."""
     file_columns: list[str] = field(default_factory=list)
-    """The column, or the field of a structure, that each of the `files` is in."""
+    """For each of the `files`, the name of the column or struct field that contains it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -69,7 +69,10 @@ class Published:
     """
 
     def citation(self, title: str, credit: str | None, *, prints_url: bool = False) -> dict[str, object]:
-        """Return the properties that say how to cite the batch. `credit` is what its model's licence asks for."""
+        """Return the Croissant properties that say how to cite the batch.
+
+        `credit` is the attribution that the model's licence requires.
+        """
         known = self.properties()
         year, url = int(str(known["datePublished"])[:4]), self.cited_link or str(known["url"])
         entry = bibtex(
@@ -107,7 +110,7 @@ class Description:
     suffixes: tuple[str, ...]
     link: str | None = None
     other_meaning: str = ""
-    """The meaning of a column that `meanings` lacks."""
+    """The default description for a column that is not in `meanings`."""
 
 
 def croissant_text(about: Description, table: TableSummary) -> str:
@@ -125,10 +128,12 @@ def croissant_for_page(
     has_zip: bool,
     has_own_layout: bool = False,
 ) -> dict[str, object]:
-    """Return the description that a batch's page embeds. It leads to the downloads, which are below `files_url`.
+    """Return the Croissant description that is embedded in a batch's web page.
 
-    They have no checksums, because a checkpoint or a withdrawal changes them. Croissant calls that a live data set.
-    With `has_own_layout`, the zip is the author's folder, whose records are not described.
+    The description links to the batch's downloads under `files_url`. It gives no checksums for them, because
+    a checkpoint or a withdrawal changes their content. Croissant calls this a live data set.
+
+    With `has_own_layout`, the zip contains the author's own folder, and the description has no record set.
     """
     content = _content(about, table) | published.properties() | {"isLiveDataset": True}
     content["name"] = title or about.title

@@ -60,7 +60,10 @@ class FetchedTexts:
     by_other_writers: Sequence[Mapping[str, bytes]] = ()
     """The files, without the table, as the other versions word them. Their lines are not a user's."""
     under_other_pythons: Sequence[Mapping[str, bytes]] = ()
-    """The files, except the table, as the same writer would produce them with older Unicode versions."""
+    """Variants of the files, as the same writer produces them in Pythons with older Unicode versions.
+
+    The table is not included.
+    """
 
 
 def registration_of(batch: RegisteredBatch, link: str | None = None) -> FolderRegistration:

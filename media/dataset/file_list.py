@@ -29,7 +29,7 @@ FORMAT: Final = "facechain-file-list-1"
 FORMAT_WITH_SHARDS: Final = "facechain-file-list-2"
 """The format of a list with shards. Other lists keep the older format, which earlier releases read."""
 FILES_MAX: Final = 2**21
-"""Most files in one list: the images of a full batch, and an attachment for each."""
+"""The maximum number of files in a list. It allows a full batch of images with one attachment each."""
 LIST_BYTES_MAX: Final = 2**29
 EXAMPLES_MAX: Final = 5
 
@@ -53,7 +53,7 @@ class ListedFile(NamedTuple):
     is_image: bool
     """True for a registered image, and False for an attachment or a shard."""
     is_shard: bool = False
-    """True for a file that holds images, and that only the author hosts."""
+    """True for a shard: an archive or table of images, which the author hosts and nodes do not."""
     is_packed: bool = False
     """True for an image inside a shard. Its path begins with the shard's."""
 
@@ -90,7 +90,7 @@ class ListedFile(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FolderSummary:
-    """What a file list makes public."""
+    """The counts and sizes of the files in a file list, which show what publishing it makes public."""
 
     files: int
     """The total number of images, attachments and shards. A shard counts as one file."""
@@ -98,7 +98,7 @@ class FolderSummary:
     attachments: int
     attachment_bytes: int
     examples: tuple[str, ...]
-    """The paths of a few attachments, those nearest to the top first."""
+    """The paths of a few attachments, starting with the least deeply nested."""
     shards: int = 0
     shard_bytes: int = 0
 
@@ -194,7 +194,7 @@ def in_record_order(images: Iterable[tuple[bytes, Place]], file_hashes: Iterable
 
 
 def encode_list(files: Iterable[ListedFile]) -> bytes:
-    """Return the list of these files, which must be sorted by path."""
+    """Encode `files` as a file list. They must be sorted by path."""
     data = io.BytesIO()
     data.write(_HEADING)
     for file in files:

@@ -49,7 +49,10 @@ def is_opaque(name: str, head: bytes) -> bool:
 
 
 def folder_of_shard(path: Path) -> Path | None:
-    """Return the folder above a file whose file list has it as a shard, if there is one. The list is not verified."""
+    """Return the parent folder, at any level, whose file list names `path` as a shard, or None.
+
+    Only the nearest file list is read, and it is not verified.
+    """
     if not path.is_file():
         return None
     for folder in dict.fromkeys((*path.parents, *path.absolute().parents)):

@@ -1,12 +1,13 @@
-"""Names the marker with which an operator accepts that a batch's attached files are lost."""
+"""Defines the marker by which an operator records that a batch's attachments are permanently lost."""
 
 from facechain.consensus.base.hashing import sha256
 
 
 def given_up_marker(batch: bytes) -> bytes:
-    """Return the hash that an operator hides to stop reports about a batch's missing labels.
+    """Return the marker hash for a batch whose labels are lost.
 
-    The hash of the labels is not used for this. The batch's author chooses that value, and could set it to
-    the hash of somebody else's image or batch.
+    An operator adds this hash to the node's hidden list, which stops the reports about the missing labels.
+    The hash of the labels cannot serve as the marker. The batch's author chooses that value, and could set it
+    to the hash of somebody else's image or batch.
     """
     return sha256(b"facechain-given-up-1" + batch)

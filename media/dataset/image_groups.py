@@ -18,27 +18,35 @@ from typing import Final
 
 GROUPS_SHOWN_MAX: Final = 8
 GROUPS_ASKED_ABOUT_MAX: Final = 30
-"""Most groups in a warning. It shows more than a receipt, because the smallest groups are the likeliest mistakes."""
+"""The maximum number of groups that a warning lists.
+
+A warning lists more groups than a receipt does, because the smallest groups are the likeliest mistakes.
+"""
 FOLDERS_NAMED_MAX: Final = 3
 """The most folders of one group that are listed individually. More are shown as a single pattern."""
 _SIBLINGS_FEW: Final = 12
-"""The most sibling folders among which every name is searched for keywords.
+"""The maximum number of sibling folders for which every folder name is searched for keywords.
 
-Among more folders, a keyword inside a longer name is probably part of a person's name.
+With more siblings, the folders are probably named after people, so a keyword inside a longer name is likely
+to be part of a person's name.
 """
 _LABEL_WORDS_MAX: Final = 3
-"""A file name with more words may be a caption or a prompt, whose words say nothing about the kind of image."""
+"""The maximum number of words in a file name that looks like prose and is still searched for keywords.
+
+A name looks like prose if it contains a space or one of `_CAPTION_WORDS`. A longer one may be a caption or a
+prompt, whose words say nothing about the kind of image.
+"""
 _FIGURE_WORDS_MAX: Final = 4
-"""Most words in the name of a figure, such as `results_real_vs_fake.png`. A caption has blanks or `_CAPTION_WORDS`."""
+"""Replaces `_LABEL_WORDS_MAX` for a name that is not prose, such as `results_real_vs_fake.png`."""
 _CAPTION_WORDS: Final = frozenset({"a", "an", "the", "of", "in", "with", "photo", "photograph", "portrait"})
 _NUMBERED_SHARE: Final = 0.75
 """The share of names in a folder that must contain digits for the other names to count as outliers."""
 _NAMES_SAMPLED: Final = 2_000
-"""About how many file names are searched for random ids."""
+"""The approximate number of file names that are sampled to detect random ids."""
 _RANDOM_IDS_MIN: Final = 8
-"""The fewest unlike ids of one length from which the ids of that length count as random."""
+"""Ids of the same length count as random only if at least this many of them differ in their letters."""
 _UNLIKE_SHARE: Final = 0.9
-"""The share of the ids of one length that must differ in their letters for the ids to count as random."""
+"""Ids of the same length count as random only if at least this share of them differ in their letters."""
 
 _GENERATED_WORDS: Final = "fake synthetic synth syn generated gen generation synthesized synthesised"
 _OTHER_WORDS: Final = (
@@ -122,11 +130,14 @@ def describe_groups(counted: Sequence[tuple[str, int]], shown_max: int = GROUPS_
 
 
 def _random_id_remover(paths: Sequence[str]) -> Callable[[str], str]:
-    """Return a function that replaces the random ids in a file name by a digit, if these files have such ids.
+    """Return a function that replaces each random id in a file name with "0".
 
-    Among thousands of names such as `7QK2GT5XWD.jpg`, some have no digit or contain a keyword by chance. Ids count
-    as random if they mix letters and digits, and nearly all differ in their letters. A part of a name is replaced
-    only if it has the length of such ids, and no character that they lack.
+    Among thousands of names such as `7QK2GT5XWD.jpg`, some have no digit or contain a keyword by chance, and
+    would form groups of their own.
+
+    The ids in `paths` count as random if they mix letters and digits, and nearly all differ in their letters.
+    The function replaces a part of a name only if it is as long as these ids and uses only their characters.
+    If `paths` has no random ids, the function changes nothing.
     """
     by_length: dict[int, set[str]] = defaultdict(set)
     for path in paths[:: len(paths) // _NAMES_SAMPLED + 1]:

@@ -82,7 +82,10 @@ class BatchLocation:
     """The folder's path with a final slash, or "" if it is the source itself."""
     is_produced: bool
     is_listed: bool = False
-    """Whether the folder has a file list and its author's layout. Only `facechain.*` are then facechain's."""
+    """Whether the folder has a file list, and so keeps its author's layout.
+
+    In such a folder, facechain's own files are only those named `facechain.*`.
+    """
     is_certain: bool = field(default=True, compare=False)
     """False if its only sign is a `batch.json` that is no JSON, which may as well be another program's."""
 

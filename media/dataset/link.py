@@ -17,7 +17,10 @@ from urllib.parse import parse_qs, unquote, urlsplit
 NODE_CHARACTERS_MAX: Final = 300
 """Limit of a node's address in the files of a data set, so that it cannot carry other data."""
 MIRRORS_MAX: Final = 3
-"""Most mirrors in a link, which keeps it short and limits the hosts that it can make a reader ask."""
+"""The maximum number of mirrors in a link.
+
+The limit keeps links short, and stops a link from making a reader contact many hosts.
+"""
 
 _MIRRORS: Final = "mirrors="
 _ID: Final = "[0-9a-fA-F]{64}"
@@ -31,7 +34,7 @@ _AROUND: Final = " \t\r\n\ufeff\u200b<>()'\".,;"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchLink:
-    """Where a batch is. `str()` gives the address without the mirrors."""
+    """The link to a batch. `str()` returns it without the mirrors."""
 
     node: str
     """The URL of a node's API."""
@@ -59,7 +62,7 @@ def is_public_address(url: str) -> bool:
 
 
 def usable_mirrors(addresses: Iterable[object]) -> tuple[str, ...]:
-    """Return the first different addresses that suit a link, up to `MIRRORS_MAX`, and ignore all other values."""
+    """Return the first `MIRRORS_MAX` distinct addresses that are valid in a link, ignoring other values."""
     usable = (item.rstrip("/") for item in addresses if isinstance(item, str) and is_public_address(item))
     return tuple(dict.fromkeys(usable))[:MIRRORS_MAX]
 
@@ -95,7 +98,10 @@ def parse_link(text: str) -> BatchLink:
 
 
 def _mirrors_in(fragment: str) -> tuple[str, ...]:
-    """Read the text after a link's `#`, which a mail program may have percent-encoded. Any other anchor names none."""
+    """Return the mirrors listed in a link's fragment, the text after `#`, or () if it lists none.
+
+    The fragment may be percent-encoded, because some mail programs do that.
+    """
     if not fragment.startswith(f"{_MIRRORS}http"):
         fragment = unquote(fragment)
     if not fragment.startswith(_MIRRORS):

@@ -78,9 +78,10 @@ def _guarantee(start: str, facts: Mapping[str, str]) -> tuple[list[str], int]:
 
 
 def report_summary(report: ModelRecord) -> tuple[list[str], int]:
-    """Return phrases on a report's guarantee and on the attacks that succeed, and how many details they leave out.
+    """Summarise a privacy report as a list of phrases, and count the details that they leave out.
 
-    Such a membership inference attack tries to tell whether an image or person was in the training data.
+    The phrases state the privacy guarantee, and which membership inference attacks succeed. Such an attack
+    tries to tell whether an image or person was in the training data.
     """
     facts = dict(report.details)
     parts, shown = _guarantee(report.name, facts)

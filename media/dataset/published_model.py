@@ -1,4 +1,4 @@
-"""Says which generator file a batch has attached, so that strangers can generate its images again.
+"""Describes the generator file that an author attaches to a batch, so that anyone can regenerate its images.
 
 The file is an attachment like any other, and no node runs it.
 

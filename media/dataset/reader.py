@@ -91,7 +91,10 @@ class Entry:
 
     @property
     def stem(self) -> str | None:
-        """The file's name without its suffix, or None unless the file is where a batch keeps its images."""
+        """The file's name without its suffix, if the file is in a batch's `images/` folder or image archive.
+
+        It is None for any other file, for a hidden file and for a row of a table.
+        """
         return None if self.is_row or self.is_hidden else stem_of(self.name)
 
     @property
@@ -131,9 +134,9 @@ class Contents:
         self._closed = [name.removeprefix(self._prefix) for name in closed if name.startswith(self._prefix)]
         self.location = location
         self.is_one_shard = isinstance(data_set.source, _OneShard)
-        """Whether the user named one shard of a published folder, so that its other files are not looked at."""
+        """Whether the user named a single shard of a published folder. The other files are then ignored."""
         self.is_listed = location is not None and location.is_listed
-        """Whether a file list says what each file is, so that `scan` does nothing."""
+        """Whether a file list already classifies each file. If so, `scan` does nothing."""
         self._listed = tuple(batch.prefix for batch in data_set.batches if batch.is_listed)
         self.is_whole_folder = not self._prefix and data_set.path.is_dir()
         """Whether these contents are at the top of a folder that the user named."""
@@ -175,7 +178,7 @@ class Contents:
         )
 
     def closed_folders(self) -> list[str]:
-        """Return the hidden folders that cannot be read, apart from a system's own, such as `lost+found`."""
+        """Return the hidden folders that cannot be read, except system folders such as `lost+found`."""
         return [name for name in self._closed if not is_litter(name)]
 
     def is_in_shard(self, name: str) -> bool:
@@ -422,7 +425,10 @@ class Contents:
         return not (self.tables or self.has_shards() or self._has_sidecars())
 
     def without_link(self, entry: Entry) -> Entry:
-        """Make an entry unreadable if its file is a symbolic link, which `submit` refuses too. Return others as is."""
+        """Return `entry`, changed so that reading it fails if its file is a symbolic link.
+
+        `submit` refuses symbolic links too.
+        """
         file = outer_file(entry.name)
         if not (self.is_whole_folder and (self.path / file).is_symlink()):
             return entry

@@ -35,7 +35,7 @@ OpenFile: TypeAlias = Callable[[], AbstractContextManager[IO[bytes]]]
 
 
 class ShardForm(Enum):
-    """How a file can hold images."""
+    """The kinds of file that can be a shard."""
 
     ARCHIVE = auto()
     COLUMNAR = auto()

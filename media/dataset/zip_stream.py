@@ -49,7 +49,7 @@ class DeflatedFile:
         return bytes(self._packed) + self._compressor.flush()
 
     def unpacked(self) -> Iterator[bytes]:
-        """Yield the file as it was written, in pieces that are not empty. Call this instead of `finish`."""
+        """Yield the uncompressed content in non-empty pieces. Call this instead of `finish`."""
         self._packed += self._compressor.flush()
         decompressor = zlib.decompressobj(wbits=-zlib.MAX_WBITS)
         for start in range(0, len(self._packed), _PACKED_PIECE_BYTES):
@@ -58,7 +58,10 @@ class DeflatedFile:
 
 
 class ZipStream:
-    """Builds a zip archive, whose bytes its methods return in order. Each file must be under 4 GiB."""
+    """Builds a zip archive piece by piece. Each file must be under 4 GiB.
+
+    Each method returns the next bytes of the archive, which the caller must write in that order.
+    """
 
     def __init__(self, time_ms: int) -> None:
         """All files get the time `time_ms`, in UTC."""
@@ -73,7 +76,10 @@ class ZipStream:
         return self._header(name, _STORED, len(data), zlib.crc32(data), len(data)) + data
 
     def add_pieces(self, name: str, read: Callable[[], Iterable[bytes]]) -> Iterator[bytes]:
-        """Yield the entry of a large file. It is read twice, because its checksum comes first."""
+        """Yield the zip entry of a large file, in pieces.
+
+        `read` is called twice, because the file's checksum must be written before its data.
+        """
         crc = size_bytes = 0
         for piece in read():
             crc, size_bytes = zlib.crc32(piece, crc), size_bytes + len(piece)

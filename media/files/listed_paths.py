@@ -42,7 +42,7 @@ _DOT_OR_BLANK: Final = re.compile(r"/(?:\.|[ .]*/)")
 
 
 def why_unsafe(path: str) -> str | None:
-    """Return why a file list must not have this path, or None if it may."""
+    """Return why `path` is not allowed in a file list, or None if it is allowed."""
     try:
         stored = path.encode()
     except UnicodeEncodeError:

@@ -129,7 +129,8 @@ def open_everything(
 def archive_opener(root: Path, *, error: type[FileRejected]) -> Iterator[OpenArchive]:
     """Yield a function that opens a zip or tar archive below `root`, given its path and its file.
 
-    Hidden files are listed, and inner archives stay files. The archives are open until the context ends.
+    An opened archive lists its hidden files too, and archives inside it are not expanded. All opened archives
+    are closed when the `with` block ends.
     """
     with ExitStack() as stack:
         yield _ArchiveOpener(root=root, stack=stack, everything=True, error=error).open_alone

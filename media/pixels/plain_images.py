@@ -1,4 +1,4 @@
-"""Decodes and hashes groups of image files. Small PNG and JPEG files without metadata take a faster way."""
+"""Decodes and hashes groups of image files, with a fast path for small PNGs and JPEGs without metadata."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from .png_batch_decoder import decode_png_batch
 from .png_batch_hashing import hash_png_batch
 
 JPEGS_AT_ONCE = 16
-"""The number of images whose perceptual hashes are computed together. They still fit the CPU cache."""
+"""The number of images whose perceptual hashes are computed together. This many fit in the CPU cache."""
 
 
 def hash_plain_images(files: Sequence[bytes]) -> Iterator[tuple[int, Pixels, bytes]]:

@@ -20,12 +20,19 @@ if TYPE_CHECKING:
     from PIL.Image import Image
 
 FILE_BYTES_MAX: Final = 2**16
-"""Pillow feeds its decoder a larger file in pieces, which could change how damage is concealed."""
+"""The size limit for files that this module decodes.
+
+Pillow passes a larger file to its decoder in pieces. If the file is damaged, that could give different pixels
+than decoding it in one piece.
+"""
 PIXELS_MAX: Final = 256 * 256
 HEADER_BYTES_MAX: Final = 2_048
 
 _CODING_SEGMENTS: Final = frozenset({b"\xc0", b"\xc4", b"\xdb", b"\xdd", START_OF_SCAN})
-"""A baseline frame, Huffman tables, quantisation tables, a restart interval and a scan (ITU-T T.81, table B.1)."""
+"""The markers of the JPEG segments that encode the image itself (ITU-T T.81, table B.1).
+
+They stand for a baseline frame, Huffman tables, quantisation tables, a restart interval and a scan.
+"""
 _JFIF_BYTES: Final = 14
 """The size of a JFIF segment without a thumbnail."""
 _MARKER: Final = re.compile(rb"\xff[^\x00\xd0-\xd7]")

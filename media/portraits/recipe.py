@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from facechain.consensus.audit.extract_provenance import Provenance
 
 PORTRAITS_SHA256: Final = bytes.fromhex(PORTRAITS_GENERATOR)
-"""The hash of the built-in generator `portraits`. To recognise a model, ask `built_in_generators`."""
+"""The hash of the built-in generator `portraits`. To identify a model, use `built_in_generators`."""
 
 
 class CannotRegenerate(ExplainedError):

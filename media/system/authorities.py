@@ -8,9 +8,11 @@ import ssl
 
 
 def client_context() -> ssl.SSLContext:
-    """Return a context that trusts the system's authorities, or those in SSL_CERT_FILE and SSL_CERT_DIR.
+    """Return a TLS context that trusts the system's certificate authorities.
 
-    On Linux, OpenSSL's files are the system's store. macOS and Windows have their own, which truststore asks.
+    If SSL_CERT_FILE or SSL_CERT_DIR is set, it trusts the authorities found there instead. On Linux, OpenSSL
+    reads the system's certificates itself. macOS and Windows have their own certificate stores, which are
+    accessed through the package `truststore`.
     """
     is_chosen = os.environ.get("SSL_CERT_FILE") or os.environ.get("SSL_CERT_DIR")
     if is_chosen or platform.system() not in {"Darwin", "Windows"}:

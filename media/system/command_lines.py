@@ -14,7 +14,10 @@ from typing import Final
 from .platforms import IS_POSIX
 
 _SPECIAL_IN_POWERSHELL: Final = "[$`\u201c-\u201e]"
-"""What PowerShell interprets between double quotes. It takes typographic quotes for plain ones."""
+"""The characters that PowerShell interprets inside double quotes.
+
+They include typographic quotes, which PowerShell treats like plain ones.
+"""
 _SINGLE_QUOTES: Final = "['\u2018-\u201b]"
 
 

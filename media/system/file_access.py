@@ -24,7 +24,7 @@ NO_LINK_OR_WAIT: Final[int] = getattr(os, "O_NOFOLLOW", 0) | getattr(os, "O_NONB
 _BINARY: Final[int] = getattr(os, "O_BINARY", 0)
 _UNNAMED: Final[int] = getattr(os, "O_TMPFILE", 0)
 _REFUSED: Final = {errno.EACCES, errno.EPERM, errno.EINVAL, errno.ENOSYS, errno.ENOTSUP}
-"""The errors with which a file system says that it lacks a call, or does not allow it to this user."""
+"""The error numbers which mean that a file system does not support a call, or denies it to this user."""
 _NO_HARD_LINKS: Final = _REFUSED | {errno.EMLINK, errno.EXDEV, errno.EIO}
 """The errors of link(2) on file systems without hard links. `rclone mount` answers with EIO."""
 _HONOURS_SYNCFS: Final = {
@@ -77,7 +77,8 @@ def sync_path(path: Path, *, flush_drive: bool = True) -> None:
 def sync_name(path: Path) -> None:
     """Make the name of a file durable, after it was created or renamed.
 
-    Many FUSE file systems ignore the sync of a folder. Syncing the file again makes the disk below commit the name.
+    Normally it is enough to sync the file's folder, but many FUSE file systems ignore that. There the file
+    itself is synced again, which makes the underlying file system write the name too.
     """
     sync_folder(path.parent)
     if IS_LINUX and not _honours_syncfs(path.parent):
@@ -101,7 +102,10 @@ def sync_file_system(folder: Path | str) -> bool:
 
 
 def _honours_syncfs(folder: Path | str) -> bool:
-    """Call statfs(2), which Python lacks, and look up the type with which its answer begins."""
+    """Return whether syncfs(2) waits for the disk on the file system of `folder`.
+
+    The file system's type is the first field in the result of statfs(2). Python has no wrapper for that call.
+    """
     import ctypes
 
     answer = ctypes.create_string_buffer(_STATFS_BYTES_MAX)
@@ -154,7 +158,7 @@ def allow_rename(descriptor: int) -> None:
 def set_modified(path: str, descriptor: int, seconds: int) -> None:
     """Set the modification time of the file `path`, which is open as `descriptor`, in Unix seconds.
 
-    Nothing is done where the file system refuses that, as a share of another owner does.
+    Nothing is done if the file system refuses, as can happen on a network share that another user owns.
     """
     with unless_refused():
         os.utime(descriptor if IS_POSIX else path, (seconds, seconds))
@@ -162,7 +166,7 @@ def set_modified(path: str, descriptor: int, seconds: int) -> None:
 
 @contextmanager
 def unless_refused() -> Iterator[None]:
-    """Ignore that a file system does not let this user set a file's time or mode."""
+    """Suppress the error that a file system raises if this user may not set a file's time or mode."""
     try:
         yield
     except OSError as error:

@@ -145,7 +145,10 @@ def _owner_in(folder: Path | str) -> _Owner | None:
 
 
 def _switch_to(owner: _Owner) -> None:
-    """Set this thread's file system user. It keeps root's right to read, as the path may lead through root's home."""
+    """Set this thread's file system user to `owner`.
+
+    The thread keeps root's permission to read any file, because a path may lead through root's home folder.
+    """
     import ctypes
 
     libc = _libc()

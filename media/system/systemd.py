@@ -31,7 +31,10 @@ class Priority(IntEnum):
 
 
 def notify_ready() -> None:
-    """Let the `systemctl start` of a unit with `Type=notify` return."""
+    """Tell systemd that the service is ready.
+
+    For a unit with `Type=notify`, `systemctl start` waits for this notification.
+    """
     address = os.environ.get("NOTIFY_SOCKET", "")
     if IS_POSIX and address.startswith(("/", "@")):
         import socket

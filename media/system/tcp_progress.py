@@ -1,7 +1,7 @@
-"""Asks the kernel how many bytes a TCP connection has carried.
+"""Asks the kernel how many bytes a TCP connection has sent and received.
 
-A program sees only whole messages, and buffers hide megabytes of what it sends. The kernel's counters show
-whether a slow transfer still moves.
+These counters show whether a slow transfer is still making progress. The program cannot tell that by itself:
+it receives only whole messages, and megabytes of what it sends can wait in buffers.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ _MACOS: Final = struct.Struct("=32xI28xQ16xQ")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TcpProgress:
-    """What a connection has carried since it was opened."""
+    """The byte counters of a TCP connection since it was opened."""
 
     sent_bytes: int
     received_bytes: int
     unsent_bytes: int
-    """Written by the program, and still waiting in the kernel."""
+    """The number of bytes that the program has written, but the kernel has not yet sent."""
 
 
 def tcp_progress(connection: socket.socket) -> TcpProgress | None:

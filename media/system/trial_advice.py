@@ -1,6 +1,6 @@
-"""Holds what errors and commands need to point a newcomer to the test network or the single server.
+"""Provides the advice that points a new user to a test network or a single server.
 
-Such a user has no genesis file, key or node yet.
+Errors and commands show it to users who have no genesis file, key or node yet.
 """
 
 from typing import Final

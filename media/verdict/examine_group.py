@@ -20,7 +20,10 @@ _HASH_FIELDS: Final = tuple(item.name for item in fields(AuditedImage) if item.n
 
 
 def examine_plain(files: Sequence[tuple[str, bytes]]) -> Iterator[tuple[int, AuditedImage]]:
-    """Yield the position and the image of each small file without metadata. A file is its name and its bytes."""
+    """Yield the position in `files` and the `AuditedImage` of each small file without metadata.
+
+    Each item of `files` is a pair of a file's name and its bytes.
+    """
     for position, pixels, look in hash_plain_images([data for _, data in files]):
         (name, data), is_png = files[position], pixels.media_type == PNG.media_type
         # The decoder of plain PNG files has accounted for every byte.

@@ -1,7 +1,8 @@
-"""Moves the calls of a long job into worker processes, where threads would contend for the GIL.
+"""Runs the function calls of a long job in worker processes, because threads would contend for the GIL.
 
-The first calls run in the caller's process, so that a short job starts no process. If a worker cannot start or dies, its
-call and all later ones run there too. Results and errors are therefore those of plain calls.
+The first calls run in the caller's process, so that a short job starts no worker. If a worker cannot start or
+dies, its call and all later calls also run in the caller's process. The caller therefore gets the same
+results and errors as from direct calls.
 """
 
 from __future__ import annotations
@@ -27,11 +28,17 @@ OWN_SECONDS: Final = 1.5
 Starting a worker takes about a third of this time.
 """
 SINGLE_THREADED: Final = {"OPENBLAS_NUM_THREADS": "1"}
-"""The environment of a worker that has one core. NumPy's idle threads would spin on the others."""
+"""The environment variables that limit NumPy in a worker to one thread.
+
+A worker should use one core, and NumPy's idle threads would busy-wait on the other cores.
+"""
 
 
 class WorkerCalls:
-    """Calls functions that only compute. Each calling thread uses one core. Close it after use."""
+    """Runs CPU-bound functions without side effects, in worker processes once a job proves long.
+
+    Each calling thread uses one core. Call `close` after use.
+    """
 
     def __init__(self) -> None:
         self._pool = WorkerPool(worker_program(__name__), variables=SINGLE_THREADED)

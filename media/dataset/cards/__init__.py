@@ -1,6 +1,9 @@
-"""The wordings of a data set's card and Croissant file, with one module for each version.
+"""Holds the wordings (text templates) of a data set's card and Croissant file, one module for each version.
 
-An audit compares a fetched folder byte for byte with what its writer gives, so a released wording is a stored format.
-To change a sentence, add a subclass in a new module, and list it in `card.WORDINGS` and `fetched_texts.WRITERS`.
-`tests/vectors/cards.json` pins the output of the released ones.
+An audit writes these texts again, and compares them byte for byte with the files of a fetched folder. A
+released wording is therefore a file format, and must not change. `tests/vectors/cards.json` pins the output
+of the released wordings.
+
+To change a sentence, add a subclass in a new module, and list it in `card.WORDINGS` and
+`fetched_texts.WRITERS`.
 """

@@ -154,7 +154,10 @@ class Wording2:
     """
 
     def facts(self, card: CardContents) -> ModelFacts | None:
-        """Return what the card says about the generator, if it is a built-in one that made the images."""
+        """Return the facts that the card states about a built-in generator.
+
+        Return None unless a built-in generator made the images.
+        """
         if card.model is None or card.is_declared:
             return None
         if card.model.artifact == PORTRAITS_SHA256:
@@ -179,7 +182,7 @@ class Wording2:
         }
 
     def notes(self, missing_labels: Sequence[str]) -> tuple[str, ...]:
-        """Return the paragraphs on the registered columns that a table lacks."""
+        """Return a paragraph that names the labels missing from the table, or () if none is missing."""
         if not missing_labels:
             return ()
         return (f"These labels are missing, because only the author has them: {', '.join(missing_labels)}.",)
@@ -238,7 +241,7 @@ class Wording2:
     def registration_section(
         self, registration: FolderRegistration, *, is_published: bool, is_generated: bool, is_provable: bool
     ) -> str:
-        """Return the card's last section, between its markers."""
+        """Return the card's last section, "Registration", enclosed in the markers `BEGIN` and `END`."""
         batch, network, link = registration.batch.hex(), registration.network_id.hex(), registration.link
         options = f"--api {self._node(link)} --trust-network {network}"
         regenerate = self.REGENERATE if is_provable else ""

@@ -1,6 +1,6 @@
-"""The wording of `facechain-fetched-folder-3`, which release 0.9.0 writes. Its output must never change.
+"""The wording of `facechain-fetched-folder-3`, which release 0.9.0 writes.
 
-It is the same under every Python.
+Its output must never change, and does not depend on the Python version.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ _STUDIO_BIASES: Final = (
 _STUDIO_LINEAGE: Final = (*_TRAINING, _STUDIO_FIT, _RESTRICTED.format("ImageNet, VGG Face and CASIA-WebFace"))
 
 PORTRAITS: Final = replace(v2.PORTRAITS, lineage=_STUDIO_LINEAGE)
-"""The facts about `portraits` with all its varieties."""
+"""The facts that a card states about `portraits`. They cover all its varieties, including `studio`."""
 FROM_PORTRAITS: Final = ModelFacts(
     lineage=(
         "The author trained this model from the built-in generator portraits, which the next points describe.",
@@ -66,7 +66,10 @@ FROM_PORTRAITS: Final = ModelFacts(
 
 
 class Wording3(v2.Wording2):
-    """Version 3 says what a proof covers, and names the terms of what is behind `portraits`."""
+    """The wording of version 3.
+
+    It adds what a proof covers, and the terms of the data and models from which `portraits` was made.
+    """
 
     DEPENDS_ON_PYTHON = False
     INHERITS_CREDIT = True
@@ -112,7 +115,11 @@ class Wording3(v2.Wording2):
         return replace(PORTRAITS, biases=(sex, _SKIN_IN_STUDIO, *_STUDIO_BIASES, *others))
 
     def _node(self, link: str | None, /) -> str:
-        """Use double quotes, the only ones of cmd.exe, unless a shell would expand something between them."""
+        """Return the node's URL for a command line, in double quotes if it needs quoting.
+
+        cmd.exe accepts only double quotes. Single quotes are kept if the URL has a character that a shell
+        might expand inside double quotes.
+        """
         return re.sub(r"\A'([\w.:/~%+\[\]-]+)'\Z", r'"\1"', super()._node(link), flags=re.ASCII)
 
     def _offline_check(self, command: str, /) -> Iterable[str]:
