@@ -39,7 +39,8 @@ class AuditListener:
     def needs_every_image(self) -> bool:
         """Whether the method `image` must be called for every image.
 
-        If False, the audit may report only the first of a part's images that pass with the same result.
+        If False, the audit may skip calls. When several images of a part pass with the same result, it may
+        report only the first of them.
         """
         return self._on_image is not None or type(self).image is not AuditListener.image
 

@@ -169,9 +169,10 @@ class Auditor(AuditOptions):
     def _compare_with_link(
         self, path: Path, found: Sequence[_Found], proofs: list[RegisteredBatch]
     ) -> list[RegisteredBatch]:
-        """Report each batch folder that is not the batch that the user's link names.
+        """Compare each batch folder with the batch in the user's link, and report any mismatch.
 
-        Return the proofs against which images outside batch folders may be checked.
+        Return the proofs that may be used for images outside batch folders. If the link's batch is required,
+        only the proofs of that batch are returned.
         """
         if (expected := self.expected) is None:
             return proofs
@@ -344,9 +345,10 @@ def offline_auditor(
     policy: RegenerationPolicy | None = None,
     expected: ExpectedBatch | None = None,
 ) -> Auditor:
-    """Return the auditor of `verify`, which asks no node. The arguments are those of `verify_data_set`.
+    """Return the auditor for the command `verify`, which works without a node.
 
-    A `policy` takes the place of `regenerate`, and can run other generators than `portraits`.
+    The arguments are those of `verify_data_set`. If `policy` is given, `regenerate` is ignored. A policy can
+    also allow generators other than `portraits`.
     """
     trust = NodeAndNetwork.offline(network, data_dir)
     return Auditor(
@@ -374,12 +376,15 @@ def verify_data_set(
     on_image: Callable[[Audited], object] | None = None,
     on_progress: Callable[[str, int, int], object] | None = None,
 ) -> DataSetAudit:
-    """Audit a data set without a node. The arguments are those of `verify_proof` and `NodeClient.audit_data_set`.
+    """Audit a data set without a node.
 
-    `proofs` has the proof files of its batches. Without any, those inside the data set are used. Unless a `network` is
-    named, the one that `data_dir` remembers for a fetched batch is trusted for that batch's proof.
+    The arguments are those of `verify_proof` and `NodeClient.audit_data_set`. `proofs` lists the proof files
+    of the data set's batches. If it is empty, the proof files inside the data set are used.
 
-    With `batch`, a link from `read_link`, the data set must be that batch, and no other one or other version.
+    `data_dir` remembers the network of each fetched batch. That network is trusted for the batch's proof,
+    unless `network` is given.
+
+    `batch` is a link from `read_link`. If it is given, the data set must be exactly that batch and version.
 
     Raises:
         UsageError: a file is malformed, or a proof is lacking.

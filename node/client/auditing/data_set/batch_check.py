@@ -116,7 +116,10 @@ class _BatchCheck:
         self._tally = RegenerationTally()
         self._not_bare: list[str] = []
         self._passed: set[tuple[bytes, bool]] = set()
-        """The kinds of unchanged file that have passed, as pairs of the part's id and `is_bare_png`."""
+        """The kinds of unchanged file for which a check has already passed.
+
+        A kind is a pair of the part's id and the file's `is_bare_png` flag.
+        """
         self._problems: defaultdict[ImageProblem, list[str]] = defaultdict(list)
 
     async def run(self) -> BatchAudit:
@@ -384,7 +387,7 @@ async def _map_in_turn(
 
 
 def _is_unchanged(match: Match) -> bool:
-    """Return whether a file has its registered bytes, pixels, place and labels."""
+    """Return whether a file's bytes, pixels, path and labels are all as registered."""
     image, record = match.image, match.member.record
     has_hashes = (image.file_hash, image.pixel_hash) == (record.file_hash, record.pixel_hash)
     return has_hashes and match.is_in_place and not match.changed

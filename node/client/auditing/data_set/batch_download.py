@@ -80,8 +80,9 @@ async def read_registered_batch(
 ) -> RegisteredBatch:
     """Download and verify a batch, given a part's id, the group's id, or the ids of all parts in order.
 
-    A part's id selects only that part, unless `whole` is set. The exception is a version (see
-    `RegisteredBatch.is_version`): it is identified by the id of its first part, so that id selects all parts.
+    A part's id selects only that part, unless `whole` is set. The exception is a batch for which
+    `RegisteredBatch.is_version` is true. Such a batch is identified by the id of its first part, so that id
+    selects all its parts.
 
     The caller must check the batch's `result`, which says whether its chain is the trusted one and whether it
     was withdrawn.

@@ -137,7 +137,10 @@ def named_by(evidence: BatchEvidence) -> tuple[bytes, bytes] | None:
 
 
 def claimed_ids(folder: Contents) -> tuple[bytes, bytes] | None:
-    """Return the ids of the batch and the network that a folder's registration file names, or else its own proof."""
+    """Return the batch id and the network id that a folder claims, or None.
+
+    The ids come from the folder's registration file, or else from its own proof file.
+    """
     if (named := named_in(folder)) is not None:
         return named.batch, named.network_id
     evidence = own_proof_in(folder)

@@ -33,10 +33,11 @@ if TYPE_CHECKING:
 async def find_folder_batch(
     client: NodeApi, folder: Contents, *, trusted: bytes | None, trust_store: TrustStore | None
 ) -> RegisteredBatch:
-    """Return the batch that a folder's registration file names. Without one, its proof or its records decide.
+    """Find the registered batch that a folder claims to be.
 
-    If no batch has exactly those records, the oldest with its last or first image is taken, so that the differences
-    get reported.
+    The batch is taken from the folder's registration file, or else from its proof file. If that fails, look
+    for a batch with exactly the folder's records. If there is none, return the oldest batch that registers
+    the folder's last image, or else its first image. The audit then reports the differences.
 
     Raises:
         NotFoundError: the node knows no such batch.
@@ -99,7 +100,10 @@ def named_in(folder: Contents) -> FolderRegistration | None:
 
 
 def own_proof_in(folder: Contents) -> BatchEvidence | None:
-    """Return the proof beside a folder's file list, if it has one that can be decoded. It is not verified."""
+    """Return the unverified proof that is stored beside a folder's file list.
+
+    Return None if the folder has no such proof, or if the proof cannot be decoded.
+    """
     if folder.is_listed and OWN_PROOF in folder.names:
         with suppress(FileRejected, DecodeError):
             return BatchEvidence.decode(folder.read(OWN_PROOF, MAX_BATCH_PROOF_BYTES))

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def proofs_in_folder(trust: NodeAndNetwork, folder: Path) -> list[RegisteredBatch]:
-    """Return the batches that a fetched folder's own proof files show. A missing or invalid file is passed over."""
+    """Return the batches proven by a fetched folder's proof files. Missing or invalid files are skipped."""
     found = []
     for path in (folder / PROOF_FILE, folder / OWN_PROOF):
         with suppress(ClientError):
@@ -29,7 +29,7 @@ def proofs_in_folder(trust: NodeAndNetwork, folder: Path) -> list[RegisteredBatc
 
 
 def with_removals_of(batch: RegisteredBatch, others: Sequence[RegisteredBatch]) -> RegisteredBatch:
-    """Return `batch` with the withdrawals and erasures added that only the `others` proofs show."""
+    """Return `batch`, extended by any further withdrawals and erasures that the proofs in `others` show."""
     (merged,) = merge_proofs([batch], [other for other in others if removed_in(other) - removed_in(batch)])
     return merged
 

@@ -83,13 +83,15 @@ def with_exactness(
 def _why_other_contents(
     found: BatchAudit, folder: Contents, not_bare: list[str], proofs: ProofReader
 ) -> str | None:
-    """Return the first reason why files are not those that `fetch` writes. Litter such as `.DS_Store` is passed over.
+    """Return the first reason why a folder's files differ from those that `fetch` writes, or None.
+
+    System files such as `.DS_Store` are ignored. These conditions are checked in order:
 
     1. The audit has checked every file.
-    2. Every image is proven, has its labels, and is in its place.
-    3. Every image is a PNG file with nothing but pixels. `not_bare` names the others.
-    4. The folder's proof file is valid, is that of the audited batch, and holds nothing else.
-    5. The writer gives the folder's texts for that proof.
+    2. Every image is proven, has its labels, and is at its expected path.
+    3. Every image is a PNG file with nothing but pixels. `not_bare` names those that are not.
+    4. The folder's proof file is valid, belongs to the audited batch, and contains nothing else.
+    5. The folder's text files are the same as those that `fetch` would write for that proof.
     """
     # 1. The files.
     if missing := sorted(FETCHED_FILES - folder.names.keys()):

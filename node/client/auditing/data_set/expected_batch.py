@@ -1,6 +1,7 @@
-"""Compares the batch that a data set proves to be with the one that the user's link names.
+"""Checks that a verified data set is the batch that the user's link names.
 
-Any key of a network can register a changed copy under the same title, and that copy verifies as a batch of its own.
+Verification alone does not show this. Any key of a network can register a changed copy under the same title,
+and that copy then verifies as a separate batch.
 """
 
 from __future__ import annotations
@@ -32,7 +33,10 @@ class ExpectedBatch:
     """
 
     def matches(self, batch: RegisteredBatch) -> bool:
-        """Return whether a verified batch is the link's. A lone part matches only a link with its own id."""
+        """Return whether a verified batch is the one that the link names.
+
+        A single part of a larger batch matches only if the link has that part's id.
+        """
         if self.link.network not in {None, batch.provenance.network_id}:
             return False
         if any(part.id == self.link.batch for part in batch.parts):
@@ -43,10 +47,10 @@ class ExpectedBatch:
         return not batch.is_version and group_id(roots) == self.link.batch
 
     def doubt_about_author(self, batch: RegisteredBatch) -> str | None:
-        """Return a warning that a matching batch may be another key's, or None if the link rules that out.
+        """Return a warning if the link does not identify the batch's author, or else None.
 
-        The warning is for a link with the id of a group. Such an id identifies the images, but not their
-        author.
+        A link with a group id identifies only the images, so a matching batch may have been registered by
+        another key. A link with the id of a part also identifies the author.
         """
         if any(part.id == self.link.batch for part in batch.parts):
             return None

@@ -1,8 +1,9 @@
 """Matches the files of a folder with the file list that its author signed.
 
-Every file must have its listed path and bytes. An image must also have its registered pixels. An attachment is only
-hashed: whatever its name, it is never read as a card, a table, an archive or an image. A shard is hashed, and the
-listed images in it are checked like loose ones.
+Every file must have its listed path and bytes. An image must also have its registered pixels. An attachment
+is only hashed: whatever its name, it is never read as a card, a table, an archive or an image. A shard is a
+file that packs many images, such as an archive or a table. It is hashed, and the listed images in it are
+checked like ordinary image files.
 """
 
 from __future__ import annotations
@@ -64,7 +65,9 @@ _BOOKKEEPING: Final = re.compile(
 async def open_list_matcher(
     contents: Contents, batch: RegisteredBatch, client: NodeApi | None, *, subset: bool
 ) -> ListMatcher:
-    """Check a folder's file list against the batch. A folder that lacks it is compared with the node's.
+    """Verify a folder's file list against the batch, and return a matcher for that list.
+
+    If the folder has no file list, the list is downloaded from the node.
 
     Raises:
         CheckFailedError: the list is missing, changed or invalid.
@@ -91,10 +94,10 @@ async def open_list_matcher(
 
 
 class ListMatcher:
-    """Does for a folder with a file list what `BatchMatcher` does for other batch folders."""
+    """Matches a folder's files with its file list. `BatchMatcher` handles batch folders without a list."""
 
     def __init__(self, contents: Contents, batch: RegisteredBatch, files: FileList, *, subset: bool) -> None:
-        """With `subset`, files may be missing, moved and copied."""
+        """Prepare the comparison. If `subset` is set, missing, moved and copied files are allowed."""
         self.contents, self._batch, self._files, self._subset = contents, batch, files, subset
         paths = files.paths_in(batch)
         self.members = {member.stem: member for member in batch.images()}
@@ -117,7 +120,7 @@ class ListMatcher:
         self._strangers: dict[bytes, str] | None = None
         """The names of the files that are not on the list, by hash. Computed only if a shard is missing."""
         self.found: set[str] = set()
-        """The images that need not be reported as missing."""
+        """The stems of the images that are accounted for, and so are not reported as missing."""
         self.strays: list[Stray] = []
         self._causes: dict[str, str] = {}
         self._attachments = 0
@@ -131,7 +134,10 @@ class ListMatcher:
         return self._spellings.get(path, path)
 
     def matches(self) -> Iterator[Match]:
-        """Yield a match for each image that is anywhere in the folder, and compare all other files. Each step blocks."""
+        """Yield a match for each image in the folder, and compare all other files with the list.
+
+        Moved images are found too. Advancing the iterator does blocking I/O.
+        """
         yield from self._match_images(self._entries(self._loose))
         unlisted = set(self.contents.names).difference(OWN_FILES, self._loose.values())
         yield from self._match_images(self._entries_in_shards(unlisted))
@@ -179,7 +185,10 @@ class ListMatcher:
                     self._note(name, ImageProblem.UNREADABLE, error.message)
 
     def _note_missing_shard(self, path: str) -> None:
-        """Report the shard in place of its images, whose thousands of names would hide the other missing files."""
+        """Report a missing shard once, instead of reporting each of its images.
+
+        Thousands of image names would otherwise hide the other missing files.
+        """
         self._note(path, ImageProblem.MISSING, _MISSING_SHARD)
         inside = (self.members[stem] for stem in self._packed[path].values())
         self.found.update(item.stem for item in inside if not (item.is_withdrawn or item.is_erased))
@@ -248,7 +257,10 @@ class ListMatcher:
                 )
 
     def _match_attachments(self, unlisted: set[str]) -> dict[bytes, list[str]]:
-        """Compare the attachments that are in their places, and return the paths of the others by their hashes."""
+        """Check the attachments that are at their listed paths.
+
+        Return the listed paths of the absent attachments, grouped by hash.
+        """
         absent: dict[bytes, list[str]] = {}
         for file in self._files.attachments():
             name = self._name_of(file.path)
@@ -363,9 +375,10 @@ class ListMatcher:
 
 
 def _other_spellings(files: FileList, names: Collection[str]) -> dict[str, str]:
-    """Map listed paths to the folder's names that differ only in how accents are encoded, as after a copy on a Mac.
+    """Map listed paths to file names in the folder that differ only in Unicode normalisation.
 
-    Where the list or the folder has two such forms of one path, only the exact name counts.
+    Copying a folder on a Mac can change how accents are encoded. A path is left out if the list or the folder
+    has it in two encodings. Only the exact name matches then.
     """
     in_folder = _by_composed_form(names)
     listed = _by_composed_form(file.path for file in files) if in_folder else {}

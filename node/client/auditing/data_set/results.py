@@ -121,11 +121,11 @@ class BatchAudit:
     Nothing else about an attachment is checked.
     """
     shards: int = 0
-    """In such a folder, how many shards have their listed hashes."""
+    """The number of shards whose hashes match the file list, in a folder that has such a list."""
     unregistered_in_shards: int = 0
-    """How many images in its shards are not on the list."""
+    """The number of images that are in the folder's shards, but not on the file list."""
     not_looked_into: tuple[str, ...] = ()
-    """Its shards that were only hashed, such as RecordIO and LMDB files."""
+    """The shards that were hashed but not opened, such as RecordIO and LMDB files."""
     newer_version: NewerVersion | None = None
     """The batch that replaces this one, according to the node. It does not affect the result."""
     why_not_exact: str | None = "no files were compared"
@@ -207,7 +207,7 @@ class BatchAudit:
 
     @property
     def is_complete(self) -> bool:
-        """Whether all that the author published is there, except for what is proven to be withdrawn or erased."""
+        """Whether every published file is present, except those that are proven to be withdrawn or erased."""
         if self.lacks_file_list or self.lacks_published_labels:
             return False
         if self.attachments is not None and ImageProblem.MISSING in self.problems:

@@ -6,7 +6,7 @@
 3. Any other hash is first looked up as an image, and then as the id of a batch. The order is reversed if the
    hash is the only entry of a list, because the caller must know before the audit whether it gets a batch.
 
-The first two steps ask no node. `SubjectResolver` takes all three.
+Steps 1 and 2 need no node. `SubjectResolver` performs all three steps.
 """
 
 from __future__ import annotations
@@ -68,10 +68,13 @@ class BatchSubject:
         return hash_unless_file(self.text) is not None
 
     async def audit(self, auditor: Auditor, *, is_alone: bool) -> BatchAudit | ImageSubject:
-        """Audit the batch. If the node cannot show an id, return it as an image, to be reported like any unknown hash.
+        """Audit the batch, and return the result.
+
+        If the subject is an id for which the node has no batch, return an `ImageSubject` instead. The caller
+        then reports the id like any unknown hash.
 
         Raises:
-            UsageError: the subject is the only one (`is_alone`), and is the start of no batch's id.
+            UsageError: the subject is the only one (`is_alone`), and is a prefix that matches no batch id.
         """
         from facechain.node.client.base.links import read_link
 
@@ -95,7 +98,10 @@ class BatchSubject:
         return _image(self.text)
 
     def _refuse_cut_hash(self, error: ClientError, *, is_alone: bool) -> None:
-        """Raise UsageError for a hash that lacks digits, which must not look like an unregistered image."""
+        """Raise UsageError if the only subject is a truncated hash.
+
+        Otherwise the hash would be reported as an unregistered image.
+        """
         if is_alone and parse_short_id(self.text):
             what = f"{self.text!r} is neither an existing file nor a hash of 64 hex digits"
             raise UsageError(f"{what}; {error.message}", advice=error.advice) from error
@@ -105,7 +111,7 @@ Subject: TypeAlias = ImageSubject | DataSetSubject | BatchSubject
 
 
 def listed_subject(line: str) -> ImageSubject | DataSetSubject:
-    """Return what a line in a list of hashes and paths names."""
+    """Return the image or the data set that one line of a list of hashes and paths refers to."""
     from facechain.media.dataset.forms import holds_many
 
     image = _image(line)
@@ -115,7 +121,10 @@ def listed_subject(line: str) -> ImageSubject | DataSetSubject:
 
 
 def lone_hash(subjects: Sequence[Subject]) -> bytes | None:
-    """Return the hash that is the only subject of a list, and so is first tried as a batch's id. Otherwise return None."""
+    """Return the hash if `subjects` consists of exactly one hash, or else None.
+
+    Such a hash is looked up as a batch id first.
+    """
     match subjects:
         case [ImageSubject(source=str(text))]:
             return hash_unless_file(text)
@@ -136,7 +145,7 @@ class SubjectResolver:
     auditor: Callable[[NodeApi], Auditor]
     """Returns the auditor that reads a batch from a node. It is called only if a hash may be a batch's id."""
     on_pruned: Callable[[BatchPruned], None]
-    """Is told of an id whose batch the node has pruned. The id then counts as an unknown hash."""
+    """Called if the node has pruned the batch that an id names. The id then counts as an unknown hash."""
     _batches: dict[bytes, RegisteredBatch | None] = field(default_factory=dict)
 
     def subject(self, argument: str) -> Subject:
@@ -155,7 +164,10 @@ class SubjectResolver:
     async def batch_instead_of(
         self, client: NodeApi, audit: Audit | None, *, list_length: int = 1
     ) -> RegisteredBatch | None:
-        """Return the batch whose id was audited as an image's hash. Return None if the image's `audit` is the answer."""
+        """Look a hash up as a batch id, after `audit` has found no image with that hash.
+
+        Return the batch, or None if the result of the image audit stands.
+        """
         if audit is None or audit.image is not None or audit.claims or list_length > IDS_MAX:
             return None
         return await self.batch(client, audit.digest)

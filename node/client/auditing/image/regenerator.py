@@ -71,7 +71,10 @@ GROUP_IMAGES: Final = 16
 it costs about twice as much if the two take turns for each image."""
 NOT_SAMPLED: Final = not_tried("outside the random sample of its batch; --regenerate checks all")
 NO_SEED: Final = not_tried("only `portraits` with a registered seed can be proven synthetic")
-"""The result for an image that was registered without a model or without a seed, unless the user asked to regenerate it."""
+"""The result for an image that was registered without a model or without a seed.
+
+It is not used if the user asked to regenerate the image.
+"""
 
 Compare: TypeAlias = "Callable[[Record, AuditedImage | None], Reproduction]"
 """A blocking function that generates one image of a batch, and compares it with its record's pixel hash."""

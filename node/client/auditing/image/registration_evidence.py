@@ -209,18 +209,18 @@ async def _fetch(
 
 
 def _saved_anchors(claims: Claims, trust_store: TrustStore | None) -> TrustAnchors | None:
-    """Load the headers and checkpoint that earlier audits saved, against which the proofs in `claims` are checked.
+    """Load the headers and the checkpoint that earlier audits saved, to check the proofs in `claims`.
 
-    Return None if there is no trust store (`trust_store`), or if the proofs belong to another network.
+    Return None if `trust_store` is None, or if the proofs belong to another network.
     """
     genesis = _genesis_for(trust_store, claims)
     return None if trust_store is None or genesis is None else trust_store.own(genesis)
 
 
 def _genesis_for(trust_store: TrustStore | None, claims: Claims) -> Genesis | None:
-    """Return the genesis of the network that the trust store `trust_store` follows, taken from a proof in `claims`.
+    """Search the proofs in `claims` for the genesis of the trust store's network, and return it.
 
-    Return None if there is no trust store, or if none of the proofs belongs to that network.
+    Return None if `trust_store` is None, or if none of the proofs belongs to that network.
     """
     for evidence in claims.values():
         genesis = genesis_of(evidence)

@@ -74,7 +74,7 @@ class BatchNodes:
         self._stack = AsyncExitStack()
         self._opened: dict[str, NodeAndNetwork] = {}
         self._errors: dict[str, ClientError] = {}
-        """Why each node is no longer asked."""
+        """The error that caused each node to be dropped, by the node's address."""
 
     async def __aenter__(self) -> Self:
         return self
@@ -121,7 +121,7 @@ class BatchNodes:
         self._errors.setdefault(_address(there), error)
 
     def contact_no_more(self) -> None:
-        """Give up the nodes that have not been contacted yet."""
+        """Remove the nodes that have not been contacted yet, so that they are never asked."""
         self._sources = [source for source in self._sources if source.node in self._opened]
 
     def is_first(self, there: NodeAndNetwork) -> bool:
@@ -179,7 +179,7 @@ class BatchNodes:
 
 
 async def find_nodes(trust: NodeAndNetwork, given: BatchLink | bytes | str) -> BatchNodes:
-    """Return the nodes to ask about the batch that a link, an id or the start of an id names."""
+    """Return the nodes to ask about a batch. `given` is the batch's link, its id or a prefix of its id."""
     if isinstance(given, BatchLink):
         return _of_link(trust, given)
     start = parse_short_id(given) if isinstance(given, str) else None
@@ -212,7 +212,10 @@ def _of_link(trust: NodeAndNetwork, link: BatchLink) -> BatchNodes:
 
 
 async def remembered_nodes(trust: NodeAndNetwork, batch: bytes, network: bytes | None) -> BatchNodes | None:
-    """Return the nodes of the `recorded` source. On the user's own network, the user's own node comes first."""
+    """Return the nodes that were remembered when a batch was fetched, or None if none apply.
+
+    If the batch is on the user's own network, the user's own node comes first.
+    """
     source = await in_thread(trust.recorded, batch, network)
     if source is None:
         return None

@@ -14,7 +14,10 @@ if TYPE_CHECKING:
 
 
 async def cut_off_warning(client: NodeApi | None) -> str | None:
-    """Say how old a node's evidence is, if the node may have missed blocks. This rests on the node's own word."""
+    """Return a warning with the date of a node's evidence, if the node may have missed blocks.
+
+    The warning is based on the status that the node reports, which is not verified.
+    """
     with suppress(ClientError):
         if client is not None:
             status = (await client.status()).content

@@ -3,8 +3,9 @@
 A node or network that the user names for this call takes precedence. Next comes a link, or what was
 remembered when the batch was fetched. The environment and the data directory's genesis file come last.
 
-A link's network is trusted only for the link's batch, where a registration or a proof file names that batch.
-It is never trusted for other images, because anybody can register any hash on a network of their own.
+A link's network is trusted only for the link's batch, and only if a registration file or a proof file names
+that batch. The network is never trusted for other images, because anybody can register any hash on a network
+of their own.
 
 The user's token is sent only to the user's own node. The module `batch_nodes` handles the fallback to a
 link's mirrors.
