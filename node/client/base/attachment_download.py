@@ -18,7 +18,10 @@ if TYPE_CHECKING:
 async def download_pieces(
     client: NodeApi, batch: bytes, file: RecordedFile, offset: int = 0
 ) -> AsyncIterator[bytes]:
-    """Yield a file from `offset` on, unverified and never beyond its size, with the errors of `attachment_piece`."""
+    """Download a file from `offset` on, and yield its pieces without verifying them.
+
+    Data beyond the file's recorded size is discarded. Raises the same errors as `attachment_piece`.
+    """
     for position in range(offset, file.size_bytes, PIECE_BYTES):
         piece = await client.attachment_piece(batch, file.digest, position)
         yield piece[: min(file.size_bytes - position, PIECE_BYTES)]

@@ -14,13 +14,16 @@ READ_BYTES: Final = 2**18
 RACE_SECONDS: Final = 0.25
 """The Happy Eyeballs delay, after which the host's next address is tried in parallel."""
 TLS_TIME_FACTOR: Final = 3
-"""A connection with TLS needs further round trips, which may wait behind other transfers on a slow line."""
+"""The factor by which the connection timeout is extended for TLS.
+
+The handshake needs extra round trips, which may queue behind other transfers on a slow connection.
+"""
 
 Streams: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class Connector:
-    """Connects to one server, and remembers whether the proxy or the direct way led there."""
+    """Connects to one server, and remembers whether the proxy or a direct connection worked."""
 
     def __init__(self, host: str, port: int, *, is_secure: bool, seconds: float) -> None:
         self._host, self._port, self._is_secure = host, port, is_secure

@@ -23,7 +23,7 @@ _PROXY_VARIABLES: Final = frozenset({"http_proxy", "https_proxy", "all_proxy"})
 _WRONG_DATE: Final = frozenset({9, 10, 0x800B0101, -67818, -67819})
 """The codes of OpenSSL, Windows and macOS for a certificate that has expired or is not valid yet."""
 _WRONG_NAME: Final = frozenset({62, 64, 0x800B010F, -67602})
-"""Their codes for a certificate of another host."""
+"""The codes of OpenSSL, Windows and macOS for a certificate that was issued for another host."""
 
 
 class ProxyRefusal(OSError):
@@ -35,11 +35,11 @@ class ProxyRefusal(OSError):
 
 
 class CallerTimeout(TimeoutError):
-    """The time that the caller allows for a request is over."""
+    """A request exceeded the time limit that the caller set."""
 
 
 class ProxyBypassed(OSError):
-    """The user's proxy answered in the node's place, and the node can be reached directly."""
+    """The user's proxy sent its own response instead of the node's, but a direct connection works."""
 
 
 class NoRoute(OSError):
@@ -125,7 +125,7 @@ def _certificate_advice(code: int) -> str:
 
 
 def _proxy_note(api: str) -> str:
-    """Name the proxy variables that the user may have expected to apply, without their values."""
+    """Return a note that names the proxy variables that are set but had no effect. Values are omitted."""
     names = sorted(name for name, value in os.environ.items() if value and name.lower() in _PROXY_VARIABLES)
     if not names or is_local_link(api):
         return ""

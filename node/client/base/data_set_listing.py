@@ -50,7 +50,7 @@ class ListedDataSet:
     available_images: int | None = None
     """How many images this node's zip has. None from a node of release 0.8.0 or an earlier one."""
     version: int | None = None
-    """Its number among the versions of a data set. None if it has no predecessor, file list or published model."""
+    """The batch's version number. None if the batch has no predecessor, file list or published model."""
     replaced_by: bytes | None = None
     """The id of its newest version, if its author has replaced it."""
 

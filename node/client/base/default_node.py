@@ -1,4 +1,4 @@
-"""Chooses the node and the data directory of a client whose caller has left them out, as the commands do."""
+"""Chooses a client's default node and data directory, in the same way as the commands do."""
 
 from __future__ import annotations
 

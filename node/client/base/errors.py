@@ -15,7 +15,7 @@ class ClientError(ErrorWithValues):
 
     exit_code = ExitCode.FAILED
     code: str | None = None
-    """The reason as a program reads it, such as `object-quota` or `no-connection`. Every failed request has one."""
+    """A machine-readable reason, such as `object-quota` or `no-connection`. Every failed request has one."""
 
     def __init__(
         self, message: str, *, expected: object = None, got: object = None, advice: str | None = None

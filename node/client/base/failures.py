@@ -1,7 +1,8 @@
-"""Says what the failure of a request means for a transfer: whether it is repeated, has failed, or is refused for good.
+"""Classifies failed requests, to decide whether a transfer is retried, fails or is refused permanently.
 
-An error's `code` decides, and never its message. A node sends the codes in `docs/routes.md`. The client adds its own
-for a request that no node has answered, and for a local file that cannot be sent.
+The choice rests on the error's `code`, and never on its message. The codes that a node sends are listed in
+`docs/routes.md`. The client adds its own codes for a request that no node has answered, and for a local file
+that cannot be sent.
 """
 
 from __future__ import annotations
@@ -72,7 +73,7 @@ def failure_of(error: ClientError) -> Failure:
 
 
 def is_line_failure(error: ClientError) -> bool:
-    """Return whether a request or its answer did not get through, for a reason that may pass."""
+    """Return whether an error is a connection failure that may be temporary."""
     return failure_of(error) in LINE_FAILURES
 
 

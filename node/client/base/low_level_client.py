@@ -125,7 +125,10 @@ class NodeApi(NodeSession):
         return self._accepted(statement, answer)
 
     async def put_statement_piece(self, statement_id: bytes, offset: int, data: bytes) -> int:
-        """Upload the next piece of an encoded statement, and return how much the node has. Without `data`, only ask."""
+        """Upload the next piece of an encoded statement, and return how many bytes the node has.
+
+        If `data` is empty, nothing is uploaded, and the call only asks for that number.
+        """
         path, query = f"/v1/statements/{statement_id.hex()}", {"offset": str(offset)}
         answer = await self._request(
             "PUT", path, query=query, body=data, content_type=OCTETS, is_repeated=not data
@@ -133,7 +136,7 @@ class NodeApi(NodeSession):
         return Fields.of("statement", answer).number("received_bytes")
 
     async def submit_uploaded(self, statement: Statement) -> StatementStatus:
-        """Do what `submit` does, for a statement whose pieces the node has."""
+        """Submit a statement that was already uploaded in pieces. The result is the same as for `submit`."""
         return self._accepted(
             statement, await self._upload("POST", "/v1/statements", b"", {"uploaded": statement.id.hex()})
         )
@@ -485,13 +488,19 @@ class NodeApi(NodeSession):
         await self._request("PUT", f"/v1/batches/{batch.hex()}/labels", body=data, content_type=OCTETS)
 
     async def attachment_piece(self, batch: bytes, digest: bytes, offset: int) -> bytes:
-        """Download up to 4 MiB of a batch's file list or attachment, unverified, with the errors of `batch_labels`."""
+        """Download up to 4 MiB of a batch's file list or of an attachment, without verifying the data.
+
+        Raises the same errors as `batch_labels`.
+        """
         return await self._download(
             f"/v1/batches/{batch.hex()}/attachments/{digest.hex()}", {"offset": str(offset)}
         )
 
     async def attachments(self, batch: bytes, digests: Sequence[bytes]) -> list[bytes]:
-        """Download up to 1,024 attachments of 4 MiB in all, unverified. One that the node lacks is empty."""
+        """Download up to 1,024 attachments with a total size of up to 4 MiB, without verifying them.
+
+        An attachment that the node lacks is returned as empty bytes.
+        """
         path, files = f"/v1/batches/{batch.hex()}/attachments", list[bytes]()
         with suppress(NotANode):  # a proxy may allow only GET
             while rest := digests[len(files) :]:
@@ -527,7 +536,10 @@ class NodeApi(NodeSession):
         }
 
     async def put_attachments(self, batch: bytes, files: Sequence[bytes]) -> tuple[bytes, ...]:
-        """Upload small attachments for a batch's first part. Return the hashes of the images that the node refuses."""
+        """Upload small attachments, and return the hashes of any images among them that the node refuses.
+
+        `batch` is the id of the batch's first part.
+        """
         from facechain.node.wire.length_prefixed_files import join_objects
 
         path = f"/v1/batches/{batch.hex()}/attachments"
@@ -571,7 +583,10 @@ class NodeApi(NodeSession):
         await self._upload("PUT", f"/v1/objects/{file.digest.hex()}", data, query)
 
     async def received_object_bytes(self, file: RecordedFile) -> int | None:
-        """Return how much the node has of an image file. A node up to release 0.8.0 takes no pieces, and gives None."""
+        """Return how many bytes of an image file the node has received.
+
+        Return None if the node does not accept uploads in pieces, as in release 0.8.0 and earlier.
+        """
         path, query = f"/v1/objects/{file.digest.hex()}", {"offset": "0", "size": str(file.size_bytes)}
         try:
             answer = await self._request("PUT", path, query=query, body=b"", content_type=OCTETS)

@@ -65,7 +65,7 @@ _PROXY_CODES: Final = {
     _TOO_MANY: "proxy-busy",
     **dict.fromkeys((502, _UNAVAILABLE, 504), "bad-gateway"),
 }
-"""The error codes for the statuses with which a reverse proxy answers in the node's place."""
+"""The error code for each HTTP status that a reverse proxy may send instead of the node's response."""
 
 SessionT = TypeVar("SessionT", bound="NodeSession")
 
@@ -152,9 +152,9 @@ class NodeSession:
             await self._transport.close()
 
     def persistent(self) -> Self:
-        """Return a view of this open session that repeats a request after the line has dropped or stalled.
+        """Return a view of this open session that retries a request after a dropped or stalled connection.
 
-        Use it only for requests that may arrive twice.
+        Use it only for requests that are safe to send twice.
         """
         view = copy(self)
         view._drop_delays_seconds = DROP_DELAYS_SECONDS  # noqa: SLF001 - a copy of this object
@@ -170,7 +170,7 @@ class NodeSession:
 
     @cached_property
     def upload_size(self) -> RequestSize:
-        """How many bytes go into one upload, which follows the speed of the line."""
+        """The number of bytes to send in one upload request. It adapts to the speed of the connection."""
         return line_of(self).upload_size
 
     async def get(self, path: str, query: Mapping[str, str] | None = None) -> Any:
@@ -375,7 +375,7 @@ def retries_of(session: NodeSession) -> Retries:
 
 
 def line_of(session: NodeSession) -> LineState:
-    """Return what the requests of a session have learned about the line."""
+    """Return the connection state that all requests of a session share."""
     return session._line  # noqa: SLF001 - this module's own class
 
 

@@ -26,7 +26,7 @@ _ANSWER_BYTES: Final = 2**20
 
 
 def proxy_for(host: str, port: int) -> str | None:
-    """Return the address of the proxy for an HTTPS server, or None if that is to be reached directly."""
+    """Return the address of the proxy to use for an HTTPS server, or None for a direct connection."""
     if not (proxy := _variable("https_proxy")):
         return None
     from urllib import request  # slow to import

@@ -173,7 +173,7 @@ class NodeStatus:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DailyQuota:
-    """How many bytes a key may still add to the chain, and after how many blocks its next day begins."""
+    """The bytes that a key may still add to the chain today, and the blocks until its quota is reset."""
 
     left_bytes: int
     blocks_to_reset: int

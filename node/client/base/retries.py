@@ -1,4 +1,7 @@
-"""Keeps a transfer going on a bad line: when to repeat a request, how much to put into one, and where to continue."""
+"""Keeps a transfer going over an unreliable connection.
+
+This module decides when to retry a request, how large a request may be, and where a download resumes.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ OUTAGE_SECONDS: Final = 60.0
 QUICK_RETRIES: Final = 4
 """The maximum number of retries if the node has not answered yet, since its address may simply be wrong."""
 PROGRESS_BYTES: Final = 2**14
-"""A broken download has made progress if it got this much further than before."""
+"""The number of new bytes that an interrupted download must receive to count as progress."""
 TARGET_SECONDS: Final = 5.0
 """How long a request should take.
 
@@ -25,18 +28,18 @@ This is long enough to span many round trips, and short enough that a dropped co
 """
 
 pause = asyncio.sleep
-"""The sleep function used before a repetition, which tests replace."""
+"""The function that sleeps before a retry. Tests replace it."""
 
 
 class LineState:
-    """What the requests of one session have learned about the line."""
+    """The connection state that all requests of one session share."""
 
     def __init__(self, upload_size: RequestSize) -> None:
         self.upload_size = upload_size
         self.was_reached = False
         """Whether any server has answered at the address, be it the node or a proxy in front of it."""
         self.has_answered = False
-        """Whether the node itself, not a proxy, has answered since retries were last given up."""
+        """Whether the node itself, not a proxy, has answered. It is reset when a transfer stops retrying."""
 
 
 class Retries:
@@ -74,7 +77,7 @@ class Retries:
 
 
 class RequestSize:
-    """How many bytes or files go into a request, so that it takes about `TARGET_SECONDS` on this line."""
+    """An adaptive request size, in bytes or files, that makes a request take about `TARGET_SECONDS`."""
 
     def __init__(self, first: int, *, least: int, most: int) -> None:
         self.value = min(first, most)
@@ -106,7 +109,10 @@ class RequestSize:
 
 
 class Download:
-    """What has arrived of a response. With its ETag, another request can ask for the rest (RFC 9110, 14)."""
+    """The bytes of a response that were received so far.
+
+    The response's ETag is kept, so that a range request can fetch the rest (RFC 9110, 14).
+    """
 
     def __init__(self, start: bytes = b"", tag: str = "") -> None:
         self.content, self._tag = bytearray(start), tag
@@ -118,7 +124,11 @@ class Download:
         return {"Range": f"bytes={len(self.content)}-", "If-Range": self._tag}
 
     def on_response(self, status: int, headers: Mapping[str, str]) -> None:
-        """Prepare for a successful response's body. An older node, or a changed resource, starts from the beginning."""
+        """Prepare to receive the body of a successful response.
+
+        The bytes received earlier are discarded if the server sends the whole body again. That happens if the
+        node runs an older release, or if the resource has changed.
+        """
         if status != HTTPStatus.PARTIAL_CONTENT:
             self.content.clear()
             self._tag = headers.get("Etag", "")

@@ -1,4 +1,7 @@
-"""Asks a node for the newer version of a batch. The answer is the node's word, so it changes no result."""
+"""Asks a node whether a batch has a newer version.
+
+The answer is not verified, so it never affects the result of a check.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +33,7 @@ class NewerVersion:
 
 
 async def versions_of(client: NodeApi, batch: bytes) -> Fields:
-    """Return a mined batch's versions. A node of release 0.8.0 or an earlier one gives NotFoundError."""
+    """Return the versions of a mined batch. Raises NotFoundError if the node runs release 0.8.0 or older."""
     return Fields.of("versions", await client.get(f"/v1/batches/{batch.hex()}/versions"))
 
 
