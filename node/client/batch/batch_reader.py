@@ -135,7 +135,7 @@ class BatchFolder:
     image_groups: tuple[ImageGroup, ...] = ()
     """The images, grouped by the patterns of their paths.
 
-    Empty unless they are from an ordinary folder, and are claimed to be AI-generated.
+    This is filled only for an ordinary folder whose images are claimed to be AI-generated.
     """
     likely_mistakes: tuple[str, ...] = ()
     """Warnings about likely mistakes of the author, which the plan and the receipt show."""
@@ -420,7 +420,10 @@ def _read_produced(path: Path, source: Source, on_progress: Progress) -> BatchFo
 
 
 def _check_not_emptied(source: Source) -> None:
-    """Raise BatchRejected if a power cut has emptied a produced folder. Releases up to 0.8.0 did not sync it."""
+    """Raise BatchRejected if a produced folder's records file and manifest are both empty.
+
+    A power cut can cause this, because releases up to 0.8.0 did not sync the folder to disk.
+    """
     files = {RECORDS_FILE: RECORD_BYTES * IMAGES_MAX, MANIFEST_FILE: MANIFEST_BYTES_MAX}
     if all(name in source.names and not source.read(name, max_bytes=most) for name, most in files.items()):
         raise BatchRejected(

@@ -77,7 +77,7 @@ class HashedCopy:
             on_progress(done, len(tree.names))
 
     def add_images(self, source: Source) -> None:
-        """Hash those images of `source` that the tree does not show, such as the ones in inner archives."""
+        """Hash the images of `source` that `add_tree` has not added, such as those in nested archives."""
         for name in source.names:
             with suppress(FileRejected):
                 if name not in self._files and format_of(source.head(name)) is not None:
@@ -115,7 +115,7 @@ class HashedCopy:
                     yield digest, name, data
 
     def registrations(self) -> Iterator[FolderRegistration]:
-        """Yield what the copy's registration files say. Damaged ones are skipped."""
+        """Yield the parsed registration files of the copy. Damaged files are skipped."""
         for file in self._named(REGISTRATION_FILE, OWN_REGISTRATION):
             with suppress(FileRejected), self.open(file.digest) as stream:
                 text = stream.read(FILE_BYTES_MAX).decode(errors="replace").removeprefix("\ufeff")
@@ -176,7 +176,7 @@ class HashedCopy:
 
     @property
     def _prefixes(self) -> list[str]:
-        """The path prefixes to try removing: the empty one, and the only top-level folder if there is one."""
+        """Return the path prefixes to try removing: "", and the top-level folder if it holds all files."""
         tops = {"".join(path.partition("/")[:2]) for path in self._files}
         return ["", *(top for top in tops if len(tops) == 1 and top.endswith("/"))]
 

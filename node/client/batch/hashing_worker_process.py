@@ -1,7 +1,7 @@
-"""Worker processes that decode and hash small images, for which threads would contend for the GIL.
+"""Worker processes that decode and hash small images. Threads would contend for the GIL.
 
-A request is a list of file paths or of files, and the answer has each image's hashes. A worker reports no errors: the parent
-examines an image again if the worker rejects it or dies.
+A request lists file paths or carries file contents, and the answer has each image's hashes. A worker reports
+no errors. If it rejects an image or dies, the parent process examines the image itself.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ Each file is preceded by its size. No path begins with this byte.
 """
 _SIZE: Final = struct.Struct(">I")
 _SENT_BYTES_MAX: Final = 2**17
-"""A larger file is not sent to a worker, which keeps a request small."""
+"""The size of the largest file that is sent to a worker. The limit keeps requests small."""
 
 
 class HashingWorker:
@@ -112,7 +112,11 @@ def _unpacked(name: str, values: tuple[bytes, bytes, bytes, int, int, int, bytes
 
 
 def _request(source: Source, names: Sequence[str]) -> bytes:
-    """Return the paths of files, separated by NUL bytes, or the files themselves if the source is no plain folder."""
+    """Encode a worker request for the files `names`.
+
+    For a plain folder, the request has the files' paths, separated by NUL bytes. For any other source, it has
+    the files' contents.
+    """
     if isinstance(source, FolderSource):
         return b"\0".join(os.fsencode(source.describe(name)) for name in names)
     pieces = [_WITH_FILES]

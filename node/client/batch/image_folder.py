@@ -26,7 +26,7 @@ from .parallel_hashing import Progress, examine_each
 
 SKIPPED: Final = "to leave them out, add --skip-damaged"
 REASONS_MAX: Final = 5
-"""Most invalid images that an error names, and most patterns that it suggests for them."""
+"""The maximum number of invalid images that an error names, and of patterns that it suggests."""
 OPTIONAL_SUFFIXES: Final = tuple(IMAGE_SUFFIXES - SUFFIXES)
 """The file extensions of GIF and APNG images. Damaged files of these types are skipped without failing the batch.
 
@@ -71,10 +71,12 @@ def read_images_of(
 
     `beside` names metadata files that the caller reads itself, so they are not reported as left out.
 
+    If all invalid images have one of the `OPTIONAL_SUFFIXES`, they are skipped even without `skip_damaged`.
+    This does not apply if the user listed the images one by one.
+
     Raises:
-        BatchRejected: there is no image, or some are invalid and `skip_damaged` is not set. The error names
-            the first invalid images. Those with `OPTIONAL_SUFFIXES` are always skipped, unless they were listed
-            one by one.
+        BatchRejected: there is no valid image, or some images are invalid and cannot be skipped. The
+            error names the first invalid images.
     """
     chosen, others = split_images(path, source, beside=beside, error=BatchRejected)
     images: list[ImageFacts] = []

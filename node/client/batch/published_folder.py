@@ -114,7 +114,7 @@ def _read_images(
 def _listed_files(
     tree: FolderSource | ZipSource, sharded: ShardedFolder, digests: dict[str, bytes], beside: frozenset[str]
 ) -> Iterator[ListedFile]:
-    """Yield the lines of the list in order. This empties `digests`, to save memory."""
+    """Yield the entries of the file list, sorted by path. This empties `digests`, to save memory."""
     for name in sorted(digests):
         is_packed = name in sharded.packed
         size_bytes = sharded.packed[name] if is_packed else _size_of(tree, name)
@@ -133,7 +133,10 @@ def _check_shards(path: Path, sharded: ShardedFolder) -> None:
 
 @contextmanager
 def _advising_on_shards(tree: FolderSource | ZipSource, names: Sequence[str]) -> Iterator[None]:
-    """Add advice on publishing shards to a BatchRejected from the block, if any of `names` looks like one."""
+    """Add advice on publishing shards to a BatchRejected that the `with` block raises.
+
+    The advice is added only if one of `names` looks like a shard.
+    """
     try:
         yield
     except BatchRejected as error:

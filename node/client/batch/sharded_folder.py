@@ -94,11 +94,11 @@ class ShardedFolder:
         """The size of each image that is in a shard."""
         self.own_files: list[str] = []
         self._copies: dict[str, _TableCopy] = {}
-        """The tables that were read last, the oldest first."""
+        """The temporary copies of recently read tables, the least recently used first."""
         self._lock = threading.Lock()
 
     def add(self, shard: str, form: ShardForm, open_archive: OpenArchive) -> None:
-        """List the images in a file. An archive or a table without any does not become a shard."""
+        """List the images inside the file `shard`. An archive or a table without images is not a shard."""
         before = len(self.packed)
         if form is ShardForm.ARCHIVE:
             self._add_archive(shard, open_archive(Path(self.describe(shard)), self._tree.open(shard)))
@@ -131,7 +131,10 @@ class ShardedFolder:
             )
 
     def _locate(self, name: str) -> tuple[str, str]:
-        """Return a file's shard and its name inside. The shard is "" for a file of the folder itself."""
+        """Split a path into the shard that contains the file, and the file's name inside that shard.
+
+        The shard is "" for a file that is stored directly in the folder.
+        """
         end = name.find("/")
         while end >= 0 and name[:end] not in self.shards and name[:end] not in self.archives:
             end = name.find("/", end + 1)
@@ -177,7 +180,10 @@ class ShardedFolder:
 
 
 class _TableCopy:
-    """The binary values of a table in a temporary file, because a table can only be read from its start."""
+    """A temporary file with the binary values of a table, for random access.
+
+    The table itself can only be read sequentially from its start.
+    """
 
     def __init__(self, what: str, open_file: OpenFile) -> None:
         self._spans: dict[str, tuple[int, int]] = {}
