@@ -70,7 +70,7 @@ class NoList:
 
     warning: str | None = None
     is_missing: bool = False
-    """Whether the list should be available."""
+    """Whether the file list is reported as missing, because a node should have sent it."""
 
     def added_to(self, found: FetchedBatch) -> FetchedBatch:
         warnings = found.warnings if self.warning is None else (*found.warnings, self.warning)
@@ -118,7 +118,7 @@ async def find_authors_folder(
 
 
 def holds_tree(folder: Path, batch: RegisteredBatch) -> bool:
-    """Return whether a folder was fetched or adopted as this batch's tree."""
+    """Return whether `fetch` has already written or adopted a folder for this batch, using its file list."""
     return _names_batch(folder, batch, OWN_REGISTRATION)
 
 
@@ -149,20 +149,20 @@ class AuthorsFolder:
     """One fetch of a batch with a valid file list. Call `claim`, `image_files` and `finish`, in this order."""
 
     def __init__(self, folder: Path, batch: RegisteredBatch, data: bytes, written: WrittenFiles) -> None:
-        """Check the list, which blocks. Raises FileRejected."""
+        """Check the file list `data`. This call blocks. Raises FileRejected."""
         self._folder, self._batch, self._data = folder, batch, data
         self._files = FileList.of(data)
         self._paths = self._files.paths_in(batch)
         self._tree = TreeWriter(folder, batch.provenance.block_time_ms, self._files, written)
         self._warnings: list[str] = []
         self._chosen: set[str] | None = None
-        """The paths that are wanted, unless all are."""
+        """The paths that the caller selected, or None if all files are wanted."""
         self._not_requested = 0
         self._shards = dict.fromkeys((file.path for file in self._files.shards()), False)
         """For each shard, whether the folder has it with the listed hash. Nodes do not store shards."""
 
     def choose(self, patterns: Sequence[str]) -> None:
-        """Take only the files that these patterns name. Raise UsageError if one names none."""
+        """Select only the files that match `patterns`. Raise UsageError if a pattern matches no file."""
         self._chosen = set()
         for pattern in patterns:
             if not (matches := paths_matching((file.path for file in self._files), pattern)):
@@ -186,7 +186,11 @@ class AuthorsFolder:
         )
 
     def claim(self, link: str | None, on_progress: Progress) -> None:
-        """Prepare a new or empty folder, that of an earlier run, or one that matches the list. Refuse any other."""
+        """Prepare the target folder, and write the registration file and the file list into it.
+
+        The folder must be new, be empty, come from an earlier run, or match the file list. Any other folder
+        is refused.
+        """
         folder, registration = self._folder, listed_registration(self._batch, link)
         registration = replace(registration, has_shards=bool(self._shards))
         create_folder(folder, registration, OWN_REGISTRATION)
@@ -297,7 +301,11 @@ class AuthorsFolder:
         return [path for path in others if not self._tree.exists(path)]
 
     def _attachment_bytes(self) -> int:
-        """Return the attachments' size, unless they would fill the disk. A list can name one file a million times."""
+        """Return the total size of the wanted attachments.
+
+        Raise RefusedError if the missing attachments do not fit on the disk. Even a small batch can need that
+        much space, because a file list can name the same file a million times.
+        """
         total, free = sum(file.size_bytes for file in self._wanted_attachments()), free_bytes(self._folder)
         lacking = (file.size_bytes for file in self._wanted_attachments() if not self._tree.exists(file.path))
         if free is not None and total > free and (needed := sum(lacking)) > free:

@@ -100,8 +100,8 @@ async def fetch_and_remember(
 ) -> FetchedBatch:
     """Fetch the batch that a link or an id names; see `AsyncNodeClient.fetch`.
 
-    A request whose connection is dropped is repeated a few times. If a node stays away or lacks files, the link's
-    mirrors and the user's own node are asked, as the module `fetch_nodes` describes.
+    A request whose connection is dropped is repeated a few times. If a node stays unreachable or lacks files,
+    the link's mirrors and the user's own node are asked, as the module `fetch_nodes` describes.
     """
     candidates = await find_nodes(replace(trust, client=trust.node.persistent()), batch)
     source, read = (
@@ -158,10 +158,11 @@ async def _fetch(
 ) -> FetchedBatch:
     """Fetch a batch whose registration is verified.
 
-    1. Refuse a batch that is withdrawn. A folder that has it gets the proof of the withdrawal.
-    2. Get the batch's file list, if it has one, and claim the folder.
+    1. Refuse a withdrawn batch. If the folder already has the batch, save the proof of withdrawal there.
+    2. Get the batch's file list, if it has one, and prepare the folder.
     3. Remember the nodes and the network, for later audits of this batch.
-    4. Get the images, and write the files that describe them. A batch with a file list gets its author's tree.
+    4. Get the images, and write the files that describe them. A batch with a file list keeps the paths
+       of its author's folder.
     """
     # 1. Refuse what is withdrawn.
     folder = await in_thread(default_folder, nodes.batch) if request.folder is None else Path(request.folder)

@@ -48,11 +48,11 @@ _GONE: Final = frozenset({FileState.WITHDRAWN, FileState.ERASED})
 
 
 class _NewWithdrawals(Exception):
-    """A further node has shown withdrawals that the fetch did not know of, so the fetch begins again."""
+    """Raised to restart a fetch when another node reports withdrawals that were not known yet."""
 
 
 class FetchNodes:
-    """The nodes of one fetch, and what they have shown of the batch. The attributes are set by `run`."""
+    """The nodes of one fetch, and the batch's registration as they report it. `run` sets the attributes."""
 
     batch: RegisteredBatch
     """The verified registration, with every withdrawal that is known so far."""
@@ -88,7 +88,11 @@ class FetchNodes:
         return tuple(self._asked)
 
     async def run(self, fetch: Callable[[], Awaitable[ResultT]]) -> ResultT:
-        """Verify the registration, and call `fetch`. It is called again if its node goes away or turns out to lag."""
+        """Verify the registration, call `fetch`, and return its result.
+
+        `fetch` is called again if the current node becomes unreachable, or if another node reports new
+        withdrawals.
+        """
         await self._adopt(*await self._nodes.first(self._read))
         while True:
             try:
@@ -230,7 +234,7 @@ def is_gone(error: ClientError) -> bool:
 
 
 async def _stopped_at(client: NodeApi, digests: Collection[bytes]) -> set[bytes]:
-    """Return those of the files that a node calls withdrawn or erased."""
+    """Return the hashes among `digests` that a node reports as withdrawn or erased."""
     asked = list(digests)
     with suppress(ClientError):
         states = await client.find(asked)

@@ -39,7 +39,7 @@ ItemT = TypeVar("ItemT")
 _LARGE_IMAGE: Final = threading.Lock()
 """Lets one thread at a time decode a large image, which may take 800 MB."""
 GROUP_BYTES: Final = 2**22
-"""The files of an earlier run are read until they have this size, and then decoded together."""
+"""The total size of the files from an earlier run that are read and then decoded as one group."""
 
 
 class Origin(Enum):
@@ -141,7 +141,10 @@ class ImageFiles:
                     self._save(image, data, origin, match)
 
     def _pixel_hashes(self, files: Iterable[bytes]) -> dict[int, bytes]:
-        """Hash the pixels of small files, by their positions. Threads can decode large ones without copying them."""
+        """Return the pixel hashes of the small files, keyed by their index in `files`.
+
+        Large files are left out, because threads can decode them without copying them to another process.
+        """
         return self._calls.call(pixel_hashes, [data if len(data) <= GROUP_BYTES else b"" for data in files])
 
     def close(self) -> None:
@@ -193,7 +196,7 @@ class ImageFiles:
 
 
 def in_groups(files: Iterable[tuple[ItemT, bytes]]) -> Iterator[list[tuple[ItemT, bytes]]]:
-    """Collect files, each paired with any item, into groups of about `GROUP_BYTES`."""
+    """Split `(item, file contents)` pairs into groups with about `GROUP_BYTES` of file contents each."""
     group, size_bytes = [], 0
     for file in files:
         group.append(file)

@@ -87,7 +87,10 @@ async def _gather_from(client: NodeApi | None, images: Sequence[BatchMember], fi
 
 
 async def _download_held(client: NodeApi, files: ImageFiles, images: Sequence[BatchMember]) -> None:
-    """Download in bulk. Requests are short on a slow line, so that a stopped run has saved nearly all that arrived."""
+    """Download images in bulk.
+
+    On a slow connection each request asks for fewer images, so that an interrupted run loses little.
+    """
     size, remaining = RequestSize(FIRST_REQUEST_IMAGES, least=1, most=REQUEST_IMAGES_MAX), iter(images)
 
     async def download(step: Sequence[BatchMember]) -> None:

@@ -120,7 +120,7 @@ class AttachmentFiles:
     """Downloads the attachments that a folder lacks, and notes what became of each."""
 
     def __init__(self, nodes: FetchNodes, tree: TreeWriter, on_bytes: Callable[[int], object]) -> None:
-        """`on_bytes` is called with the size of what is finished."""
+        """Prepare the download. `on_bytes` is called with the total bytes finished so far."""
         self._nodes, self._tree, self._on_bytes = nodes, tree, on_bytes
         self._batch = nodes.batch.parts[0].id
         self._done_bytes = 0
@@ -142,7 +142,10 @@ class AttachmentFiles:
         return [file.path for file in self._missing]
 
     async def gather(self, files: Callable[[], Iterable[ListedFile]], gone: Collection[bytes]) -> None:
-        """Get all `files`, except those whose hashes are `gone`. Each node is asked for what the ones before it lacked."""
+        """Download all `files`, except those whose hashes are in `gone`.
+
+        Each node is asked only for the files that the previous nodes lacked.
+        """
         self.gone = [file for file in files() if file.digest in gone] if gone else []
 
         async def get(client: NodeApi) -> list[bytes]:

@@ -16,7 +16,11 @@ WRONG_FILE: Final = "the node sent another file than the registered one"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FetchedBatch:
-    """What `fetch` put into a folder. Images are named as in `images/`, without a suffix, or by their author's paths."""
+    """The result of `fetch`: what it put into a folder.
+
+    An image is identified by its file name in `images/` without the suffix, or by its path in the author's
+    folder.
+    """
 
     path: Path
     batch: bytes
@@ -62,9 +66,9 @@ class FetchedBatch:
     network_from_link: bool = False
     """Whether the network, and so the author's name, is known only from a link."""
     newer_version: NewerVersion | None = None
-    """The batch that replaces this one, on the node's word."""
+    """The batch that replaces this one, according to the node. This is not verified."""
     attachments: int | None = None
-    """The number of attachments that are in the folder. None unless it has the author's own tree."""
+    """The number of attachments in the folder. None unless the folder follows the author's file list."""
     missing_attachments: tuple[str, ...] = ()
     """The files besides images that no node sent.
 
@@ -72,7 +76,7 @@ class FetchedBatch:
     registered images is included if it is not in the folder.
     """
     unsupported_paths: Mapping[str, str] = field(default_factory=dict)
-    """The paths of a published folder that this system cannot have, each with the reason."""
+    """The published paths that cannot be created on this system, each with the reason."""
     is_model_published: bool = False
     model_file: str | None = None
     """The name of the generator's file in the folder, if it was requested and has the registered hash."""
@@ -81,7 +85,10 @@ class FetchedBatch:
     is_from_further_node: bool = False
     """Whether a mirror or the user's own node was used, because the first node was away or lacked files."""
     lacks_only_shards: bool = False
-    """Whether all that is missing is in shards, which only the author's host has, so that no node can send it."""
+    """Whether every missing file is a shard or is inside one.
+
+    Nodes do not store shards, so those files are only available from where the author hosts them.
+    """
 
     @property
     def images(self) -> int:

@@ -55,7 +55,7 @@ class TreeWriter:
     def __init__(
         self, root: Path, time_ms: int, files: Iterable[ListedFile], written: WrittenFiles | None = None
     ) -> None:
-        """`time_ms` is the time of the batch's block, and `files` is its list."""
+        """Set up a writer for the file list `files`. `time_ms` is the time of the batch's block."""
         self._root = os.path.realpath(root)
         self._block_time_s, self._files = time_ms // 1_000, files
         self._written = written or WrittenFiles()
@@ -63,7 +63,10 @@ class TreeWriter:
         """The location on disk of each folder that was verified to be a real folder inside the root."""
 
     def begin(self) -> None:
-        """Read which files are from earlier runs, and record which may be written now. The root must exist."""
+        """Load the record of the files that earlier runs wrote, and add the paths that this run may write.
+
+        The root folder must exist.
+        """
         absent = (file.path for file in self._files if self._is_absent_or_short(file))
         self._written.open(self._root, absent, self._state)
 
@@ -98,7 +101,11 @@ class TreeWriter:
         return path not in self._clashing
 
     def _place(self, path: str, *, create: bool = False) -> str | None:
-        """Return where a file is, or None if the way there is not through real folders. `create` makes missing ones."""
+        """Return the location on disk of a listed path, or None if a parent is not a real folder.
+
+        The result is also None if this system does not allow the name. If `create` is set, missing parent
+        folders are created.
+        """
         folder, _, name = path.rpartition("/")
         if valid_file_name(name) != name or (create and self._is_too_long(path)):
             return None
@@ -133,7 +140,10 @@ class TreeWriter:
         return is_too_long(f"{self._root}/{path}{'_' * spare}")
 
     def unsupported(self, paths: Iterable[str]) -> dict[str, str]:
-        """Given paths that could not be written, return those that this system cannot have, each with the reason."""
+        """Return the `paths` that this system does not support, each with the reason.
+
+        Call this with paths that could not be written.
+        """
         names_in = cache(lambda folder: frozenset(os.listdir(self._folders[folder])))
 
         def is_taken(path: str) -> bool:
@@ -175,11 +185,14 @@ class TreeWriter:
         return (state := self._state(path)) is not None and stat.S_ISREG(state.st_mode)
 
     def read(self, path: str, max_bytes: int) -> bytes:
-        """Read a regular file, stopping soon after `max_bytes`. Return empty bytes for any other path."""
+        """Read a regular file, stopping soon after `max_bytes`.
+
+        Return empty bytes if `path` is not a regular file.
+        """
         return read_file(self._on_disk(path), max_bytes) if self._is_file(path) else b""
 
     def has(self, path: str, digest: bytes) -> bool:
-        """Return whether a regular file with this hash is there."""
+        """Return whether `path` is a regular file with the hash `digest`."""
         if not self._is_file(path):
             return False
         with open(self._on_disk(path), "rb", buffering=0) as file:
@@ -206,7 +219,10 @@ class TreeWriter:
         return f"{self._root}/.facechain-{digest.hex()}.part"
 
     def partial_bytes(self, digest: bytes) -> int:
-        """Return the size of the hidden file in which a large download grows, and which the next run continues."""
+        """Return the size of a partial download, or 0 if there is none.
+
+        A large download is written to a hidden file, so that the next run can resume it.
+        """
         place = self._partial(digest)
         with suppress(FileNotFoundError):
             state = os.lstat(place)
@@ -216,7 +232,10 @@ class TreeWriter:
         return 0
 
     def open_partial(self, digest: bytes, *, is_new: bool) -> IO[bytes]:
-        """Open that file for writing at its end. It is never read meanwhile, because some mounts do not allow that."""
+        """Open the hidden file of a partial download for appending.
+
+        The file is never read while it is open, because some mounts do not allow that.
+        """
         if is_new:
             self.drop_partial(digest)
         flags = os.O_CREAT | os.O_EXCL if is_new else os.O_APPEND
@@ -243,7 +262,10 @@ class TreeWriter:
         return True
 
     def remove(self, path: str, digest: bytes) -> bool:
-        """Delete a file if `fetch` wrote it, with the folders that this empties. Call it while nothing is written."""
+        """Delete a file if `fetch` wrote it, and remove any parent folders that become empty.
+
+        Do not call this while files are being written.
+        """
         if not self.is_own(path):
             return False
         is_emptied = not self.read(path, 0) and self.may_repair(path)
@@ -258,7 +280,10 @@ class TreeWriter:
 
 
 def _is_real_folder(place: str) -> bool:
-    """Refuse a link. On Windows, also refuse a junction, a short name, and a folder whose name has another case."""
+    """Return whether `place` is a folder and not a symbolic link.
+
+    On Windows, also return False for a junction, a short (8.3) name, and a name that differs in case.
+    """
     return os.path.isdir(place) and os.path.realpath(place) == os.path.normpath(place)
 
 

@@ -39,7 +39,10 @@ class WrittenFiles:
     """The record of one batch in one folder. Call `open` before it is used, and `close` at the end."""
 
     def __init__(self, records: Path | None = None, batch: bytes = b"") -> None:
-        """Without the folder `records`, or if that cannot be written, nothing is known beyond this run."""
+        """Set up the record of `batch`, to be stored in the folder `records`.
+
+        If `records` is None or is not writable, the record is kept only in memory, for this run.
+        """
         self._records, self._batch = records, batch
         self._stamps: dict[str, bytes] = {}
         self._heading: dict[str, object] = {}
@@ -52,7 +55,7 @@ class WrittenFiles:
     def open(
         self, root: str, absent: Iterable[str], state_of: Callable[[str], os.stat_result | None]
     ) -> None:
-        """Load the record of the folder `root`, and add the `absent` paths to it as about to be written."""
+        """Load the record of the folder `root`, and record that the `absent` paths will be written."""
         if self._records is None:
             return
         moved = None
