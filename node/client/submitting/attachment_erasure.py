@@ -189,7 +189,7 @@ async def attachment_warnings(
     """Return warnings on how withdrawing or erasing images affects their batches' other files.
 
     For example, a file list still names the images, and an erasure deletes the published labels. `named` has
-    the part and the position that each request names.
+    one pair for each request: the id of a part, and the image's position in it, or None for the whole part.
     """
     requests, warnings, seen = list(named), list[str](), set[bytes]()
     whole = {part for part, record in requests if record is None}

@@ -1,7 +1,7 @@
 """Uploads a batch's file list and attachments. A failure is reported in the receipt, and not raised.
 
-The node says which files it lacks, and how much of each it has. A repeated upload and a second version therefore send
-only the rest.
+The node says which files it lacks, and how much of each it has. Only the missing data is therefore sent when
+an upload is repeated, or a new version is published.
 """
 
 from __future__ import annotations
@@ -73,7 +73,10 @@ class PublishedFiles:
         self._stack.close()
 
     def images(self, wanted: Collection[bytes]) -> Iterator[tuple[bytes, str, bytes]]:
-        """Yield the hash, path and bytes of each wanted image once, except changed ones. Each step blocks."""
+        """Yield the hash, path and bytes of each wanted image once. Files that have changed are skipped.
+
+        Advancing the iterator does blocking I/O.
+        """
         rest = set(wanted)
         for file in self.files:
             if file.is_image and file.digest in rest and (data := _read(file, self.open)) is not None:
@@ -95,7 +98,7 @@ async def send_folder(
 ) -> tuple[UploadResult, str | None]:
     """Upload a batch's file list and attachments. Return the updated result and any warning.
 
-    If `images` says that the image files were kept back, only the list is uploaded.
+    `images` is the result of the image upload. If the author withheld the images, only the list is uploaded.
     """
     total = folder.summary.attachment_bytes
     try:
@@ -133,7 +136,10 @@ def not_uploaded(images: UploadResult, error: ClientError, subject: str) -> tupl
 async def lacks_attachments(
     client: NodeApi, batch: bytes, folder: PublishedFiles, upload: UploadResult
 ) -> bool:
-    """Ask a node whether it has lost files that `upload` delivered, and would take them again."""
+    """Return whether a node has lost attached files that were uploaded earlier, and would accept them again.
+
+    `upload` is the result of that earlier upload.
+    """
     try:
         if await client.missing_attachments(batch, [folder.entry.content]):
             return True

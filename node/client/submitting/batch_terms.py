@@ -1,4 +1,4 @@
-"""Refuses other terms for images that are registered already, since a registration cannot be changed."""
+"""Refuses to change the terms of use of registered images, because a registration is immutable."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def terms_are_fixed(draft: Draft) -> UsageError:
-    """Return the error for a batch whose earlier submission lacks the draft's terms."""
+    """Return the error for a batch that was already submitted with other terms of use, or with none."""
     return UsageError(
         f"the images of {draft.source} were already submitted with other terms or with none",
         advice="leave out --terms to get that receipt, or publish a new version with --replaces",

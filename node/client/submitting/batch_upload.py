@@ -55,7 +55,7 @@ class BatchUpload:
     """The list to which warnings are added."""
     result: UploadResult
     is_repeat: bool = False
-    """Whether images were registered before, and so may have been erased or withdrawn on the chain."""
+    """Whether these images were registered before. If so, some may have been erased or withdrawn since."""
 
     def __post_init__(self) -> None:
         self._path = Path(self.draft.path) if self.folder is None else self.folder.path

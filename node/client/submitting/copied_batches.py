@@ -1,8 +1,10 @@
-"""Finds the registered batches whose files a folder or archive has, for `submit --upload-only`.
+"""Finds the registered batches whose files are in a folder or archive, for `submit --upload-only`.
 
-A fetched copy names its batch. The author's own folder does not, and the key that signed it may be gone, so the
-batches are also looked up by their images. The node's answers are not verified: it gets only files whose hashes it
-already knows, and it takes only those that an author has signed.
+A fetched copy names its batch. The author's own folder does not, and the key that signed it may be lost, so
+batches are also looked up by their images.
+
+The node's answers are not verified, and need not be. The node is sent only files whose hashes it already
+knows, and it accepts only files that an author has signed.
 """
 
 from __future__ import annotations
@@ -58,9 +60,9 @@ class CopiedBatch:
     saved: OutboxBatch | None = None
     """The batch's entry in the user's outbox, if it was submitted from there."""
     recorded: list[ListedFile] = field(default_factory=list)
-    """The files that the stage records: the file list, the labels and the model."""
+    """The files that the clustering stage records: the file list, the labels and the model."""
     listed: list[ListedFile] = field(default_factory=list)
-    """The attachments on the file list. Empty if that was not found."""
+    """The attachments on the file list. Empty if the list was not found."""
     texts: dict[bytes, bytes] = field(default_factory=dict)
     """The bytes of the file list and the labels, by hash, if they were found."""
     gone: dict[str, UploadState] = field(default_factory=dict)

@@ -1,7 +1,7 @@
-"""Puts the files of a registered batch on a node, from any copy of them: `submit --batch COPY --upload-only`.
+"""Uploads the files of a registered batch from any copy of them, for `submit --batch COPY --upload-only`.
 
-The chain already fixes the hash of every file, so this needs the node's token but no key. Nothing is signed, nothing
-is written to the outbox or the copy, and the batch keeps its link.
+The hash of every file is already fixed by the chain, so the upload needs the node's token but no key. Nothing
+is signed, nothing is written to the outbox or the copy, and the batch keeps its link.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ class UploadedBatch:
 
     @property
     def exit_code(self) -> ExitCode:
-        """`OK` if the node now has every file that the batch still publishes, and that is at least one."""
+        """`OK` if the batch still publishes at least one file, and the node now has all such files."""
         if self.refused is not None:
             return ExitCode.REFUSED
         if self.lacking:
@@ -188,10 +188,11 @@ def _published(found: Sequence[CopiedBatch], path: Path) -> list[CopiedBatch]:
 
 
 def _revives_files(batch: CopiedBatch, found: Sequence[CopiedBatch], warnings: list[str]) -> bool:
-    """Return whether another key's batch lists attachments that were removed from an earlier batch.
+    """Return whether uploading `batch` could restore attachments removed from another key's earlier batch.
 
-    If so, a warning is added to `warnings`. A file list makes its hashes public. Anybody could sign the same
-    list, and wait for the author to upload the erased or withdrawn files.
+    If so, a warning is added to `warnings`. This guards against an attack: a file list makes its hashes
+    public, so anybody could sign the same list, and wait for the author to upload the erased or withdrawn
+    files.
     """
     if batch.is_named or batch.saved is not None:
         return False
@@ -231,7 +232,7 @@ def _covering(batches: Sequence[CopiedBatch], copy: HashedCopy) -> list[CopiedBa
 
 
 def _lists_of(batch: CopiedBatch) -> list[FileList]:
-    """Return a batch's file list, if it has one and that was found."""
+    """Return a list that holds the batch's `FileList`. It is empty if there is none, or none was found."""
     found = (file for file in batch.recorded if file.path == OWN_LIST and file.digest in batch.texts)
     return [FileList.of(batch.texts[file.digest]) for file in found]
 
@@ -245,7 +246,7 @@ def _packed_images(batch: CopiedBatch) -> set[bytes]:
 
 
 class _BatchRepair:
-    """Uploads the files that a node lacks of one batch, as far as the copy has them, and counts them."""
+    """Uploads and counts the files of one batch that the copy has and the node lacks."""
 
     def __init__(
         self, client: NodeApi, copy: HashedCopy, batch: CopiedBatch, *, dry_run: bool, on_progress: Progress
@@ -282,7 +283,7 @@ class _BatchRepair:
         )
 
     async def _link_id(self) -> bytes:
-        """Return the id that the batch's receipt has in its link."""
+        """Return the id to use in the batch's link, which is the same as in the batch's receipt."""
         batch = self._batch
         if len(batch.parts) == 1 or version_key(batch.details):
             return batch.parts[0]

@@ -1,4 +1,4 @@
-"""Finds out, before anything is signed, whether the author's daily quota will hold a batch up."""
+"""Checks, before anything is signed, whether the author's daily quota will delay a batch."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ ASK_SECONDS: Final = 5.0
 The wait is short because only a warning depends on it, and a dry run does not otherwise need the node.
 """
 STAGE_OVERHEAD_BYTES: Final = 256
-"""About what a stage's statement takes besides its payload."""
+"""The approximate size of a stage's statement without its payload."""
 _HOUR_MS: Final = 3_600_000
 
 

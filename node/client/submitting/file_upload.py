@@ -44,7 +44,10 @@ GROUPS_AT_ONCE: Final = 4
 """The number of parallel bulk uploads. They keep the connection busy while the node stores files."""
 GROUP_IMAGES: Final = 4_096
 GROUP_BYTES: Final = 4 * 2**20
-"""Maximum total size of the image files that are read at once. A slow line gets them in several requests."""
+"""The maximum total size of the image files that are read at once.
+
+On a slow connection, they are sent in several requests.
+"""
 
 SMALLEST_LIMIT_BYTES: Final = 2**20
 """Every node accepts image files up to this size. A node is asked for its own limit only if a file is larger."""
@@ -107,7 +110,10 @@ async def send_objects(
 
 
 async def _send_by_hash(upload: ImageUpload, path: Path, *, takes_groups: bool) -> None:
-    """Continue an upload from a folder that was signed earlier. Its images need not be decoded again."""
+    """Resume the upload for a batch that was signed earlier.
+
+    The files are found by their hashes, so the images need not be decoded again.
+    """
     from facechain.node.client.batch.hashed_copy import open_copy
 
     if not await in_thread(path.exists):
@@ -219,7 +225,7 @@ class ImageUpload:
     """Uploads image files in parallel requests, and notes which were sent, refused or not found."""
 
     def __init__(self, client: NodeApi, hashes: Sequence[bytes], on_progress: Progress) -> None:
-        """`hashes` names each file that the node is to have, once."""
+        """Prepare the upload. `hashes` lists the files that the node should have, without duplicates."""
         self._client, self._hashes, self._on_progress = client, hashes, on_progress
         self.unsent = dict.fromkeys(hashes)
         """The files that the node has neither taken nor refused so far, in order."""

@@ -1,4 +1,4 @@
-"""Connects damaged batch folders with their drafts in the outbox, which still have their seeds and hashes."""
+"""Finds the outbox draft of a damaged batch folder. The draft still has the batch's seed and hashes."""
 
 from __future__ import annotations
 

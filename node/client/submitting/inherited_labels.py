@@ -1,8 +1,9 @@
 """Finds the registration that a folder's labels or attachments belong to, after a key rotation.
 
-A node stores labels under the id of their batch. If the new key registered the folder a second time, the
-first registration would get no labels, although others already have its link. The node's answers are not
-verified, because they only decide whether the user signs again.
+The new key should reuse the old key's registration. A node stores labels under the id of their batch. If the
+new key registered the folder again, the labels would go to the new batch, and readers who already have the
+first link would get none. The node's answers are not verified, because they only decide whether the user
+signs again.
 """
 
 from __future__ import annotations

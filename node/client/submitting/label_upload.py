@@ -28,7 +28,7 @@ _STATES: Final = {
     Failure.WITHDRAWN: UploadState.WITHDRAWN,
     Failure.NOT_TAKEN: UploadState.NOT_TAKEN,
 }
-"""What a node's refusals say about a batch's labels or attachments."""
+"""The upload state of a batch's labels or attachments, for each kind of refusal by a node."""
 
 
 async def send_labels(
@@ -74,7 +74,7 @@ async def labels_at_node(client: NodeApi, batch: bytes) -> UploadState:
 
 
 def state_of(error: ClientError) -> UploadState:
-    """Return what a node's refusal says about a batch's labels or attachments."""
+    """Return the upload state of a batch's labels or attachments that a node's error implies."""
     return _STATES.get(failure_of(error), UploadState.UNKNOWN)
 
 

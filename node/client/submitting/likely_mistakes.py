@@ -55,16 +55,19 @@ if TYPE_CHECKING:
 IMAGES_LOOKED_UP: Final = 5
 """How many images of a folder are looked up, to find out whether its author has published it before."""
 PATTERNS_MAX: Final = 8
-"""Most patterns in a suggested command."""
+"""The maximum number of patterns in a suggested command."""
 FIGURES_MAX: Final = 5
-"""Most files that may be a project's figures, although their names speak of generated images."""
+"""The largest group of files that may be taken for a project's figures.
+
+This applies to files whose names suggest generated images, such as `generation_steps.png`.
+"""
 PATHS_MAX: Final = 50
-"""The most paths in a suggested command. Beyond that, it has a placeholder for a shell pattern."""
+"""The maximum number of paths in a suggested command. More paths are replaced by a placeholder."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LikelyMistake:
-    """Something about a batch that its author has probably not meant."""
+    """A property of a batch that its author probably did not intend."""
 
     warning: str
     options: tuple[tuple[str, str], ...] = ()
@@ -83,7 +86,10 @@ class _EarlierVersion:
     terms: str
 
     def dropped(self, *, has_title: bool, has_terms: bool, takes_terms: bool = True) -> list[LikelyMistake]:
-        """Name its title and its terms, if the new version has none. With `takes_terms`, suggest --terms."""
+        """Return warnings if this earlier version has a title or terms that the new version lacks.
+
+        If `takes_terms` is set, the warning about the terms suggests `--terms`.
+        """
         found, title = [], safe_title(title_in(self.details) or "")
         if title and not has_title:
             warning = f'the earlier version has the title "{title}", and this one has none'
@@ -142,7 +148,10 @@ async def likely_mistakes(
 async def planned_version_mistakes(
     client: NodeApi, outbox: Outbox, replaces: bytes, *, has_title: bool, has_terms: bool
 ) -> list[LikelyMistake]:
-    """Return what a version that is yet to be generated would drop. `likely_mistakes` gives the same warnings later."""
+    """Warn if a planned version would lose its predecessor's title or terms.
+
+    Use this before the images are generated. `likely_mistakes` gives the same warnings afterwards.
+    """
     with suppress(ClientError):
         earlier = await _earlier_version(client, outbox, replaces)
         return earlier.dropped(has_title=has_title, has_terms=has_terms)
@@ -208,7 +217,10 @@ def _likely_faces(groups: Sequence[ImageGroup]) -> ImageGroup:
 
 
 def _may_be_figures(group: ImageGroup) -> bool:
-    """Return whether a group is a few files that only their own names set apart, such as `generation_steps.png`."""
+    """Return whether a group of images may be a project's figures, such as `generation_steps.png`.
+
+    The group must be small, and its keywords must be in the file names and not in the folder names.
+    """
     if len(group.paths) > FIGURES_MAX:
         return False
     folders = [path.rpartition("/")[0].lower() for path in group.paths]
@@ -312,7 +324,10 @@ async def _still_claimed(
 
 
 def _highest_folder(path: str, with_faces: Collection[str]) -> str:
-    """Return the highest folder above a file that has no registered image, or else the file."""
+    """Return the topmost parent folder of `path` that contains no registered image.
+
+    Return `path` itself if there is no such folder.
+    """
     above = ("/".join(path.split("/")[:depth]) for depth in range(1, path.count("/") + 1))
     return next((name for name in above if name not in with_faces), path)
 

@@ -41,9 +41,9 @@ if TYPE_CHECKING:
 FINAL_FILE: Final = "final"
 """An empty file in the folder of a batch that a checkpoint covers."""
 NAMED_MAX: Final = 5
-"""Most lost batches that `doctor` names."""
+"""The maximum number of lost batches that `doctor` names."""
 _WHOLE: Final = "-whole"
-"""The suffix of the slot in the name of a second marker file, which means that a whole part was withdrawn."""
+"""The suffix in the name of the extra marker file that records the withdrawal of a whole part."""
 _UNREADABLE: Final = (CheckFailedError, OSError, KeyError)
 
 
@@ -86,7 +86,10 @@ async def reopen_lost(client: NodeApi, outbox: Outbox) -> bool:
 
 
 async def describe_lost(client: NodeApi, outbox: Outbox) -> tuple[str, str] | None:
-    """Name the published batches that the node no longer has, and say how they come back. Nothing is changed."""
+    """Return a message that names the published batches that the node has lost, and advice to restore them.
+
+    Return None if no batch is lost, or if the node is still syncing. Nothing is changed.
+    """
     status = await client.status()
     if status.syncing:
         return None
@@ -128,13 +131,13 @@ def _advice_for_lost(withdrawn: Sequence[str], *, must_resume: bool) -> str:
 
 
 def is_wholly_withdrawn(group: OutboxBatch) -> bool:
-    """Return whether the user has withdrawn every part of a batch, so that nobody misses it."""
+    """Return whether the user has withdrawn every part of a batch. Losing such a batch does no harm."""
     parts = range(len((group.receipt() or {})["parts"]))
     return all((group.path / f"part-{index:04d}{_WHOLE}.withdrawn").exists() for index in parts)
 
 
 def published(groups: Iterable[OutboxBatch], network: bytes) -> Iterator[OutboxBatch]:
-    """Yield the batches that a node of this network has once accepted in full. Damaged entries are skipped."""
+    """Yield the batches that were once submitted in full to `network`. Damaged entries are skipped."""
     for group in groups:
         with suppress(*_UNREADABLE):
             if group.given_link() and (group.receipt() or {})["network_id"] == network.hex():

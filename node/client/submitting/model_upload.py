@@ -1,4 +1,7 @@
-"""Uploads the generator that a batch was produced to publish. A failure is reported in the receipt, and not raised."""
+"""Uploads the file of a batch's generator, if the author chose to publish it.
+
+A failure is reported in the receipt, and not raised.
+"""
 
 from __future__ import annotations
 
@@ -32,9 +35,10 @@ async def send_model(
     images: UploadResult,
     on_progress: Progress,
 ) -> tuple[UploadResult, str | None]:
-    """Upload the file in `folder` for a batch's first part, unless the node has it or the `images` were kept back.
+    """Upload the generator's file from `folder`, and return the updated result and any warning.
 
-    Return the result and any warning.
+    `batch` is the id of the batch's first part, and `images` is the result of the image upload. Nothing is
+    uploaded if the node already has the file, or if the author withheld the images.
     """
     if images.files_state is UploadState.KEPT_BACK:
         return replace(images, attachments=KEPT_BACK, attachments_failed=False), None
@@ -66,7 +70,7 @@ def _open(folder: Path, name: str) -> Iterator[IO[bytes]]:
 
 
 async def model_at_node(client: NodeApi, batch: bytes, model: PublishedModel) -> UploadState:
-    """Ask a node whether it has a batch's generator now, whole and on its disk."""
+    """Ask a node whether it has the complete file of a batch's generator on its disk."""
     try:
         return (
             UploadState.FAILED

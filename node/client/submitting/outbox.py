@@ -151,7 +151,7 @@ class Draft:
 
     @property
     def published_model(self) -> PublishedModel | None:
-        """The generator's file that the node is to hand out, if a stage records one."""
+        """The generator's file that is published with the batch, if the clustering stage records one."""
         from facechain.media.dataset.published_model import PublishedModel
 
         return PublishedModel.in_stage(self._details(self.clustering))

@@ -23,7 +23,7 @@ from .outbox import PRIVATE_MODE, Outbox, OutboxBatch
 
 FOLDER: Final = "archive/v1"
 ARCHIVE_BYTES_MAX: Final = 256 * 2**20
-"""Most disk space for one network's entries. That is about 1,000 batches of 1,000 images."""
+"""The disk space limit for one network's entries, enough for about 1,000 batches of 1,000 images."""
 DISK_BLOCK_BYTES: Final = 4_096
 _ENTRY: Final = re.compile(r"[0-9]{12}-[0-9]+-[0-9a-f]+")
 

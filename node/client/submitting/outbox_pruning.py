@@ -46,7 +46,10 @@ class OutboxPruner:
     """The batch folder of each entry that was read, or None if that is not one of the producer's."""
 
     async def prune(self, client: NodeApi) -> None:
-        """Archive the settled batches whose folders are gone. If the node cannot tell, they wait for the next call."""
+        """Archive the settled batches whose folders have been deleted.
+
+        If the node cannot report a batch's status, the batch is left for the next call.
+        """
         with suppress(ClientError):
             status, pruned = (await client.status()).content, 0
             final = (status.get("checkpoint") or {}).get("height", 0)

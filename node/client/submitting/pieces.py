@@ -1,6 +1,6 @@
-"""Sends files in requests that fit the line, so that a drop loses only a few seconds.
+"""Sizes upload requests to the connection's speed, so that a dropped connection loses only a few seconds.
 
-Small files share a request. A larger one travels in pieces, and the node says how much of it has arrived.
+Small files share a request. A larger file is sent in pieces, and the node reports how much of it has arrived.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 FileT = TypeVar("FileT")
 
 RESTARTS_MAX: Final = 2
-"""How often a file is begun again because the node has lost its earlier pieces, or found them damaged."""
+"""How often a file's upload may restart because the node lost earlier pieces or found them damaged."""
 
 
 async def send_in_requests(
@@ -44,11 +44,13 @@ async def send_in_requests(
     put_in_pieces: Callable[[FileT], Awaitable[bool]] | None = None,
     on_refusal: Callable[[FileT, ClientError], object] | None = None,
 ) -> None:
-    """Send files in as many requests as the line needs, and repeat a request that did not get through.
+    """Upload files in requests sized to the connection's speed, and retry after a connection failure.
 
-    `put` sends some files in one request. `put_in_pieces` sends one that is too large for that, and returns False if
-    the node takes no pieces. With `on_refusal`, a file that the node refuses does not stop the others: the requests are
-    halved until it is alone.
+    `put` sends several files in one request. `put_in_pieces` sends a file that is too large for one request,
+    and returns False if the node does not accept pieces.
+
+    If `on_refusal` is given, a refused file does not stop the others. The refused request is halved
+    repeatedly until that file is isolated, and `on_refusal` is then called with it.
     """
     retries, size, rest, most = retries_of(client), line_of(client).upload_size, list(files), len(files)
     while rest:
@@ -138,7 +140,7 @@ async def attach_in_pieces(
 
 
 async def image_in_pieces(client: NodeApi, digest: bytes, data: bytes) -> bool:
-    """Send an image file in pieces. Return False if it must go whole, because the node is old."""
+    """Upload an image file in pieces. Return False if the node is too old to accept pieces."""
     file = RecordedFile(digest=digest, size_bytes=len(data))
     put, received = partial(client.put_object_piece, file), partial(client.received_object_bytes, file)
     if (offset := await received()) is None:
@@ -148,7 +150,10 @@ async def image_in_pieces(client: NodeApi, digest: bytes, data: bytes) -> bool:
 
 
 async def statement_in_pieces(client: NodeApi, statement: Statement) -> bool:
-    """Do for a statement what `image_in_pieces` does. It must then be submitted with `submit_uploaded`."""
+    """Upload a statement in pieces. The caller must then submit it with `submit_uploaded`.
+
+    Return False if the statement is too small to split, or if the node does not accept pieces.
+    """
     data, put = statement.encode(), partial(client.put_statement_piece, statement.id)
     received = partial(put, 0, b"")
     if len(data) <= UPLOAD_BYTES_MIN:

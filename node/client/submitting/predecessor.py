@@ -1,7 +1,8 @@
 """Finds the batch that a submission replaces, and gives the new version its number.
 
-A folder or the outbox may have the predecessor's id as the user gave it, since writing them needs no node. Before
-anything is signed, that becomes the id of the predecessor's first part. The node's answers are not verified.
+A batch folder and an outbox entry can be written without a node, so they may hold the predecessor's id as the
+user gave it. Before anything is signed, that id is replaced by the id of the predecessor's first part. The
+node's answers are not verified.
 """
 
 from __future__ import annotations
@@ -41,10 +42,13 @@ class Predecessor:
 
 
 async def replaced_id(client: NodeApi, outbox: Outbox, given: BatchLink | bytes | str) -> bytes:
-    """Return the id in a link, or complete an id. The link's own node is never asked.
+    """Return the id of the batch to replace, given its link, its id or a prefix of its id.
+
+    The node that a link names is never contacted.
 
     Raises:
-        UsageError: the text is neither, the link is for another network, or the node has no such batch.
+        UsageError: `given` is neither a link nor an id, the link is for another network, or the node has no
+            such batch.
     """
     if isinstance(given, str) and is_web_address(given):
         given = read_link(given)
@@ -84,7 +88,11 @@ async def find_predecessor(client: NodeApi, outbox: Outbox, batch: bytes) -> Pre
 async def with_predecessor(
     client: NodeApi, outbox: Outbox, draft: Draft, key: bytes
 ) -> tuple[Draft, tuple[str, ...]]:
-    """Return a draft as `key` is to sign it, and a warning if its claim will not count. Raises UnknownPredecessorError."""
+    """Add the predecessor's id and the version number to a draft, and return it with any warning.
+
+    There is a warning if `key` is neither the predecessor's author nor that author's successor. The batch
+    then does not count as a newer version. Raises UnknownPredecessorError.
+    """
     if draft.replaces is None:
         return draft, ()
     found = await find_predecessor(client, outbox, draft.replaces)

@@ -78,11 +78,11 @@ async def plan_image_retractions(
     guard: LossGuard = DEFAULT_GUARD,
     keep_attached: bool = False,
 ) -> list[Retract]:
-    """Return the unsigned withdrawals of these image files, and of the images in these folders and zip archives.
+    """Return unsigned withdrawals for the images in `paths`, which are files, folders or zip archives.
 
-    An image that is not registered, that is another key's or that is withdrawn already is skipped with a warning. So
-    an interrupted run can be repeated. A withdrawn image that is still served as an attachment is withdrawn again,
-    unless `keep_attached` is set.
+    An image is skipped with a warning if it is not registered, belongs to another key or is already
+    withdrawn. An interrupted run can therefore be repeated. A withdrawn image that is still served as an
+    attachment is withdrawn again, unless `keep_attached` is set.
 
     Raises:
         NotFoundError: no image is left to withdraw.

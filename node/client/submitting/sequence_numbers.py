@@ -1,7 +1,8 @@
 """Keeps a client from signing two statements with one sequence number, which nodes report as equivocation.
 
-An honest key could do so in three ways. A node up to release 0.8.0 may offer a number that is used. Two programs may
-ask for a number at the same moment. And a saved statement may be sent after another one has taken its number.
+This could happen by accident in three ways. A node up to release 0.8.0 may offer a number that is already
+used. Two programs may ask for a number at the same moment. And a saved statement may be sent after another
+one has taken its number.
 """
 
 from __future__ import annotations
@@ -25,9 +26,9 @@ if TYPE_CHECKING:
 
 LOCK_POLL_SECONDS: Final = 0.02
 LOCK_POLLS_MAX: Final = 500
-"""How often to try the lock before signing without it, which is after ten seconds.
+"""The number of attempts to take the lock, about ten seconds in all, before signing without it.
 
-The limit keeps a suspended process that holds the lock from delaying a revocation.
+Without this limit, a suspended process that holds the lock could delay a revocation.
 """
 
 
@@ -90,7 +91,10 @@ def _lock_path(outbox: Path, author: bytes) -> Path:
 
 
 def _try_lock(stack: ExitStack, path: Path) -> bool:
-    """Return False if another program has the lock. A data directory that is missing or read-only has no locks."""
+    """Try to take the lock, and return False if another program holds it.
+
+    If the data directory is missing or read-only, no lock is taken and the result is True.
+    """
     try:
         stack.enter_context(file_lock(path))
     except OSError as error:

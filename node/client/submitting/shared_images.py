@@ -1,6 +1,7 @@
-"""Tells an author about images that several batches share, because withdrawing or erasing one removes it from all.
+"""Warns an author when a withdrawal or an erasure affects images that other batches share.
 
-These checks guard against the author's own mistakes, and therefore take the node's word.
+A withdrawn or erased image is removed from all these batches. The checks only guard against the author's own
+mistakes, so the node's answers are not verified.
 """
 
 from __future__ import annotations
@@ -180,7 +181,10 @@ def _sentences(losses: Sequence[Fields]) -> list[str]:
 
 
 async def removed_images(client: NodeApi, part: bytes) -> tuple[int, int]:
-    """Return how many images of a submitted part are withdrawn, and how many others are erased. No answer means none."""
+    """Count the withdrawn images of a submitted part, and those that are erased but not withdrawn.
+
+    Both counts are 0 if the node does not answer.
+    """
     with suppress(ClientError):
         answer = Fields.of("withdrawals", await client.get(f"/v1/batches/{part.hex()}/withdrawals"))
         withdrawn = set(answer.numbers("withdrawn"))

@@ -36,14 +36,14 @@ _OLD_SENTENCES: Final = {
 }
 """The failures that the receipts of releases up to 0.9.0 state only in a sentence."""
 _NOT_DUE: Final = frozenset({Failure.NOT_TAKEN, Failure.ERASED, Failure.WITHDRAWN})
-"""The failures that do not fail a command, because this node is not meant to have the files."""
+"""The failures that mean the node is not supposed to have the files. The command still succeeds."""
 _ERRORS: Final = {
     Failure.REFUSED: RefusedError,
     Failure.FILE_REFUSED: RefusedError,
     Failure.TOO_LARGE: RefusedError,
     Failure.UNREADABLE: CheckFailedError,
 }
-"""The error with which a command ends after each failure. For the others, it is `UnreachableError`."""
+"""The error class that a command raises for each failure. The default is `UnreachableError`."""
 
 
 class UploadState(Enum):
@@ -90,7 +90,11 @@ class UploadResult:
     labels_failed: bool = False
     """Whether another upload of the labels may succeed."""
     attachments: str | None = None
-    """`held`, or why the file list with its attachments, or the model, was not uploaded. None for a batch with neither."""
+    """The upload status of the file list and attachments, or of the published model.
+
+    It is `held` if the node has them, and otherwise the reason why they were not uploaded. It is None if the
+    batch has neither a file list nor a published model.
+    """
     attachments_failed: bool = False
     """Whether the upload of the attachments or the model failed, and another attempt may succeed."""
     transfer_error: str | None = None
@@ -104,7 +108,7 @@ class UploadResult:
     labels_failure: Failure | None = None
     """The kind of failure behind `labels`, if their upload was tried and failed."""
     attachments_failure: Failure | None = None
-    """The same for `attachments`."""
+    """The kind of failure behind `attachments`, if their upload was tried and failed."""
 
     def after(self, error: ClientError | None) -> Self:
         """Return this result with an upload error recorded.
@@ -155,7 +159,7 @@ class UploadResult:
 
     @property
     def is_line_down(self) -> bool:
-        """Whether the node could not be reached any more, so that further files need not be tried."""
+        """Whether the connection to the node failed, so that there is no point in trying further files."""
         return self.transfer_failure in LINE_FAILURES
 
     @property
