@@ -1,4 +1,7 @@
-"""Definitions that earlier releases offered and that facechain no longer uses. `facechain.moves` keeps their old paths."""
+"""Definitions from earlier releases that facechain itself no longer uses.
+
+The module `facechain.moves` keeps their old import paths working.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,10 @@ KEY_CHARACTERS_MAX: Final = 255
 WHOLE_UPLOAD_CODES: Final = frozenset(
     {"object-quota", "object-folder", "not-registered", "not-published", "request-timeout", "internal"}
 )
-"""The error codes with which release 0.3.0 ended an upload. `base.failures` decides that now."""
+"""The error codes that made release 0.3.0 abort a whole upload.
+
+The module `base.failures` now decides which errors abort an upload.
+"""
 
 
 async def find_visual_match(client: NodeApi, image: AuditedImage) -> Candidate | None:

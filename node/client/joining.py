@@ -1,7 +1,8 @@
 """Finds the genesis with which a node starts: in a file, at another node's explorer, or at its peers.
 
-No other node is trusted. A network's id is a hash that covers its genesis, so what is received is checked
-against the id that the operator gives. Without an id, the operator must approve of the network that the peers name.
+No other node is trusted. A network's id is a hash that covers its genesis, so a downloaded genesis is checked
+against the id that the operator gives. Without an id, the operator must confirm the network that the peers
+report.
 """
 
 from __future__ import annotations
@@ -35,12 +36,14 @@ from .base.node_url import without_credentials
 
 
 def obtain_genesis(config: NodeConfig, *, approves: Callable[[Genesis], bool] = lambda _: False) -> Genesis:
-    """Read or receive the genesis, and copy it into the data directory, where later starts find it.
+    """Read or download the genesis, and copy it into the data directory for later starts.
 
-    A genesis file comes first, then the URL in the setting `genesis`, and then the peers. `approves` decides about
-    a genesis from the peers if the settings have no network id. The data directory's genesis is never replaced.
+    The sources are, in order of precedence: a genesis file, the URL in the setting `genesis`, and the peers.
+    If the settings have no network id, `approves` is called to accept or reject the genesis from the peers. A
+    genesis that is already in the data directory is never replaced.
 
-    Raises ClientError if it is missing, cannot be received, does not have the configured id, or is not approved.
+    Raises ClientError if the genesis is missing, cannot be downloaded, does not have the configured id, or is
+    not approved.
     """
     url = config.genesis if isinstance(config.genesis, str) else None
     if url is not None and not config.network_id:
@@ -126,7 +129,10 @@ async def _ask_all(
 
 
 def _agreed_network(answers: Mapping[Endpoint, GenesisAnswer], expected_hex: str) -> bytes:
-    """Return the one network that all peers name. Raise CheckFailedError if they differ, or it is not the expected one."""
+    """Return the network id that all peers report.
+
+    Raise CheckFailedError if the peers disagree, or if their network is not the expected one.
+    """
     first_peers = {answer.network_id: peer for peer, answer in reversed(list(answers.items()))}
     if len(first_peers) > 1:
         listed = ", ".join(f"{peer} is on {network.hex()}" for network, peer in first_peers.items())
@@ -154,7 +160,7 @@ def _check_storable(genesis: Genesis) -> None:
 
 
 def _no_answer(errors: Mapping[Endpoint, WireError], node_key: bytes) -> ClientError:
-    """Return the error for a start at which every peer was unreachable or refused."""
+    """Return the error to raise when every peer was unreachable or refused to send the genesis."""
     admission = f"ask its operator to admit this machine's address or the node key {node_key.hex()}"
     for peer, error in errors.items():
         if error.reason == DisconnectReason.BANNED:

@@ -66,9 +66,9 @@ def hash_of_file(path: Path) -> bytes:
 async def find_target(client: NodeApi, digest: bytes) -> HidingTarget:
     """Look up what an id or hash refers to, so that it can be hidden.
 
-    The target is a whole batch, another statement, an image, or the marker that stops the node from reporting
-    a batch's lost labels. Statements are looked up first, because an author could register a batch's id as
-    the hash of an image.
+    The target can be a whole batch, another statement or an image. It can also be a marker hash: hiding that
+    hash stops the node from reporting that a batch's labels are lost. Statements are looked up first, because
+    an author could register a batch's id as the hash of an image.
 
     Raises:
         NotFoundError: the node knows none of these.
