@@ -22,11 +22,11 @@ from facechain.node.wire.address_groups import Reach, canonical_host, reach_of
 SLOW_BYTES_PER_SECOND: Final = 2**16
 """A download with a lower average rate can lose its slot. Otherwise it could keep the slot for days."""
 GRACE_SECONDS: Final = 60.0
-"""How far a client may fall behind `SLOW_BYTES_PER_SECOND`, and how long it may read nothing."""
+"""How many seconds a client may stall, or lag behind `SLOW_BYTES_PER_SECOND`, before it counts as slow."""
 SEVERAL_PLACES_SECONDS: Final = 10.0
-"""A visitor with several slots can lose one after the node has waited this long for them in total.
+"""Total time that the node waits for a visitor's downloads before that visitor can lose a slot.
 
-The delay lets quick downloads finish.
+This applies only to a visitor with several slots. The delay lets quick downloads finish.
 """
 
 

@@ -46,9 +46,10 @@ def not_modified_or(request: web.Request, response: web.StreamResponse) -> web.S
 
 
 def with_range(request: web.Request, response: web.StreamResponse) -> None:
-    """Let a client continue a large download: cut the body to `Range: bytes=N-`, unless If-Range names another ETag.
+    """Apply a `Range: bytes=N-` header to a large response, so that a client can resume its download.
 
-    Other forms of Range get the whole body, as RFC 9110 allows.
+    The whole body is sent if If-Range names another ETag. It is also sent for other forms of Range, as RFC
+    9110 allows.
     """
     body = response.body if isinstance(response, web.Response) else None
     if request.method != "GET" or response.status != web.HTTPOk.status_code:

@@ -193,10 +193,10 @@ class ImageFileStore:
         return is_here and not self._hidden.is_hidden_by_operator(digest)
 
     def uploaded(self, digests: Collection[bytes]) -> set[bytes]:
-        """Return those of the file hashes `digests` whose files clients have uploaded to this node.
+        """Return the hashes in `digests` whose files clients have uploaded to this node.
 
-        Files that were only fetched from peers do not count, because they are a cache and may be deleted.
-        The returned files are on disk, so a client may delete its own.
+        Files that were only fetched from peers do not count, because they are a cache and may be deleted. The
+        returned files are synced to disk, so a client may delete its own copies.
         """
         with self._lock:
             self.promises += 1
@@ -294,10 +294,10 @@ class ImageFileStore:
         return True
 
     def keep_all(self, files: Sequence[tuple[bytes, bytes]]) -> int:
-        """Store several image files, given as `(hash, content)`, and return how many were not stored before.
+        """Store image files, given as `(hash, content)`, and return how many are new.
 
-        They are synced as one group. If a file cannot be stored, its error is raised. Other files may have been
-        written by then, and are synced when a client asks for them or sends them again.
+        The files are synced as one group. If a file cannot be stored, its error is raised. Files that were
+        already written are then synced later, when a client asks for them or sends them again.
         """
         if self.files.remote is None:
             kept = self._keep_in_order(files)
@@ -338,7 +338,10 @@ class ImageFileStore:
     def keep_attachments(
         self, batch: bytes, files: Mapping[bytes, bytes], *, what: str = "attachments"
     ) -> int:
-        """Store a batch's verified files, by their hashes, within the quota. Return how many are new."""
+        """Store a batch's verified files within the quota, and return how many are new.
+
+        `files` maps each hash to the file's content.
+        """
         stored = self.files.attached
         new = {digest: data for digest, data in files.items() if not stored.check(batch, digest)}
         if new:
@@ -348,7 +351,10 @@ class ImageFileStore:
         return len(new)
 
     def put_piece(self, file: RecordedFile, offset: int, data: bytes) -> int:
-        """Store a piece of an image, and return how much of it is here. The last piece does what `put` does."""
+        """Store a piece of an image, and return how many of the image's bytes have arrived.
+
+        After the last piece, the whole image is checked and stored as in `put`.
+        """
         pieces, folder = self.files.attached, unfinished_image(file.digest)
         if self.uploaded([file.digest]):
             return file.size_bytes

@@ -146,7 +146,10 @@ BUCKET_WRITES_AT_ONCE: Final = 8
 """Maximum number of files from one request that are written to an S3 bucket in parallel."""
 
 READ_BODY_SECONDS: Final = 30.0
-"""How long the body of a request may stall. One that makes progress has no time limit; see `stall_limit`."""
+"""How long a request body may stall.
+
+There is no time limit while the body keeps arriving (see `stall_limit`).
+"""
 
 CROWDED_BODY_BYTES: Final = 256 << 20
 """A lane counts as crowded while its request bodies total more than this many bytes.

@@ -159,7 +159,10 @@ def check_media_type(request: web.Request, *known: str) -> None:
 
 @asynccontextmanager
 async def receiving_body(request: web.Request, seconds: float) -> AsyncIterator[None]:
-    """Raise 408 in the block if the body stalls for `seconds`, or stays below the lowest rate."""
+    """Raise `ApiProblem` 408 in the `with` block if the request body arrives too slowly.
+
+    The body is too slow if it stalls for `seconds`, or stays below the minimum transfer rate.
+    """
     factor = request.get(RATE_FACTOR, lambda: 1)
     try:
         async with stall_limit(seconds, lambda: request.content.total_bytes, rate_factor=factor):
@@ -169,7 +172,7 @@ async def receiving_body(request: web.Request, seconds: float) -> AsyncIterator[
 
 
 async def read_body(request: web.Request, seconds: float) -> bytes:
-    """Read the whole request body. It fails as `receiving_body` says, or with 413 if it is too large."""
+    """Read the whole request body. Fail with 408 if it arrives too slowly, or 413 if it is too large."""
     async with receiving_body(request, seconds):
         return await request.read()
 

@@ -1,4 +1,7 @@
-"""Applies the rules for attached files to one request. All routes for labels and attachments go through it."""
+"""Decides whether a request may read or upload a batch's attached files.
+
+All routes for labels and attachments use this module.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +33,10 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AttachmentAccess:
-    """The batch that a request names, on the chain or in the mempool. The methods raise `ApiProblem`."""
+    """Gives one request access to the attached files of the batch that it names.
+
+    The batch may be on the chain or in the mempool. The methods raise `ApiProblem`.
+    """
 
     context: ApiContext
     objects: ImageFileStore
@@ -132,9 +138,9 @@ class AttachmentAccess:
             raise ApiProblem(403, "image-withheld", text)
 
     async def sources(self, digests: Collection[bytes], refused: Collection[bytes]) -> dict[bytes, bytes]:
-        """Map each file to another batch whose stored copy this batch may share.
+        """Map each file's hash to another batch that has the file, so that the two can share one copy.
 
-        The other batch must have the same author, or this node must already serve the file for it.
+        See `AttachmentRule.sources` for the conditions.
         """
         return await self.context.reader.view(
             lambda snapshot: attachment_rule(snapshot, self.objects).sources(self.batch, digests, refused)

@@ -84,7 +84,7 @@ class BatchContents:
     tip: tuple[int, bytes]
     """The height and the hash of the snapshot's newest block."""
     folder: FolderArchive | None = None
-    """The author's own tree, if this node serves the batch's file list."""
+    """The author's paths and attachments, if this node serves the batch's file list."""
 
     def table(self) -> Iterator[bytes]:
         """Yield the lines of the table. This blocks."""
@@ -208,7 +208,7 @@ class BatchContents:
 
 
 async def batch_contents(context: ApiContext, batch_id: bytes, *, is_zip: bool = True) -> BatchContents:
-    """Find out what a batch's zip holds or, without `is_zip`, its table.
+    """Return the contents of a batch's zip, or of its table if `is_zip` is False.
 
     Raises:
         ApiProblem: 404 or 410, if the batch is not published, is withdrawn or hidden, or files are missing.
@@ -281,8 +281,8 @@ def _read(
 ) -> tuple[BatchProof, set[bytes], bool]:
     """Read what a batch's download needs from the chain.
 
-    Return the batch's proof, the hashes of the files that are left out although the proof does not say so,
-    and whether the published labels may be served.
+    Returns:
+        The batch's proof, the result of `_withheld`, and whether the published labels may be served.
     """
     chain, parts = snapshot.chain, linked_parts(snapshot, batch_id)
     for place in filter(None, map(chain.place_of, parts)):

@@ -110,7 +110,7 @@ def zip_name(batch: bytes) -> str:
 
 
 def why_no_download(context: ApiContext) -> Refusal | None:
-    """Return why a new visitor would get no zip or table now, or None if one can begin."""
+    """Return why a new visitor cannot download a zip or table now, or None if the visitor can."""
     if not (limit := context.config.downloads_at_once):
         return Refusal.OFF
     return None if context.load.downloads.has_room(limit) else Refusal.BUSY

@@ -1,4 +1,7 @@
-"""Makes the zip of a batch that has a file list: the author's tree, with the files that `fetch` adds at its top."""
+"""Builds the zip of a batch that has a file list.
+
+The zip contains the author's folder tree. Its top folder also has the files that `fetch` adds.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +42,11 @@ class FolderArchive:
 
     @classmethod
     def read(cls, folder: ServedFolder, batch: RegisteredBatch, *, is_zip: bool) -> Self | None:
-        """Return None if the list is damaged. Raise `ApiProblem` if it is invalid, or its zip would be too large."""
+        """Open a batch's file list for a download. Return None if the stored list is damaged.
+
+        Raises:
+            ApiProblem: the list is invalid, or a zip is requested of a set that is too large or in shards.
+        """
         if not folder.objects.files.attached.check(folder.batch, folder.recorded.digest):
             return None
         try:
@@ -80,9 +87,10 @@ class FolderArchive:
         proof: bytes,
         link: str,
     ) -> Iterator[bytes]:
-        """Yield the zip without its directory. `read_image` returns None for an image that is left out.
+        """Yield the bytes of the zip's entries, without its central directory.
 
-        If attachments are missing, `ApiProblem` is raised before the first byte.
+        `read_image` returns None for an image that is left out. If attachments are missing, `ApiProblem` is
+        raised before the first byte.
         """
         listed, withheld = self.folder.stored_list, self.withheld or frozenset()
         wanted = (file for file in listed.attachments() if file.digest not in withheld)

@@ -123,8 +123,8 @@ def _missing_files(missing: JsonObject | None) -> Iterator[Metric]:
 def _data_sets(sets: JsonObject | None) -> Iterator[Metric]:
     """Yield the metrics on published sets.
 
-    The counts are NaN until the node has counted the sets once. The last metric has the ids of the mirrored
-    or lost sets that the node's status lists as not whole.
+    The counts are NaN until the node has counted the sets once. The last metric is labelled with the id of
+    each incomplete set in the node's status, except those in the state `not-mirrored`.
     """
     counts: JsonObject = sets or {"total": math.nan, "whole": math.nan, "incomplete": math.nan}
     yield gauge("data_sets", "Published sets on the chain", counts["total"])

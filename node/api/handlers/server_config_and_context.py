@@ -196,7 +196,7 @@ class ApiContext:
     oldest_waiting: TipCache = field(default_factory=TipCache)
     """Keeps the height of the oldest registration that is not final."""
     statement_pieces: dict[bytes, bytes] = field(default_factory=dict)
-    """What has arrived of the statements that come in pieces, by their ids."""
+    """The bytes received so far of each statement that is uploaded in pieces, by statement id."""
     streams: set[Subscription] = field(default_factory=set)
     """The event subscriptions of the clients that are currently connected to `GET /v1/events`."""
 

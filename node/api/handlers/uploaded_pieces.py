@@ -1,4 +1,4 @@
-"""Reads the pieces in which attachments, images and statements are uploaded over a slow line."""
+"""Receives attachments, images and statements that clients upload in pieces over slow connections."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from .upload_policy import UploadPolicy, waiting_batches
 
 
 def read_piece(request: web.Request, data: bytes) -> tuple[RecordedFile, int]:
-    """Return the file to which a request's body `data` belongs, and its offset there."""
+    """Validate the uploaded piece `data`. Return the file that it belongs to, and its offset in that file."""
     file, offset = _named_file(request, data), query_uint(request, "offset", 0, maximum=ATTACHMENT_BYTES_MAX)
     end = offset + len(data)
     # The first piece shows whether the file is an image, so no later one may change its beginning.
@@ -87,7 +87,10 @@ async def put_statement_piece(request: web.Request) -> web.Response:
 
 
 def uploaded_statement(request: web.Request) -> bytes:
-    """Return the pieces of the statement that the parameter `uploaded` names, or nothing without that parameter."""
+    """Return the assembled statement whose id is in the query parameter `uploaded`.
+
+    Without that parameter, return empty bytes.
+    """
     if (name := request.query.get("uploaded")) is None:
         return b""
     pieces, wanted = context_of(request).statement_pieces, read_hash(name, "uploaded")

@@ -160,7 +160,7 @@ async def _submit(context: ApiContext, items: Sequence[Item]) -> list[dict[str, 
 
 
 def _checked_if_known(snapshot: ChainSnapshot, context: ApiContext, item: Item) -> Item:
-    """Verify a statement whose id is already known, and return the error instead if it is invalid.
+    """Verify a statement if the chain or the mempool already has its id. Return it, or its error.
 
     The id does not cover the signature, so a forged copy has the same id as the original.
     """

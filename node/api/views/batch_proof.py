@@ -28,7 +28,7 @@ from .batch_listings import withdrawals_view
 from .batch_summary import BatchSummary
 
 PROOFS_KEPT_BYTES: Final = 160 * 2**20
-"""Memory for recent proofs."""
+"""Size limit of the cache of recent proofs."""
 MANY_PARTS: Final = 25
 MANY_PARTS_KEPT_MS: Final = 3_600_000
 """How long the cached proof of a large batch is reused although there is a newer checkpoint.
@@ -40,7 +40,7 @@ _DECODED_PART_BYTES: Final = 50_000
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchProof:
-    """A batch's proof file, and the batch as that file shows it."""
+    """The bytes of a batch's proof file, together with the batch that the file describes."""
 
     data: bytes
     batch: RegisteredBatch
@@ -52,7 +52,10 @@ class BatchProof:
 
 
 class BatchProofs:
-    """Keeps the proofs of recently downloaded batches, which take a signature check for each part. Thread-safe."""
+    """A thread-safe cache of the proofs of recently downloaded batches.
+
+    Building a proof is slow, because it checks a signature for each part.
+    """
 
     def __init__(self) -> None:
         self._kept = SizedCache[tuple[bytes, ...], BatchProof](PROOFS_KEPT_BYTES)

@@ -1,7 +1,11 @@
-"""Sums a batch up over all its parts: what is registered, what a download has, what it lacks and why, and its size.
+"""Summarises a batch across all its parts.
 
-The batch's page, the lists of data sets and the zip all use this summary, so that they agree. The counts are exact.
-The chain records no file sizes, so those are measured: all files of a small batch, and a sample of each part of a large one.
+The summary says how many images are registered, how many a download contains, why the others are left out,
+and how large the download is. The batch's page, the lists of data sets and the zip all use this summary, so
+that they agree.
+
+The counts are exact. The chain records no file sizes, so the node measures the files. It measures all files
+of a small batch, and a sample from each part of a large batch.
 """
 
 from __future__ import annotations
@@ -87,18 +91,18 @@ class BatchSummary:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoredFiles:
-    """What a sample says about the files of a batch's available images."""
+    """Estimates, from a sample, of the size of a batch's files and of how many this node lacks."""
 
     size_bytes: int | None
     """The total size of the images and the attachments, or None if it cannot be estimated."""
     lacking: int
-    """How many of them this node does not store."""
+    """The estimated number of available images whose files this node does not store."""
     held: tuple[bytes, ...]
-    """The hashes of the sampled files that it stores."""
+    """The hashes of the sampled files that this node stores."""
 
 
 class SummaryReader:
-    """Sums batches up in one snapshot of the chain."""
+    """Builds summaries of batches from one snapshot of the chain."""
 
     def __init__(self, snapshot: ChainSnapshot, objects: ImageFileStore | None) -> None:
         self._snapshot, self._objects = snapshot, objects
@@ -187,7 +191,7 @@ class SummaryReader:
         return size
 
     def _usual_size(self, header: BatchHeader) -> int | None:
-        """Return the usual size of a file of the built-in generator that made a part, if one did."""
+        """Return the typical file size of a part's images, or None unless a built-in generator made them."""
         stages = {fact.id: fact.stage for fact in self._revocations.sources_of(header)}
         options = next(
             (item.details for item in stages.values() if item.stage_type == StageType.GENERATION), ()

@@ -28,7 +28,7 @@ from .batch_summary import SummaryReader
 from .blocks import JsonObject
 
 VERSIONS_MAX: Final = 100
-"""Most versions that are followed in each direction, which limits the work of one request."""
+"""Maximum number of earlier versions, and of later versions, that one request looks up."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

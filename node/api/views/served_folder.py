@@ -1,6 +1,6 @@
-"""Applies the rule for attached files to the API's snapshots, and finds a batch's file list for routes, zips and pages.
+"""Finds a batch's file list for routes, zips and pages, and decides which attached files they may serve.
 
-Calls block, so make them in an executor.
+The decisions come from `AttachmentRule`. Calls block, so make them in an executor.
 """
 
 from __future__ import annotations
@@ -68,7 +68,11 @@ class ServedFolder:
 def served_folder(
     snapshot: ChainSnapshot, objects: ImageFileStore | None, parts: Sequence[bytes]
 ) -> ServedFolder | None:
-    """Return the file list of a whole batch. None if it has none, or if this node lacks it or does not hand it out."""
+    """Return the file list of the batch with these parts.
+
+    Return None if `parts` is incomplete or the batch has no file list. Also return None if this node lacks
+    the list or does not serve it.
+    """
     batch, kind = AttachingBatch.read(snapshot.chain, parts), AttachmentKind.FILE_LIST
     if objects is None or batch is None or len(parts) != batch.header.part_count:
         return None

@@ -35,7 +35,7 @@ from .batch_versions import Version, VersionReader
 from .blocks import JsonObject
 
 _Claims = Mapping[bytes, Sequence[RecordPlace]]
-"""All registrations of some images, by their pixel hashes or their file hashes."""
+"""Maps an image's pixel hash or file hash to all registrations of that image."""
 
 LOSSES_KEPT_BYTES: Final = 4 * 2**20
 _ENTRY_BYTES: Final = 2_048
@@ -93,9 +93,10 @@ def losses_view(
 def _withdrawn(
     snapshot: ChainSnapshot, place: Place, records: Mapping[int, Record]
 ) -> Iterator[tuple[bytes, Sequence[RecordPlace]]]:
-    """Yield each pixel hash that withdrawing these records would withdraw, with all its registrations.
+    """Yield the pixel hash and all registrations of each image that would be withdrawn with `records`.
 
-    A record decides the status of its image if every earlier registration is disputed, or if there is none.
+    Withdrawing a record withdraws its image only if every earlier registration is disputed, or if there is no
+    earlier registration.
     """
     revocations = snapshot.revocations()
     for index, record in records.items():
