@@ -1,4 +1,4 @@
-"""Prepares what a batch's page shows of a published folder: its README, and its files by groups."""
+"""Prepares the README and the groups of files that a batch's page shows for a published folder."""
 
 from __future__ import annotations
 

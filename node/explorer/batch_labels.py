@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 CLUSTER: Final = "cluster"
 PERSON: Final = "person"
 KEPT_BYTES: Final = 16 * 2**20
-"""Memory for cached labels."""
+"""Size limit of the cache of labels."""
 _PART_BYTES, _IMAGE_BYTES = 1_000, 12
 
 _RECORD: Final = [("hashes", "V64"), ("index", ">u4"), ("cluster", ">u2")]

@@ -1,4 +1,7 @@
-"""Prepares what a batch's page says about its generator: its privacy, and its file if the author has published that."""
+"""Prepares what a batch's page says about its generator.
+
+The page shows the generator's privacy, and offers the model file if the author has published it.
+"""
 
 from __future__ import annotations
 

@@ -243,7 +243,7 @@ def _zip_overhead(parts: int, images: int) -> int:
 
 
 def _claimed_as(snapshot: ChainSnapshot, headers: Iterable[BatchHeader]) -> list[str]:
-    """Return what the images of these parts are registered as, in an audit's words."""
+    """Return the phrases that `audit` uses for what the images of these parts are registered as."""
     claims = []
     for model in dict.fromkeys(header.model for header in headers):
         stage = stage_summary(snapshot, model)

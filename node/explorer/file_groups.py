@@ -56,7 +56,10 @@ _GROUPING: Final = threading.Lock()
 
 
 def groups_of(stored: StoredList) -> tuple[FileGroup, ...]:
-    """Return the groups of a stored list. Blocks, and raises the errors of `StoredList`."""
+    """Return the groups of files in a stored file list.
+
+    The call blocks, and raises the errors of `StoredList`.
+    """
     if (groups := _GROUPS.get(stored.path)) is None:
         with _GROUPING:  # requests that arrive together share the work
             if (groups := _GROUPS.get(stored.path)) is None:

@@ -260,7 +260,7 @@ async def search(request: web.Request) -> web.Response:
 
 
 async def robots(_request: web.Request) -> web.Response:
-    """Ask crawlers to leave out the downloads, of which a node sends only a few at a time, and the search."""
+    """Ask crawlers to skip the search and the downloads. A node serves only a few downloads at a time."""
     return web.Response(
         text="User-agent: *\nAllow: /v1/batches/*/faces/\nDisallow: /v1/batches/\nDisallow: /search\n"
     )

@@ -1,6 +1,7 @@
 """Renders an author's README from Markdown, for a batch's page.
 
-The text is a stranger's. HTML in it stays text, an image becomes its description, and only full web addresses are links.
+The README is untrusted input. HTML in it is escaped, and each image is replaced by its alt text. Only
+absolute HTTP and HTTPS URLs become links.
 """
 
 from __future__ import annotations
@@ -19,11 +20,17 @@ Markdown pads short rows with empty cells, so a small text could describe a huge
 """
 HTML_CHARACTERS_MAX: Final = 2**20
 _HEADINGS_ABOVE: Final = 2
-"""The page's title and the README's own heading come before the author's headings."""
+"""Number of levels by which the author's headings are lowered.
+
+They then rank below the page's title and the heading of the README section.
+"""
 _WEB_ADDRESS: Final = re.compile(r"https?://.{1,500}", re.IGNORECASE)
-"""The length is limited, because a text can refer to one address thousands of times."""
+"""Matches a URL that may become a link.
+
+Its length is limited, because a short README can refer to one URL thousands of times.
+"""
 _FRONT_MATTER: Final = re.compile(r"\A---\r?\n\w+:.*?\n---\r?\n", re.DOTALL)
-"""The settings with which a card for the Hugging Face Hub begins."""
+"""Matches the YAML front matter at the start of a Hugging Face data set card."""
 
 
 @lru_cache(maxsize=8)

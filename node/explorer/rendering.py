@@ -64,7 +64,7 @@ def stage_label(stage: Mapping[str, Any]) -> str:
 
 
 def filter_reference(stage: Mapping[str, Any]) -> str:
-    """Return the phrase that says with which faces a release filter compared."""
+    """Return a phrase that names the reference faces of a release filter's stage."""
     return compared_with(stage.get("details", {}))
 
 
