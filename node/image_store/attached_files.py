@@ -1,11 +1,12 @@
-"""Stores the files that authors attach to their batches: published labels, file lists, and the files on those lists.
+"""Stores the files that authors attach to their batches: published labels, file lists and listed files.
 
-Each batch has a folder, named by the id of its first part. No route for images reaches it, and deleting it
-never affects another batch. A file that several batches have is a hard link, so it takes its space once. The files stay
-on the node's disk even if the images are in a bucket.
+Each batch has a folder, named by the id of its first part. The routes for images never read these folders.
+Batches that have the same file share it through hard links. The file therefore takes up space only once, and
+deleting one batch's folder never affects another batch. The files stay on the node's disk even if the images
+are in a bucket.
 
-The list of uploads notes each file, and a missing or damaged one counts as lost until a peer or its author sends it
-again. The class is thread-safe. Calls block, so make them in an executor.
+Each file is recorded in the list of uploads. A missing or damaged file counts as lost until a peer or its
+author sends it again. The class is thread-safe. Calls block, so make them in an executor.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ _log = logging.getLogger(__name__)
 
 
 class WrongContentError(Exception):
-    """The pieces of an upload do not give the recorded file. They have been deleted."""
+    """The assembled pieces of an upload do not match the recorded hash. The pieces have been deleted."""
 
 
 class AttachedFiles:
@@ -72,10 +73,10 @@ class AttachedFiles:
         self._is_measured = False
         self.size_bytes = 0
         self.changes = 0
-        """Rises whenever a file is stored, deleted or found to be lost."""
+        """A counter that increases whenever a file is stored, deleted or found to be lost."""
 
     def path(self, batch: bytes, digest: bytes) -> Path:
-        """Return the place of a batch's file, whether or not it exists."""
+        """Return the path of a batch's file, whether or not the file exists."""
         return self.root / f"{batch.hex()}/{digest.hex()}"
 
     def _partial(self, batch: bytes, digest: bytes) -> Path:
@@ -97,7 +98,7 @@ class AttachedFiles:
             return [batch for batch in self.batches() if (self.root / batch.hex()).stat().st_ctime < time_s]
 
     def measure(self) -> Iterator[None]:
-        """Add up the files' sizes, and delete temporary files. It yields after each file."""
+        """Compute the total size of the files, and delete temporary files. Yield after each file."""
         changes, before, total, linked = self.changes, self.size_bytes, 0, set[int]()
         for batch in self.batches():
             remove_abandoned(str(self.root / batch.hex()))
@@ -146,7 +147,10 @@ class AttachedFiles:
         yield from (digest for digest in found if self._listed.is_attachment_lost(batch, digest) is None)
 
     def check(self, batch: bytes, digest: bytes) -> bool:
-        """Return whether a file is there and has its hash, and note that. A damaged one stays until it is replaced."""
+        """Return whether a file exists and matches its hash, and record the result in the list of uploads.
+
+        A damaged file stays on disk until it is replaced.
+        """
         is_whole = has_hash(self.path(batch, digest), digest)
         self._note(batch, digest, is_lost=not is_whole)
         return is_whole
@@ -195,7 +199,10 @@ class AttachedFiles:
         return data
 
     def piece(self, batch: bytes, digest: bytes, offset: int) -> bytes | None:
-        """Return up to `PIECE_BYTES` of a file, or None if it is missing. Only a file of one piece is checked."""
+        """Return up to `PIECE_BYTES` of a file from `offset`, or None if the file is missing.
+
+        The hash is checked only if the whole file fits in one piece.
+        """
         if self.size_of(batch, digest) <= PIECE_BYTES:
             data = self.get(batch, digest)
             return None if data is None else data[offset:]
@@ -206,7 +213,10 @@ class AttachedFiles:
         return None
 
     def write(self, batch: bytes, files: Mapping[bytes, bytes]) -> None:
-        """Store and sync whole files, by their hashes, which the caller has verified."""
+        """Store and sync whole files.
+
+        `files` maps each hash to the file's content. The caller must have verified the hashes.
+        """
         for digest, data in files.items():
             with self._lock:
                 path = self._vacate(batch, digest)
@@ -241,7 +251,7 @@ class AttachedFiles:
         return max(min(self.unfinished_bytes(batch, file.digest), file.size_bytes - 1), 0)
 
     def unfinished_bytes(self, batch: bytes, digest: bytes) -> int:
-        """Return how much has arrived of a file that comes in pieces."""
+        """Return the number of bytes received so far of an unfinished file."""
         return _size(self._partial(batch, digest))
 
     def is_being_uploaded(self, batch: bytes, digest: bytes) -> bool:
@@ -250,14 +260,17 @@ class AttachedFiles:
         return time.monotonic() - sent_at < UPLOAD_PAUSE_SECONDS
 
     def remove_unfinished(self, batch: bytes, digest: bytes) -> None:
-        """Delete the pieces that have arrived of a file."""
+        """Delete the received pieces of an unfinished file."""
         with self._assembling, self._lock:
             self._unlink(self._partial(batch, digest))
 
     def add_piece(
         self, batch: bytes, file: RecordedFile, offset: int, data: bytes, *, from_peer: bool = False
     ) -> None:
-        """Store a piece at an offset up to `received_bytes`. The last one completes the file, or raises WrongContentError."""
+        """Store a piece of a file. `offset` must not exceed `received_bytes`.
+
+        The last piece completes the file. If the file's hash is then wrong, WrongContentError is raised.
+        """
         partial, end = self._partial(batch, file.digest), offset + len(data)
         with self._assembling:
             with self._lock:
@@ -285,13 +298,13 @@ class AttachedFiles:
         self.acknowledge(batch, (file.digest,))
 
     def read_pieces(self, batch: bytes, digest: bytes, size_bytes: int) -> bytes:
-        """Return the beginning of an unfinished upload."""
+        """Return the first `size_bytes` bytes of an unfinished upload."""
         with suppress(FileNotFoundError), self._partial(batch, digest).open("rb") as file:
             return file.read(size_bytes)
         return b""
 
     def unfinished_images(self) -> Iterator[bytes]:
-        """Yield the hashes of the images of which pieces have arrived."""
+        """Yield the hashes of the partly received images."""
         for folder in self.batches():
             for entry in islice(_entries(self.root / folder.hex()), 1):
                 name = entry.name.removesuffix(PARTIAL_SUFFIX)
@@ -299,12 +312,15 @@ class AttachedFiles:
                     yield digest
 
     def remove_unfinished_images(self, digests: Iterable[bytes]) -> None:
-        """Delete the pieces that have arrived of these images."""
+        """Delete the received pieces of these images."""
         folders = map(unfinished_image, digests)
         self.remove(folder for folder in folders if os.access(f"{self.root}/{folder.hex()}", os.F_OK))
 
     def share(self, source: bytes, batch: bytes, digest: bytes) -> bool:
-        """Give a batch the file of the batch `source`, and return whether that worked. Call `acknowledge` afterwards."""
+        """Hard-link a file of the batch `source` into `batch`, and return whether that succeeded.
+
+        Call `acknowledge` afterwards.
+        """
         if source == batch:  # an upload and the mirror may store the same file at once
             return self.check(batch, digest)
         if self.check(source, digest):

@@ -1,7 +1,7 @@
-"""The one rule for which lists, labels, attachments and models a node hands out.
+"""Decides which file lists, labels, attachments and models a node serves.
 
-The HTTP API, the explorer and the peer connections all ask it, and a mirror fetches only what it allows. Calls read
-the store and the disk, so make them in an executor.
+The HTTP API, the explorer and the peer connections all use this rule, and a mirror fetches only the files
+that it allows. Calls read the store and the disk, so make them in an executor.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class AttachmentRule:
     hidden_ids: frozenset[bytes]
     """The statements that the operator has hidden."""
     hides: Callable[[bytes], bool]
-    """Returns whether the operator has hidden the file with a hash."""
+    """Takes a file's hash, and returns whether the operator has hidden that file."""
     gone: dict[tuple[bytes, bytes, AttachmentKind], bool] = field(default_factory=dict)
     """A cache of whether files are withdrawn or erased, keyed by tip, batch and kind.
 
@@ -115,10 +115,10 @@ class AttachmentRule:
     def sources(
         self, batch: AttachingBatch, digests: Collection[bytes], refused: Collection[bytes] = ()
     ) -> dict[bytes, bytes]:
-        """Map each file to another batch on this node whose stored copy `batch` may share.
+        """Map each file's hash to another batch that has the file, so that `batch` can share the stored copy.
 
-        The other batch must have the same author, or this node must already serve the file for it. Images in
-        `refused` are never shared.
+        The other batch must have the same author, or this node must already serve the file for that batch.
+        Images in `refused` are never shared.
         """
         read = cache(self.batch)
 

@@ -39,7 +39,7 @@ class AttachingBatch:
     author: bytes
     header: BatchHeader
     recorded: Mapping[AttachmentKind, RecordedFile]
-    """Empty unless the batch is published."""
+    """The files that the stage records, by kind. Empty unless the batch is published."""
 
     @classmethod
     def read(
@@ -93,7 +93,7 @@ class AttachingBatch:
 
 
 def recorded_bytes_max(kind: AttachmentKind) -> int:
-    """Return the size of the largest file of this kind that a node stores."""
+    """Return the maximum size that a node accepts for a file of this kind."""
     limits = {AttachmentKind.LABELS: FILE_BYTES_MAX, AttachmentKind.FILE_LIST: LIST_BYTES_MAX}
     return limits.get(kind, ATTACHMENT_BYTES_MAX)
 
@@ -166,7 +166,7 @@ def _is_all_erased(chain: ChainReader, part: bytes, known_parts: int) -> bool:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DueDeletion:
-    """What a node deletes of a batch's attached files, once an erasure has affected that batch."""
+    """The attached files of one batch that a node must delete because of an erasure."""
 
     batch: bytes
     is_everything: bool

@@ -42,7 +42,10 @@ class ImageFolders:
     on_erased: list[Callable[[Collection[bytes]], object]] = field(default_factory=list)
     """Callbacks that discard data derived from erased files. They run in a worker thread."""
     keys: Path | None = None
-    """The data directory's folder of keys. This node should have the labels of these keys' batches."""
+    """The folder of keys in the data directory.
+
+    This node is expected to have the labels of the batches that these keys have signed.
+    """
     policy: MirrorPolicy = field(default_factory=MirrorPolicy)
 
     @classmethod

@@ -1,9 +1,11 @@
 """Deletes this node's copies of an image when the chain contains a request to erase it.
 
-That includes the small copy kept for visual comparison, any copy among attachments, and the published labels of the
-image's batch. Other attachments go with their whole batch, or at a request of their own. All requests
-are carried out again at each start, since a restored backup may have brought files back. Until a file is deleted, the
-modules `unservable_files` and `attachment_status` stop the node from serving it.
+That includes the small copy kept for visual comparison, any copy among attachments, and the published labels
+of the image's batch. Other attachments are deleted when their whole batch is erased, or when an erasure
+request names them.
+
+All requests are carried out again at each start, since a restored backup may have brought files back. Until a
+file is deleted, the modules `unservable_files` and `attachment_status` stop the node from serving it.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
 """Caches images fetched from peers in a folder with a quota, evicting those of the oldest blocks first.
 
-The cache also shrinks when the disk fills up, because the chain needs the space more. A mirror's cache never evicts,
-and takes no more files instead. Each file's
-modification time is set to its block's time, so no other index is needed after a restart. Calls do file I/O,
-so make them in an executor.
+The cache also shrinks when the disk fills up, because the chain needs the space more. On a mirror, a full
+cache refuses new files instead of evicting old ones. Each file's modification time is set to its block's
+time, so no other index is needed after a restart. Calls do file I/O, so make them in an executor.
 """
 
 from __future__ import annotations

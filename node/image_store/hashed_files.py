@@ -145,14 +145,17 @@ class HashedFiles:
             write()
 
     def sync(self, digests: Collection[bytes]) -> None:
-        """Sync these files as one group, with the names of their subfolders."""
+        """Sync these files to disk as one group, together with the directory entries of their subfolders."""
         if digests:
             sync_files(map(self.path, digests))
             sync_folder(self.root)
 
 
 def read_checked(path: str | Path, digest: bytes, *, size: int = -1) -> bytes | None:
-    """Read a file, or its first `size` bytes. Return None if it is unreadable or empty, or has another hash."""
+    """Read a file and check its hash, or read only its first `size` bytes without that check.
+
+    Return None if the file is unreadable or empty, or if its hash is wrong.
+    """
     try:
         with open(path, "rb", buffering=0) as file:
             data = file.read(size)

@@ -1,4 +1,4 @@
-"""Says whose published sets a node keeps whole, and within which limits."""
+"""Defines which authors' published sets a node mirrors, and the limits on their size."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from facechain.node.wire.limits import MAX_HTTP_BODY_BYTES
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MirrorPolicy:
-    """The settings that concern the files of published sets. The defaults are those of a node that is no mirror."""
+    """The settings for the files of published sets. The defaults describe a node that is not a mirror."""
 
     is_mirror: bool = False
     authors: tuple[bytes, ...] = ()
     """If not empty, a mirror keeps only the sets of these keys and their successors."""
     peers: tuple[PeerPattern, ...] = ()
-    """The mirrors that this node serves like the peers in its setting `peers`."""
+    """The setting `mirror_peers`: mirrors that this node serves as it serves its configured `peers`."""
     quota_bytes: int = UPLOADED_IMAGES_MIB << 20
     image_bytes_max: int = MAX_HTTP_BODY_BYTES
     is_public: bool = True

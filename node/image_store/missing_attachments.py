@@ -39,13 +39,13 @@ class RecordedUpload:
 
 
 class MissingAttachments:
-    """Compares the files that the chain records with the node's. Use it from one thread at a time."""
+    """Finds the attached files that the chain records and this node lacks. Not thread-safe."""
 
     def __init__(self, chain: ActiveChain, folders: ImageFolders) -> None:
         self._chain, self._folders = chain, folders
         self._states, self._groups = FileStates(), GroupIndex()
         self._by_block: dict[bytes, tuple[RecordedUpload, ...]] = {}
-        """The result for each block with batches, so that none is decoded twice."""
+        """A cache of the files that each block's batches record, so that no block is decoded twice."""
         self.elsewhere: list[bytes] = []
         """The ids of other authors' batches whose labels the last search did not find, newest first."""
 

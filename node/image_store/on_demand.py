@@ -35,7 +35,10 @@ ROUNDS_PER_MINUTE: Final = 2_400
 ROUND_PAUSES_SECONDS: Final = (0.0, 0.1, 0.3, 0.6)
 """The pause before each round of requests for one file, in which the peers can fetch it from theirs."""
 SEARCH_SECONDS: Final = 10.0
-"""How long a caller waits. The search goes on while the file arrives, so that a later caller gets it."""
+"""How long a caller waits for a file.
+
+The search continues after that time while the file is still arriving, so that a later caller gets it.
+"""
 FAILED_SECONDS: Final = 3 * SEARCH_SECONDS
 """For so long, a failed search is not repeated for a peer, so that a request cannot circle among the nodes."""
 UNAVAILABLE_SECONDS: Final = 3_600.0
@@ -168,7 +171,7 @@ class OnDemandFetcher:
 
     @asynccontextmanager
     async def _until_stalled(self, digest: bytes) -> AsyncIterator[None]:
-        """Raise TimeoutError once the file has not been seen arriving for `SEARCH_SECONDS`."""
+        """Raise TimeoutError in the `with` block if no data of the file arrives for `SEARCH_SECONDS`."""
         loop = asyncio.get_running_loop()
         timer: asyncio.TimerHandle
 

@@ -20,7 +20,7 @@ _NAME: Final = re.compile(r"[0-9a-f]{64}")
 STATEMENTS: Final = "statements"
 """The folder for the markers of statements, inside that for the markers of images."""
 LISTED_FROM: Final = 256
-"""The number of files from which the folder of markers is listed.
+"""To check at least this many files, the node lists the whole folder of markers once.
 
 For fewer files, each marker is looked up individually, because the folder may contain thousands.
 """

@@ -1,8 +1,8 @@
 """Hashes all stored files again over time, so that damage is found while a peer still has a good copy.
 
-A pass has 256 sections, by the first byte of a file's hash. The list of uploads remembers the
-section, so a node that restarts often still reaches every file. A damaged file is marked as it would be on a read, and
-the repairs follow from that. Images in an S3 bucket are left to the bucket's own checks.
+The files are divided into 256 sections by the first byte of their hash. The current section is saved in the
+list of uploads, so a node that restarts often still reaches every file. A damaged file is marked and repaired
+in the same way as when a read finds the damage. Images in an S3 bucket are left to the bucket's own checks.
 """
 
 from __future__ import annotations
@@ -17,16 +17,22 @@ from .combined_store import ImageFolders
 BYTES_PER_SECOND: Final = 8 << 20
 """The rate at which files are hashed. It uses a few percent of a core, and a TiB takes a day and a half."""
 SMALLEST_FILE_BYTES: Final = 32 << 10
-"""A smaller file counts as this large, because finding it takes a disk longer than reading it."""
+"""The minimum size that a file counts as for the rate limit.
+
+A disk takes longer to find a smaller file than to read it.
+"""
 SECTIONS: Final = 256
 STEP_BYTES: Final = 2 << 20
-"""The node rests after this much."""
+"""Number of bytes that the node hashes between two pauses."""
 
 _log = logging.getLogger(__name__)
 
 
 def rehash(folders: ImageFolders) -> Iterator[int]:
-    """Check every file once, beginning where the last pass stopped. Yield the cost in bytes after each short step."""
+    """Check the hash of every file once, beginning where the last pass stopped.
+
+    After each short step, yield the number of bytes to count against the rate limit.
+    """
     listed = folders.uploaded.listed
     start = listed.rehash_section()
     for section in (number % SECTIONS for number in range(start, start + SECTIONS)):

@@ -1,7 +1,8 @@
 """Reads a file list on the node's disk, for uploads, pages, zips and tables.
 
-Checking a million lines takes seconds, so a list is checked once, and the results are kept in caches that are limited
-in bytes. The paths stay on disk: a download finds each by the offset of its line. Calls block.
+Checking a million lines takes seconds, so each list is checked once, and the results are kept in caches of
+limited size. The paths are not kept in memory. A download reads each path from disk, using the offset of its
+line. Calls block, so make them in an executor.
 """
 
 from __future__ import annotations
@@ -42,14 +43,21 @@ SHOWN_OF_A_KIND: Final = 5
 USUAL_COPIES: Final = 8
 """Number of paths that may have the same content. Further copies count against `EXTRA_COPY_BYTES_MAX`."""
 EXTRA_COPY_BYTES_MAX: Final = 4 * 2**30
-"""A file is stored once. Without this limit, one upload under a million paths would give a zip of petabytes."""
+"""Maximum total size in one zip of the copies beyond `USUAL_COPIES`.
+
+A node stores identical files only once, but a zip repeats them. Without this limit, one upload listed under a
+million paths would give a zip of petabytes.
+"""
 ZIP_PATH_BYTES_MAX: Final = 2**27
-"""Limits the paths of one zip together, because its directory stays in memory until its end."""
+"""Maximum total size of the paths in one zip.
+
+The zip's central directory contains every path, and stays in memory until the download ends.
+"""
 
 _README_NAMES: Final = frozenset(map(str.lower, ("README", "README.md", "README.rst", "README.txt")))
 _BUCKETS: Final = 2**15
 _OBJECT_BYTES: Final = 256
-"""A generous estimate of the memory that Python needs around one bucket or line."""
+"""A generous estimate of Python's memory overhead for one hash bucket or one listed file."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,7 +66,7 @@ class FolderOverview:
 
     summary: FolderSummary
     attachments: tuple[ListedFile, ...]
-    """The first `SHOWN_FILES`, and some later ones of other kinds."""
+    """The first `SHOWN_FILES` attachments, followed by a few with other suffixes."""
     readme: ListedFile | None
     fits_in_zip: bool
 
@@ -107,7 +115,10 @@ This limits memory use, and concurrent requests for the same list can share the 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoredList:
-    """A list whose file name is its hash. Methods raise FileRejected if it is invalid, and OSError if it is damaged."""
+    """A file list on disk, in a file that is named by its hash.
+
+    The methods raise FileRejected if the list is invalid, and OSError if its file is damaged.
+    """
 
     path: Path
 
@@ -132,7 +143,7 @@ class StoredList:
     def images(
         self, batch: RegisteredBatch, members: Iterable[BatchMember]
     ) -> Iterator[tuple[BatchMember, ListedFile]]:
-        """Yield some images of a whole batch, each with its line."""
+        """Yield each image in `members` with its entry in the file list. `batch` must have all its parts."""
         offsets, starts, count = self.image_offsets(batch), dict[bytes, int](), 0
         for part in batch.parts:
             starts[part.id], count = count, count + len(part.records)
@@ -142,7 +153,7 @@ class StoredList:
                 yield member, _split(stream.readline())
 
     def image_offsets(self, batch: RegisteredBatch) -> array[int]:
-        """Return where the line of each of a whole batch's images begins."""
+        """Return the byte offset of each image's line in the file list. `batch` must have all its parts."""
         key = self.path, sha256(b"".join(part.id for part in batch.parts))
 
         def match() -> array[int]:
@@ -189,7 +200,7 @@ def _cached(path: Path, cache: SizedCache[K, V | str], key: K, fill: Callable[[]
 
 
 def _split(line: bytes) -> ListedFile:
-    """Read a line that was checked before."""
+    """Parse a line of a file list that has already been validated."""
     return ListedFile.of_line(*line[:-1].decode().split(" ", 3))
 
 

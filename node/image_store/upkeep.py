@@ -45,11 +45,14 @@ EXAMPLES_MAX: Final = 3
 SURVEY_STEP_SECONDS: Final = 0.05
 """The survey of the uploads works for so long at a time. A stopping node waits for that."""
 SURVEY_IDLE_FACTOR: Final = 100
-"""The next survey, or the next check of all hashes, waits this many times as long as the last one took."""
+"""The pause after a survey, or after a check of all hashes, as a multiple of the time that it took."""
 REHASH_DELAY_SECONDS: Final = 10.0
-"""The check of all hashes leaves a starting node this long to connect to its peers, which have the good copies."""
+"""How long after the node's start the check of all hashes begins.
+
+The delay lets the node connect to its peers, from which it can replace damaged files.
+"""
 LONGEST_PAUSE_SECONDS: Final = 30 * 86_400.0
-"""Even on a very large node, no work pauses for longer."""
+"""Upper limit for the pause before a task is repeated, even on a very large node."""
 RECOVERED_AT_ONCE: Final = 4
 """Most lost uploads that are asked for singly at a time, which leaves most searches to visitors."""
 
@@ -126,7 +129,7 @@ class ImageUpkeep:
         await _repeat(self.rehash, lambda: True, idle_factor=SURVEY_IDLE_FACTOR)
 
     def _changes(self) -> object:
-        """Return a value that differs whenever the chain's statements or the stored files have changed."""
+        """Return a value that changes whenever the chain's statements or the stored files change."""
         uploaded = self._folders.uploaded
         return (
             self._chain_changes,
@@ -152,7 +155,7 @@ class ImageUpkeep:
             await asyncio.sleep(cost / BYTES_PER_SECOND)
 
     async def count_sets(self) -> SetHoldings:
-        """Count the sets that are whole here, and have the mirror complete or repair the others."""
+        """Count the complete sets on this node, and ask the mirror to complete or repair the others."""
         states: list[tuple[PublishedSet, SetState]] = []
         async with self._counting_sets:
             async for found in _with_rests(self._compared_sets()):

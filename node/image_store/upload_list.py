@@ -195,7 +195,7 @@ class UploadList:
         return self._rows(query, bytes([first]), bytes([first]) + b"\xff" * 32)
 
     def rehash_section(self) -> int:
-        """Return the first byte of the hashes at which the regular check of all files continues."""
+        """Return the section at which `rehashing` continues. A section is the first byte of a file's hash."""
         return next((int(row[0]) for row in self._rows("SELECT section FROM rehashing_1")), 0)
 
     def note_rehash_section(self, first: int) -> None:

@@ -69,7 +69,7 @@ class UploadedFiles(HashedFiles):
         self._opened_at = -math.inf
         self._unsynced: set[bytes] = set()
         self._discarded: set[bytes] = set()
-        """The files that were deleted after a failed sync, whose requests must fail too."""
+        """The files that were deleted after a failed sync. A later `sync` of any of them must fail too."""
         self._syncing = threading.Lock()
 
     def open(self) -> None:
@@ -147,7 +147,7 @@ class UploadedFiles(HashedFiles):
         return doubtful
 
     def confirm(self, digests: Collection[bytes]) -> set[bytes]:
-        """Return those files that are stored at their full length, after making sure that they are on disk."""
+        """Sync the given files that are stored at their full length, and return their hashes."""
         here = self.among(digests)
         doubtful = self._doubtful(here)
         here.difference_update([digest for digest in doubtful if not self.check(digest)])
@@ -302,7 +302,10 @@ class UploadedFiles(HashedFiles):
 
     @contextmanager
     def _sync_or_discard(self) -> Iterator[None]:
-        """Let one sync of images or attachments run at a time, and delete the unsynced files of both if it fails."""
+        """Hold the sync lock for the `with` block, so that only one sync runs at a time.
+
+        If the sync fails, delete all unsynced images and attachments.
+        """
         with self._syncing:
             try:
                 yield

@@ -1,9 +1,9 @@
-"""Keeps published sets whole: their images, file lists, attachments, labels and models.
+"""Keeps published sets complete: their images, file lists, attachments, labels and models.
 
-The chain fixes the hash of every such file, so any peer will do as a source, and none needs trust. A mirror stores them
-as uploads. Any other node only gets back the uploads that it has lost.
+The chain determines the hash of every such file, so a node can download it from any peer without trusting
+that peer. A mirror stores the files as uploads. Any other node downloads only the uploads that it has lost.
 
-`catalogue` finds the sets on the chain, and `contents` compares one with the disk. `mirror` schedules the downloads,
-`attempt` carries one out, `sources` talks to one peer, and `set_writer` and `unfinished` write the files. `serving` answers other nodes, and `holdings` counts the
-sets for `node status`.
+`catalogue` finds the sets on the chain, and `contents` compares a set with the disk. `mirror` schedules the
+downloads, `attempt` runs one download, and `sources` talks to one peer. `set_writer` and `unfinished` write
+the files. `serving` answers other nodes, and `holdings` counts the sets for `node status`.
 """

@@ -58,7 +58,7 @@ class SetProgress:
 
 
 class _InterruptedError(Exception):
-    """The attempt has used its time, and another set is due."""
+    """Ends an attempt that has used up its time while other work is waiting."""
 
 
 class Attempt:
@@ -85,7 +85,7 @@ class Attempt:
         """The most recent peer that was slow in its turn. All other peers are asked first."""
         self.search_seconds = 0.0
         self.stored = self.left = 0
-        """The numbers of files that were stored, and that are still missing."""
+        """`stored` counts the files that this attempt has stored, and `left` those that are still missing."""
         self.is_interrupted = False
 
     async def run(self, set_id: bytes) -> None:

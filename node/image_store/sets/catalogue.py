@@ -12,12 +12,15 @@ from facechain.node.index.chain_index import ChainReader
 from facechain.node.proofs.file_serving_status import FileStates
 
 BLOCKS_READ_MAX: Final = 64
-"""If more blocks are new, those with batches are looked up in the index instead of reading each."""
+"""Maximum number of new blocks that are read one by one.
+
+If there are more, the index is used to find the blocks that contain batches.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PublishedSet:
-    """A batch whose files nodes may keep, openly or encrypted."""
+    """A batch whose files nodes may store, either unencrypted or encrypted."""
 
     id: bytes
     """The id of its first part."""
@@ -25,7 +28,7 @@ class PublishedSet:
 
 
 class SetCatalogue:
-    """The sets that have been on this node's chain since its start. Use it from one thread at a time."""
+    """Lists the sets that have been on the chain at any time since the node started. Not thread-safe."""
 
     def __init__(self, chain: ActiveChain) -> None:
         self._chain, self._states = chain, FileStates()

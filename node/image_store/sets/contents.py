@@ -73,11 +73,11 @@ class FileGroup:
     missing: Sequence[SoughtFile]
     present: int
     is_recorded: bool = False
-    """Whether these are the list, the labels and the model, which the batch's stage records."""
+    """Whether the group has the files that the batch's stage records: file list, labels and model."""
 
 
 class SetContents:
-    """Reads sets from the chain, and finds the files that this node lacks of them. It is thread-safe."""
+    """Reads sets from the chain, and finds which of their files this node lacks. Thread-safe."""
 
     def __init__(self, chain: ActiveChain, folders: ImageFolders) -> None:
         self._chain, self.folders = chain, folders
@@ -85,7 +85,7 @@ class SetContents:
 
     @contextmanager
     def rule(self) -> Iterator[AttachmentRule]:
-        """Yield the rule for attached files, on a snapshot of the chain that must be short."""
+        """Yield an `AttachmentRule`. It holds a snapshot of the chain, so keep the `with` block short."""
         hidden = self.folders.hidden
         with self._chain.snapshot() as chain:
             yield AttachmentRule(
@@ -208,7 +208,7 @@ class SetContents:
         return self.folders.uploaded.attached.holds(batch.id, file)
 
     def lost_among(self, group: FileGroup) -> list[SoughtFile]:
-        """Return those missing files of a group that this node had as uploads."""
+        """Return the missing files of a group that were once stored on this node as uploads."""
         uploads = self.folders.uploaded
         if group.batch == IMAGES:
             lost = uploads.awaited([file.digest for file in group.missing])

@@ -62,7 +62,7 @@ class SetHoldings:
     total: int
     whole: int
     incomplete: int
-    """How many sets this node should have whole, and does not."""
+    """The number of sets that this node should have in full, but that lack files."""
     others: tuple[SetHolding, ...]
     """Some of the sets that are not whole: the most urgent first, and among those the newest."""
 
@@ -95,7 +95,7 @@ class FileCounts:
     lost: int = 0
     """How many of the missing files this node had as uploads."""
     cached: int = 0
-    """How many of the images that are here are only in the cache."""
+    """The number of present images that are only in the cache, and not among the uploads."""
     is_given_up: bool = False
     has_shards: bool = False
 

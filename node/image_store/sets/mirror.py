@@ -68,7 +68,10 @@ class _Job:
 
 
 class SetMirror:
-    """Completes the sets that this node mirrors, and those of which it has lost files. `run` works until cancelled."""
+    """Downloads the missing files of mirrored sets, and the uploads that this node has lost.
+
+    `run` works until it is cancelled.
+    """
 
     def __init__(
         self,
@@ -87,7 +90,7 @@ class SetMirror:
         self._unfinished = UnfinishedFiles(contents.folders.uploaded.attached)
         self._jobs: dict[bytes, _Job] = {}
         self._queue: list[tuple[float, int, bytes]] = []
-        """A heap of due times. An entry whose job has another time by now is skipped."""
+        """A heap of the jobs' due times. An entry is skipped if its job has since been rescheduled."""
         self._order = count()
         self._wake = asyncio.Event()
         self._has_new_blocks = self._folders.policy.is_mirror

@@ -1,7 +1,8 @@
 """Answers peers' requests for the files of published sets, by the same rule as the HTTP API.
 
-A peer that the operator has named is served at full speed. Strangers have a rate limit for each address, which also
-counts the processor time that their requests take. They get no attached files if the API is closed to visitors.
+A peer that the operator has named in the settings is served at full speed. Other peers have a rate limit per
+address, which counts both the bytes sent and the processor time of their requests. If the API is closed to
+visitors, those peers get no attached files.
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ class _Reader:
     address: str
     is_named: Callable[[], bool]
     hashes: dict[Path, tuple[int, hashlib._Hash]] = field(default_factory=dict)
-    """For each large file that the peer reads from its start, the next offset and the hash of what came before."""
+    """The next offset and the running hash of each large file that the peer reads from its start."""
 
 
 class SetServer:
@@ -143,7 +144,7 @@ class _FileReader:
         return SetFiles(sizes=tuple(size.to_bytes(SIZE_BYTES, "big") for size in sizes), data=b"".join(parts))
 
     def _served(self, request: GetSetFiles, *, is_named: bool) -> set[bytes]:
-        """Return those of the requested files that are here and may be sent."""
+        """Return the hashes of the requested files that this node stores and may send to the peer."""
         if request.batch == IMAGES:
             return {request.files[number] for number in self._folders.held(request.files)}
         if not is_named and not self._folders.policy.is_public:
@@ -203,10 +204,10 @@ class _FileReader:
 
 
 def _read_piece(reader: _Reader, path: Path, start: int) -> tuple[int, bytes]:
-    """Read a piece of a file that is named by its hash. Return the size 0 if the file turns out to be damaged.
+    """Return a file's size and its piece at `start`. The size is 0 if the file turns out to be damaged.
 
-    A peer bans a node that sends it all of a wrong file. So the pieces are hashed on their way, and the last one is sent
-    only if the hash is right.
+    A peer bans a node that sends it a complete file with a wrong hash. The pieces are therefore hashed as
+    they are sent, and the last piece is sent only if the hash matches the file's name.
     """
     with path.open("rb", buffering=0) as file:
         size = os.fstat(file.fileno()).st_size

@@ -1,7 +1,7 @@
-"""Stores the files of one set that peers send, as if they had been uploaded to this node.
+"""Stores a set's files as they arrive from peers, as if they had been uploaded to this node.
 
-Nothing is ever deleted to make room. Each file is compared with the chain again before it is written, since it may
-have been erased on its way. Calls block, so make them in an executor, one at a time.
+Nothing is ever deleted to free space. Each file's status on the chain is checked again before it is written,
+because it may have been erased during the download. Calls block, so make them in an executor, one at a time.
 """
 
 from __future__ import annotations
@@ -39,11 +39,14 @@ class NoRoomError(Exception):
 
 
 class ForgedFileError(Exception):
-    """One peer has sent all pieces of a file, and they do not have its hash."""
+    """A single peer has sent all pieces of a file, and the assembled file has the wrong hash."""
 
 
 def room_bytes(folders: ImageFolders, author: bytes, *, on_disk: bool = True) -> int:
-    """Return how much more this node may store of an author's sets. Without `on_disk`, only the quota counts."""
+    """Return how many more bytes this node may store for an author's sets.
+
+    If `on_disk` is False, only the quota is considered, and not the free disk space.
+    """
     quota_bytes, own_keys = folders.policy.quota_bytes, folders.own_keys()
     if own_keys and author not in own_keys:
         quota_bytes -= int(quota_bytes * OWN_AUTHORS_SHARE)
@@ -115,7 +118,7 @@ class SetWriter:
         self._keep_images(images)
 
     def resumed(self, batch: bytes, files: Sequence[SoughtFile], peer: PeerId) -> list[SoughtFile]:
-        """Return the files with the offsets at which `peer` is to continue them."""
+        """Return the files with `received_bytes` set to the offset from which to request them from `peer`."""
         found = []
         for file in files:
             received = self._unfinished.offset_for(peer, self._folder_of(batch, file.digest), file.digest)
@@ -205,7 +208,7 @@ class SetWriter:
             self._note_attached([piece.digest] if piece.is_last else ())
 
     def _check_room(self, files: Collection[tuple[bytes, bytes]], *, is_image: bool) -> None:
-        """Raise NoRoomError unless these pairs of a hash and bytes fit onto the disk and into the quota."""
+        """Raise NoRoomError unless `files`, given as `(hash, content)`, fit on the disk and in the quota."""
         size_bytes = sum(len(data) for _, data in files)
         is_local = not is_image or self._folders.uploaded.remote is None
         if is_local and size_bytes > _disk_room_bytes(self._folders):

@@ -42,7 +42,10 @@ If the delay is below `SHORT_QUEUE_SECONDS`, one more request may be open.
 """
 SLOW_REPLY_SECONDS: Final = 1.0
 UNTRIED_BYTES_PER_SECOND: Final = 256 << 10
-"""The speed that an untried stranger is assumed to have. It is asked before a peer that has proved slower."""
+"""The speed assumed for an untried peer that the operator has not named.
+
+Such a peer is asked before any peer whose measured speed is lower.
+"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,8 @@
-"""Keeps track of the large files of which peers have sent some pieces.
+"""Keeps track of large files that were partly downloaded from peers.
 
-Only a whole file can be checked, so the pieces on disk may be anything. This module remembers who sent them, in order to
-blame the right peer, and limits their number. Calls do file I/O, so make them in an executor, one at a time.
+Only a whole file can be checked against its hash, so the pieces on disk may be forged. This module records
+which peer sent them, so that the right peer is blamed. It also limits the number of unfinished files. Calls
+do file I/O, so make them in an executor, one at a time.
 """
 
 from __future__ import annotations
@@ -24,12 +25,12 @@ FAILED_MAX: Final = 1_024
 class _Unfinished:
     folder: bytes
     sender: PeerId | None
-    """The peer that has sent every byte so far, or None if several have."""
+    """The peer that has sent every byte so far, or None if the bytes came from several peers."""
     size_bytes: int
 
 
 class UnfinishedFiles:
-    """The files that peers have begun since this node's start, by their hashes."""
+    """The unfinished downloads from peers since this node started, by file hash."""
 
     def __init__(self, attached: AttachedFiles) -> None:
         self._attached = attached
@@ -37,7 +38,10 @@ class UnfinishedFiles:
         self._failed: dict[bytes, None] = {}
 
     def has_failed(self, digest: bytes) -> bool:
-        """Return whether a file's pieces once gave a wrong hash. Such a file is taken from one peer alone."""
+        """Return whether an earlier download of this file ended with a wrong hash.
+
+        All pieces of such a file must then come from a single peer.
+        """
         return digest in self._failed
 
     def sender(self, digest: bytes) -> PeerId | None:
@@ -46,7 +50,10 @@ class UnfinishedFiles:
         return None if file is None else file.sender
 
     def offset_for(self, peer: PeerId, folder: bytes, digest: bytes) -> int:
-        """Return the offset at which a peer is to continue a file, whose pieces are stored under the id `folder`."""
+        """Return the offset from which to request a file from `peer`.
+
+        `folder` is the id under which the file's pieces are stored.
+        """
         if self.has_failed(digest) and self.sender(digest) != peer:
             return 0
         return self._attached.unfinished_bytes(folder, digest)
@@ -75,7 +82,10 @@ class UnfinishedFiles:
         self._failed.pop(digest, None)
 
     def on_wrong_hash(self, digest: bytes) -> PeerId | None:
-        """Note that the pieces of a file were wrong and are deleted. Return the peer to blame, if there is one."""
+        """Record that a file had a wrong hash and that its pieces were deleted.
+
+        Return the peer to blame, or None if the pieces came from several peers.
+        """
         put_bounded(self._failed, digest, None, FAILED_MAX)
         return self._files.pop(digest).sender
 
