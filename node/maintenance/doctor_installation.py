@@ -1,4 +1,7 @@
-"""Checks a machine without a node for `facechain doctor`, such as that of somebody who fetches and verifies."""
+"""Checks the installation for `facechain doctor` on a machine that runs no node.
+
+Such a machine may be used only to fetch and verify data sets, for example.
+"""
 
 from __future__ import annotations
 

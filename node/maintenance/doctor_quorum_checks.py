@@ -42,7 +42,10 @@ def examine_protocol(version: int, scheduled: tuple[int, int] | None) -> DoctorF
 
 
 def examine_quorum(quorum: int, administrators: int, version: int) -> Iterator[DoctorFinding]:
-    """Check that the quorum is a majority, and can do without one key. `version` is the protocol version in force."""
+    """Check that the quorum is a majority, and can still be reached if one key is lost.
+
+    `version` is the protocol version in force.
+    """
     if found := minority_warning(quorum, administrators, version):
         yield warning("quorum", *found)
     elif quorum >= administrators > 1:
@@ -65,7 +68,10 @@ def examine_producers(administrators: int, producers: int) -> Iterator[DoctorFin
 
 
 def examine_splits(peers: Iterable[Mapping[str, Any]]) -> Iterator[DoctorFinding]:
-    """Report the peers of `GET /v1/peers` that follow another branch. Nodes up to release 0.8.0 name none."""
+    """Report the peers in `GET /v1/peers` that follow another branch.
+
+    Nodes up to release 0.8.0 do not provide this information.
+    """
     for peer in peers:
         if not (split := peer.get("split")):
             continue

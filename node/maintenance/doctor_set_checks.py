@@ -1,4 +1,4 @@
-"""Puts into words which published sets are whole on a running node, for `doctor` and `node status`."""
+"""Describes which published sets are complete on a running node, for `doctor` and `node status`."""
 
 from __future__ import annotations
 
@@ -57,7 +57,10 @@ def examine_sets(sets: Mapping[str, Any]) -> Iterator[DoctorFinding]:
 
 
 def set_rows(sets: Mapping[str, Any] | None) -> list[tuple[str, object]]:
-    """Return the rows of `node status`: how many sets are whole, and one row for each other set that the node names."""
+    """Return the rows on data sets for `node status`.
+
+    The first row counts the complete sets. Each incomplete set that the node lists gets a further row.
+    """
     if sets is None:
         return [("data sets", "not counted")]
     rows: list[tuple[str, object]] = [("data sets", _summary(sets))]

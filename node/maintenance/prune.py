@@ -49,7 +49,7 @@ class Pruning:
 
 
 def check_not_a_mirror(data_dir: DataDir) -> None:
-    """Refuse to prune a mirror, whose readers could no longer fetch or prove the old sets."""
+    """Refuse to prune a mirror, because readers could then no longer fetch or prove its old sets."""
     named = data_dir.config_file if data_dir.config_file.exists() else None
     if named is not None and load_config(config_file=named).mirror:
         raise MaintenanceRefused(

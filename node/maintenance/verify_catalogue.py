@@ -1,7 +1,8 @@
 """Compares a stopped node's catalogue with its store, for `facechain db verify`.
 
-No hash covers the catalogue, so a flipped bit in it would change a title or hide a batch unnoticed. The check builds a
-second catalogue from the store. It works on a copy of the first, which it brings up to date as a starting node would.
+No hash covers the catalogue, so a flipped bit in it would change a title or hide a batch unnoticed. The check
+copies the node's catalogue, and brings the copy up to date as a starting node would. It then compares the
+copy with a second catalogue that it builds from the store.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ class CatalogueDamage(StoreDamage):
     code = "catalogue-damage"
 
     def diagnostics(self) -> str:
-        """Return the code, the message and the command that has the catalogue built again."""
+        """Return the code, the message, and the command that makes the node rebuild its catalogue."""
         return (
             f"{self.code}: {self}; the chain is intact, and the node builds the catalogue again at its next start "
             f"if you run: rm {shlex.quote(self.place)}*"
@@ -108,7 +109,7 @@ def _complete(path: Path, chain: ChainReader, height: int, progress: Progress) -
 
 
 def _compare(found: Path, expected: Path, pruned_below: int) -> int:
-    """Return the number of rows that two catalogues have. Raise `sqlite3.DatabaseError` if they differ."""
+    """Compare two catalogues and return the row count. Raise `sqlite3.DatabaseError` if they differ."""
     rows = 0
     with closing(sqlite3.connect(found)) as first, closing(sqlite3.connect(expected)) as second:
         for (table,) in second.execute(_TABLES).fetchall():
@@ -121,7 +122,10 @@ def _compare(found: Path, expected: Path, pruned_below: int) -> int:
 
 
 def _comparable_rows(database: sqlite3.Connection, table: str, pruned_below: int) -> str:
-    """Return the query for those contents of a table that follow from the store alone, in a fixed order."""
+    """Return an SQL query that selects a table's rows in a fixed order.
+
+    The query leaves out the values that cannot be rebuilt from the store.
+    """
     columns = database.execute("SELECT name, pk FROM pragma_table_info(?) ORDER BY pk", (table,)).fetchall()
     values = [
         f"CASE WHEN position >= {position_of(pruned_below)} THEN {name} END"

@@ -50,7 +50,10 @@ class VerifyReport:
     checks: list[Check] = field(default_factory=list)
     not_checked: list[str] = field(default_factory=list)
     lost: LostUploads | None = None
-    """The uploads that the node has lost, if the check has looked for them. They are no damage to the store."""
+    """The uploads that the node has lost, or None if they were not checked.
+
+    Lost uploads do not count as damage to the store.
+    """
 
     def note(self, level: Level, what: str, count: int, size_bytes: int | None = None) -> None:
         """Add a passed check to the report."""

@@ -1,11 +1,13 @@
-"""Implements `db backup`, which copies a consistent snapshot of the store and the other files, even while a node runs.
+"""Implements `db backup`, which copies a consistent snapshot of the store and the other files.
 
-The backup is itself a data directory, so every `db` command and `node start` work on it. It has private keys only on
-request. The copy is checked for damage, and removed if it has any. It is marked as unfinished before the first
-byte is copied, and as complete after the last is on disk (see `contents`). During the copy, a running node
-cannot reuse freed space in its LMDB database, so the database file may grow.
+The node may be running. The backup is itself a data directory, so every `db` command and `node start` work on
+it. It includes private keys only if the operator asks for them. The copy is checked, and is removed if it is
+damaged. It is marked as unfinished before the first byte is copied, and as complete after the last byte is on
+disk (see `contents`). During the copy, a running node cannot reuse freed space in its LMDB database, so the
+database file may grow.
 
-Uploads that the node has lost are taken from the backups that this one replaces (see `earlier_backups`).
+Uploads that the node has lost are copied from the earlier backups that the new backup replaces (see
+`earlier_backups`).
 """
 
 from __future__ import annotations

@@ -1,13 +1,13 @@
 """Writes a backup's list of contents, and checks a backup against it.
 
-The list has one JSON object per line. The first names the format, the S3 bucket that the backup does not
-include, and the data directory. Each of the others has the `path`, `bytes` and `sha256` of one file, and
-`lost_by_node` if that file was taken from an earlier backup. The hash of the list itself is
-in the backup's marker (`store.backup_marker`), which is written last. Paths are relative, and times and
-permissions are not compared, so a backup can be moved or copied.
+The list has one JSON object per line. The first line names the format, the data directory, and the S3 bucket,
+whose files the backup does not include. Each further line has the `path`, `bytes` and `sha256` of one file,
+and `lost_by_node` if that file was taken from an earlier backup. The hash of the list itself is in the
+backup's marker (`store.backup_marker`), which is written last. Paths are relative, and times and permissions
+are not compared, so a backup can be moved or copied.
 
-Releases up to 0.4.0 wrote neither file. In their backups only the images can be checked, which are named by
-their hashes.
+Releases up to 0.4.0 wrote neither the list nor the marker. In their backups only the images can be checked,
+because each image is named by its hash.
 """
 
 from __future__ import annotations

@@ -36,7 +36,7 @@ NAMES: Final = ("latest", "previous")
 
 
 class EarlierBackups:
-    """Takes uploads from earlier backups into the unfinished backup `copy`."""
+    """Copies uploads from earlier backups into `copy`, the backup that is being made."""
 
     def __init__(self, copy: DataDir, rules: UploadRules) -> None:
         self._copy, self._rules = copy, rules
@@ -48,7 +48,10 @@ class EarlierBackups:
     @classmethod
     @contextmanager
     def beside(cls, copy: DataDir) -> Iterator[Self]:
-        """Yield the earlier backups of `copy`, which must have its store and the node's files already."""
+        """Yield an instance for the new backup `copy`.
+
+        The store and the node's files must already have been copied into `copy`.
+        """
         erasures = ErasureIndex()
         if copy.erasures.exists():  # it also has the requests of blocks that a restore has removed
             erasures.keep_in(copy.erasures)
@@ -69,7 +72,10 @@ class EarlierBackups:
             sync_tree(self._copy.objects)
 
     def replace_damaged(self, path: str) -> bool:
-        """Replace the copy's damaged file at `path` with an intact one, and return whether there was one."""
+        """Replace the damaged file at `path` in the new backup with an intact file from an earlier backup.
+
+        Return whether an intact file was found.
+        """
         upload = Upload.at(path)
         return upload is not None and self._take(upload, syncs=True)
 

@@ -1,4 +1,4 @@
-"""Reports the uploads that a node has lost, with the step that repairs it, for `db backup` and `db verify`."""
+"""Reports the uploads that a node has lost and how to recover them, for `db backup` and `db verify`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ from .uploads import UnreadableListError, is_list_replaced, missed_among, missin
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LostUploads:
-    """The uploads that a node has lost, as a backup or its data directory shows them. False if there are none."""
+    """The uploads that a node has lost, as found in a backup or in its data directory.
+
+    An instance is falsy if no upload is lost.
+    """
 
     folder: Path
     """The backup or the data directory that was examined."""
@@ -24,7 +27,7 @@ class LostUploads:
     taken: tuple[str, ...] = ()
     """The paths of the files that were copied from an earlier backup and that the node would serve."""
     missing: tuple[str, ...] = ()
-    """The paths of the files that `folder` lacks, or has only damaged."""
+    """The paths of the files that are missing or damaged in `folder`."""
     unreadable_list: str = ""
     """The reason why `missing` could not be determined, or an empty string."""
     is_list_replaced: bool = False
@@ -66,7 +69,7 @@ class LostUploads:
         return text if self.node is None else f"{text}, and {self.folder} lacks them too"
 
     def advice(self) -> str:
-        """Return the step that repairs the node."""
+        """Return instructions for recovering the lost uploads, or for accepting their loss."""
         options = [] if self.node is None else ["--data-dir", str(self.node.absolute())]
         backup = str(self._lasting_folder()) if self.taken else "BACKUP"
         restore = join_words(["facechain", "db", "restore", backup, "--uploads-only", *options])
@@ -78,7 +81,10 @@ class LostUploads:
         return f"{step}; `facechain doctor` says how to give them up instead"
 
     def _lasting_folder(self) -> Path:
-        """Return where the backup will be when the advice is read. The nightly timer renames `new` to `latest`."""
+        """Return the backup's path to use in the advice.
+
+        The nightly timer renames the folder `new` to `latest` before the operator reads the advice.
+        """
         folder = self.folder.absolute()
         latest = folder.with_name("latest")
         return latest if folder.name == "new" and latest.is_dir() else folder

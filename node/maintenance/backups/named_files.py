@@ -34,9 +34,10 @@ def files_named_elsewhere(layout: DataDir) -> list[str]:
 
 
 def move_settings(layout: DataDir, origin: str, file: Path | None = None) -> None:
-    """Make the paths in config.toml that lead into `origin`, the former data directory, lead into this one.
+    """Rewrite the paths in config.toml that point into `origin`, so that they point into `layout`.
 
-    `file` is a copy of the settings that is about to become config.toml.
+    `origin` is the former data directory. `file`, if given, is a copy of the settings that is about to become
+    config.toml, and is rewritten instead.
     """
     file = file or layout.config_file
     if not file.exists():

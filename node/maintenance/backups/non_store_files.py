@@ -347,7 +347,10 @@ def _copy(
 
 
 def _copy_moving(item: BackupItem, source: Path, target: Path, reading: Access) -> Copied:
-    """Copy a folder that is in use. A subfolder that moves meanwhile is copied at its new place only."""
+    """Copy a folder whose subfolders may be moved during the copy.
+
+    A subfolder that was moved appears in the copy only at its new location.
+    """
     for _ in range(PASSES_MAX):
         done = {source / file.relative_to(target) for file in files_in(target)}
         _copy(item, source, target, reading, in_use=True, skip=done)
@@ -402,7 +405,10 @@ def _copy_file(item: BackupItem, file: Path, copy: Path, reading: Access, shared
 
 
 def copy_upload(file: Path, copy: Path, reading: Access, shared: dict[str, Path]) -> None:
-    """Copy one uploaded file in place of whatever is at `copy`, without syncing it. See `_copy_file` for `shared`."""
+    """Copy one uploaded file to `copy`, replacing any file there, without syncing it.
+
+    See `_copy_file` for `shared`.
+    """
     for folder in reversed(copy.parents[:3]):
         folder.mkdir(mode=PRIVATE_MODE, exist_ok=True)
     copy.unlink(missing_ok=True)
@@ -410,7 +416,10 @@ def copy_upload(file: Path, copy: Path, reading: Access, shared: dict[str, Path]
 
 
 def restore_uploads(backup: Path, root: Path, *, reading: Access, skip: set[Path]) -> Copied:
-    """Copy the uploads that the data directory `root` lacks or has damaged from a backup, except those in `skip`."""
+    """Copy uploads from a backup into the data directory `root`, if they are missing or damaged there.
+
+    The files in `skip` are not copied.
+    """
     source = backup / UPLOADS.name
     with reading():
         others = {*files_in(source / FETCHED), *files_in(DamagedUploads(source).folder)}
@@ -422,7 +431,10 @@ def _is_attached(file: Path) -> bool:
 
 
 def _sync(target: Path, folders: list[Path]) -> None:
-    """Sync a copied file, or a copied folder with those of its `folders` that are links to other disks."""
+    """Sync the copied file or folder `target` to disk.
+
+    Any of its `folders` that is a symbolic link is synced separately, because it may be on another disk.
+    """
     if not folders:
         sync_files([target])
     for folder in folders:

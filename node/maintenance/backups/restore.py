@@ -1,8 +1,8 @@
-"""Implements `db restore`, which replaces a data directory's store with a backup and restores its other files.
+"""Implements `db restore`, which restores a data directory's store and other files from a backup.
 
-The backup is checked first, and the old store is untouched until the new file is complete and on disk. A new
-server gets its genesis last, so that no node starts there with the keys but without the chain. After a power cut at any
-moment, the same command finishes the restore.
+The backup is checked first, and the old store is untouched until the new file is complete and on disk. On a
+new server, the genesis file is written last, so that no node can start there with the keys but without the
+chain. If a power cut interrupts the restore at any point, running the same command again finishes it.
 """
 
 from __future__ import annotations
@@ -37,7 +37,10 @@ from .named_files import move_settings
 from .non_store_files import check_links, restore_files, restore_uploads
 
 RESTORING_NAME: Final = "restoring"
-"""An empty file in the store's folder, which says that the keys and votes of a new server came from a backup."""
+"""The name of an empty marker file in the store's folder, which exists while a new server is restored.
+
+After an interruption, it shows that the server's keys and votes came from a backup.
+"""
 
 
 def restore(
@@ -102,7 +105,7 @@ def restore(
 def restore_only_uploads(
     backup: Path, layout: DataDir, *, allow_damaged: bool = False, progress: Progress = silent
 ) -> Backup:
-    """Put the uploads that a stopped node lacks, or has damaged, back from a backup. Its chain stays as it is.
+    """Restore a stopped node's missing or damaged uploads from a backup, without changing its chain.
 
     Raises MaintenanceRefused (no backup, no store, another network), StoreLocked or BackupDamage.
     """
@@ -166,7 +169,7 @@ def _adapt_settings(layout: DataDir, origins: Sequence[str], copy: Path) -> None
 
 
 def _has_store_of(source: DataDir, layout: DataDir, reading: Access) -> bool:
-    """Return whether an earlier restore has put this backup's store into the data directory, and it is unchanged."""
+    """Return whether an earlier restore has copied this backup's store, and the copy is still unchanged."""
     if not (layout.store / CATCH_UP_NAME).exists() or not (layout.store / DATA_NAME).exists():
         return False
     with reading():

@@ -69,9 +69,10 @@ class UnreadableListError(Exception):
 
 
 def absent_uploads(layout: DataDir) -> set[Upload]:
-    """Return the files that `layout` lacks, among those that it lists as uploaded or has set aside as damaged.
+    """Return the uploads that are missing from the data directory `layout`.
 
-    Files in a bucket do not count. Raises UnreadableListError.
+    A file is expected if it is in the list of uploads, or was set aside as damaged. Files in a bucket do not
+    count. Raises UnreadableListError.
     """
     aside = DamagedUploads(layout.objects)
     aside.load()
@@ -144,7 +145,11 @@ class UploadRules:
             yield cls(ChainReader(reader, erasures=erasures), layout)
 
     def is_worth_keeping(self, upload: Upload) -> bool:
-        """Return whether a file is neither erased nor given up. A withdrawn one is kept, since it can be reinstated."""
+        """Return whether an upload should be kept: it is not erased, and its loss has not been accepted.
+
+        A withdrawn file is kept, because it can be reinstated. An attached file is kept only if its batch is
+        on the chain.
+        """
         if self._is_given_up(upload):
             return False
         if upload.batch is not None and self._batch(upload.batch) is None:
