@@ -1,4 +1,7 @@
-"""Finds the statements that name a group, which is a batch that may be split into parts, and the versions of a batch."""
+"""Indexes the parts of each batch group, and the versions of each batch.
+
+A group is a batch that may be split into parts. Each part is a statement that names the group's id.
+"""
 
 from __future__ import annotations
 

@@ -33,7 +33,10 @@ from facechain.node.store.errors import StoreError
 from .chain_index import ChainReader, Place
 
 FORMAT: Final = 3
-"""Version of the tables. A file of the `UPGRADED_FORMATS` is upgraded, and one of any other version is built again."""
+"""The version of the tables.
+
+A file whose version is in `UPGRADED_FORMATS` is upgraded. A file of any other version is rebuilt.
+"""
 UPGRADED_FORMATS: Final = (1, 2)
 """Older formats that can be upgraded in place.
 
@@ -252,7 +255,7 @@ class BlockIndex:
         """Do the work that needs the blocks in order. This is called whenever the last gap has closed."""
 
     def _upgrade(self) -> None:
-        """Bring the rows of a file of the `UPGRADED_FORMATS` up to date."""
+        """Update the rows of a database whose version is in `UPGRADED_FORMATS`."""
 
     def _read_again(self, first: int, last: int) -> None:
         """Schedule the blocks from height `first` to `last` to be indexed again.

@@ -65,7 +65,10 @@ class DataSetEntry:
     number: int
     """Its position among the chain's data sets, from 1. It is 0 while older blocks are still to be indexed."""
     id: bytes
-    """The id in its link: that of the first part, or that of the group (see `api.views.batch_parts.link_id`)."""
+    """The id in the data set's link: its first part's id or its group's id.
+
+    See `api.views.batch_parts.link_id`.
+    """
     parts: tuple[PublishedPart, ...]
     title: str | None = None
     model: str | None = None

@@ -149,7 +149,10 @@ class ErasureIndex:
             self._save(chain.tip_hash())
 
     def _add(self, item: SignedErasure) -> None:
-        """Remember an erasure request, also a repeated one: an administrator's may delete more than the first did."""
+        """Record an erasure request, even if another request has the same target.
+
+        An administrator's request may delete more files than the earlier request did.
+        """
         if item not in self._seen:
             self._seen.add(item)
             self._by_batch.setdefault(item.erasure.batch, {}).setdefault(item.erasure.record, item)
