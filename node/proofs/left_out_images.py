@@ -33,7 +33,7 @@ T = TypeVar("T")
 
 KEPT_BYTES: Final = 48 * 2**20
 FILES_SAMPLED: Final = 256
-"""Most file hashes that are kept of a part, to measure its files."""
+"""Maximum number of file hashes sampled from a part, to estimate the size of its files."""
 
 
 class LeftOut(StrEnum):
@@ -42,7 +42,7 @@ class LeftOut(StrEnum):
     WITHDRAWN = "withdrawn"
     ERASED = "erased"
     UNPUBLISHED = "unpublished"
-    """The key that registered its file first has not published it."""
+    """The key that first registered the image's file has not published it."""
     HIDDEN = "hidden"
     """The node's operator has hidden it."""
 
@@ -83,13 +83,16 @@ class _Sharing:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PartImages:
-    """What is left of one part. Images that the operator has hidden one by one are not considered."""
+    """The images of one part that downloads leave out, and a sample of the remaining images.
+
+    Images that the operator has hidden individually are not considered.
+    """
 
     result: Result
     left_out: Mapping[LeftOut, Sequence[int]]
-    """The positions of the images for each reason that occurs."""
+    """Maps each reason that occurs to the positions of the images that are left out for it."""
     sample: tuple[bytes, ...] | None
-    """The file hashes of remaining images from all over the part, or None if its records were pruned."""
+    """File hashes of the remaining images, sampled evenly. None if the part's records were pruned."""
 
 
 PartImagesCache = SizedCache[tuple[bytes | None, Place], tuple[_Sharing, list[_Status], PartImages]]
@@ -261,7 +264,7 @@ def _is_unsettled(images: PartImages | None) -> bool:
 
 
 def spread(items: Sequence[T], count: int) -> list[T]:
-    """Return at most `count` items at even distances."""
+    """Return at most `count` evenly spaced items."""
     count = min(count, len(items))
     return [items[at * len(items) // count] for at in range(count)]
 
