@@ -410,7 +410,7 @@ def given_settings(
 
 
 def _with_kept_ports(values: dict[str, Any]) -> dict[str, Any]:
-    """Add the ports that the node chose at its first start (see `free_ports`), unless `values` name others."""
+    """Add the ports that the node chose at its first start (see `free_ports`). Ports in `values` win."""
     path = DataDir(root=values.get("data_dir") or default_data_dir()).ports_file
     kept = _from_file(path, is_root_command=False) if os.access(path, os.R_OK) else {}
     return {name: kept[name] for name in ("listen", "api") if name in kept} | values

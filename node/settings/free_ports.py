@@ -1,7 +1,7 @@
-"""Finds other ports for a second node on one machine, whose default ports the first node has taken.
+"""Chooses free ports for a node whose default ports are taken by another node on the same machine.
 
-The choice is made once, at the first start, and is kept in `ports.toml` in the data directory. That file is in the
-format of `config.toml`, and every other source of settings overrides it.
+The choice is made once, at the first start, and is kept in `ports.toml` in the data directory. That file is
+in the format of `config.toml`, and every other source of settings overrides it.
 """
 
 from __future__ import annotations
@@ -21,7 +21,10 @@ from .last_start import has_opened_ports, note_start
 from .value_types import Endpoint
 
 PORTS: Final = range(17_440, 32_768)
-"""The ports to choose from. Systems give higher ones to outgoing connections, which could block a later start."""
+"""The ports to choose from.
+
+Operating systems assign higher ports to outgoing connections, so such a port could be taken at a later start.
+"""
 _ATTEMPTS: Final = 100
 _HEADING: Final = "# The default ports were taken at this node's first start, so it chose these.\n"
 
@@ -51,9 +54,10 @@ def avoid_taken_ports(config: NodeConfig, named: Container[str]) -> NodeConfig:
 
 
 def _free(wanted: Endpoint, *, other_port: int) -> Endpoint:
-    """Return `wanted` unless it is taken, and else a free port on the same host.
+    """Return `wanted` if its port is free, and otherwise a free port on the same host.
 
-    The port is random, so that it is unlikely to be one that a stopped node on this machine has kept.
+    The port is chosen at random, so that it is unlikely to be the saved port of a stopped node on this
+    machine.
     """
     ports = (wanted.port, *(port for port in random.sample(PORTS, _ATTEMPTS) if port != other_port))
     candidates = (replace(wanted, port=port) for port in ports)

@@ -68,7 +68,7 @@ def running_api(layout: DataDir) -> str | None:
 
 
 def configured_api(layout: DataDir) -> str | None:
-    """Return the URL that the directory's settings files give to the API, or None if they cannot be read."""
+    """Return the API's URL according to the directory's settings files, or None if they cannot be read."""
     from .config import load_config  # noqa: PLC0415 - most commands need not load the settings
 
     with suppress(OSError, ReportedError):
@@ -77,7 +77,10 @@ def configured_api(layout: DataDir) -> str | None:
 
 
 def _local_url(address: str) -> str | None:
-    """Return the URL for a listening address, or None if that is not this machine's, as in a copied directory."""
+    """Return the URL for a listening address, or None if the address does not belong to this machine.
+
+    A data directory that was copied from another machine can contain such an address.
+    """
     from .value_types import Endpoint  # noqa: PLC0415 - most folders have no node
 
     with suppress(OSError, ValueError):

@@ -8,7 +8,10 @@ from .network_presets import RECOMMENDED_VERSION
 
 
 def minority_warning(quorum: int, administrators: int, version: int) -> tuple[str, str] | None:
-    """Return the risk of a quorum and its remedy, or None for a majority. `version` is the protocol version in force."""
+    """Return a warning and a remedy if the quorum is not a majority, and otherwise None.
+
+    `version` is the protocol version in force.
+    """
     majority = administrators // 2 + 1
     if quorum >= majority:
         return None

@@ -1,6 +1,7 @@
-"""Knows the paths of the systemd units in `docker/`, so that messages can lead an operator to them.
+"""Tells an operator which passphrase file to fix when a systemd unit from `docker/` cannot open its key.
 
-A unit gives its process only a copy of the passphrase file, as a credential, which vanishes with the process.
+A unit passes its process only a temporary copy of that file, as a systemd credential. The copy vanishes with
+the process, so error messages must name the original file.
 """
 
 import os
@@ -21,11 +22,11 @@ _USUAL_ORIGINALS: Final = {
     "facechain-producer.service": "/etc/facechain/faces-passphrase",
     "facechain-witness.service": "/etc/facechain/admin-passphrase",
 }
-"""The files of the units up to release 0.8.0, which do not set that variable."""
+"""The passphrase file of each unit up to release 0.8.0. Those units do not set `ORIGINAL_VARIABLE`."""
 
 
 def explain_passphrase(unit: str, credential: Path, key: str) -> tuple[str, str]:
-    """Return the cause and the next step, after the `credential` of a unit did not open the key named `key`."""
+    """Return the cause and the remedy when the passphrase in a unit's `credential` does not open `key`."""
     file = os.environ.get(ORIGINAL_VARIABLE)
     if not file:
         usual = f" (usually {_USUAL_ORIGINALS[unit]})" if unit in _USUAL_ORIGINALS else ""

@@ -1,11 +1,12 @@
 """Creates the data directory of a network that one organisation runs on one server.
 
-The directory gets two keys. The administrator's key votes for checkpoints and grants roles, and the publisher's key
-mines and registers images. They differ so that the first can leave the server when the network grows, while the
-second stays the author of all earlier batches.
+The directory gets two keys. The administrator's key votes for checkpoints and grants roles, and the
+publisher's key mines and registers images. With separate keys, the administrator's key can be moved off the
+server when the network grows, while the publisher's key remains the author of all earlier batches.
 
-The genesis is written first, under another name, and gets its own name last. Until then no network exists, and that
-file shows which keys belong to the unfinished attempt. The next attempt sets them aside, and starts again.
+The genesis file is written first under a temporary name, and is renamed in the last step. Until then no
+network exists. If the setup is interrupted, the temporary file shows which keys belong to the unfinished
+attempt. The next attempt moves those keys aside, and starts again.
 """
 
 from __future__ import annotations
@@ -136,7 +137,10 @@ def _leftovers(data_dir: DataDir) -> list[Path]:
 
 
 def _set_aside(data_dir: DataDir) -> None:
-    """Move the files of an unfinished attempt to `keys/unused-NETWORK/`. The user may have used or edited one since."""
+    """Move the files of an unfinished attempt to `keys/unused-NETWORK/`.
+
+    The files are not deleted, because the user may have used or edited them since.
+    """
     if leftovers := _leftovers(data_dir):
         network = read_document(data_dir.root / UNFINISHED_GENESIS).genesis.network_id
         aside = data_dir.keys / f"unused-{network.hex()[:16]}"
