@@ -161,7 +161,7 @@ class _ImageRequest:
     asked: float
     is_late: bool = False
     part: PartialFile | None = None
-    """The part of a file that the reply is to continue."""
+    """The partly received file that the reply should continue."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -175,7 +175,7 @@ class _FetchPeer:
     The peer gets no new request until the caller reports, with `FileFetch.on_kept`, that they are stored.
     """
     takes_over: bool = True
-    """Whether this peer is asked to continue files that began on other connections."""
+    """Whether this peer may be asked to resume downloads that began on other connections."""
     seconds: float = 0.0
     """Seconds that the peer took to answer its last file request."""
 
@@ -396,7 +396,7 @@ class FileFetch:
         return self._ask(now)
 
     def _has_idle_holder(self, request: _ImageRequest) -> bool:
-        """Return whether a peer without a request claims to have any of the requested files."""
+        """Return whether an idle peer claims to have any of the requested files."""
         search = self._searches.get(request.place)
         if search is None or search.wanted.is_single:  # nobody is asked whether it has a single file
             return False

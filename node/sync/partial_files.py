@@ -15,7 +15,7 @@ from facechain.node.bounded_dict import put_bounded
 from .actions import PeerId
 
 PARTS_MAX: Final = 8
-"""Most parts that are kept, which take up to 4 MiB each. The oldest goes first."""
+"""Maximum number of partly received files, of up to 4 MiB each. The oldest is evicted first."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -25,7 +25,7 @@ class PartialFile:
     name: bytes
     data: bytes = b""
     is_taken_over: bool = False
-    """Whether some of the bytes came over another connection."""
+    """Whether some of the bytes were received over a different peer connection."""
 
 
 class PartialFiles:

@@ -2,8 +2,8 @@
 
 A peer answers requests in order, so the time that a request spends waiting for its turn is not counted. If
 the peer skips a request and answers later ones, the skipped request gets no extra time. Requests for blocks,
-statements and image files share one `ReplyClock` per peer. It also knows whether a slow transfer occupies the
-line, behind which every request has to wait.
+statements and image files share one `ReplyClock` per peer. The clock also knows whether a slow transfer is in
+progress on the connection, because such a transfer delays every request.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """Downloads some files of a published set from one peer, as a state machine without I/O.
 
-Several requests may be open at a time, so that a long line stays busy. Small files share a request, and a large one
-comes in pieces. A file that arrives whole is checked against its hash here. The pieces of a very large or an
-interrupted file go to the caller, which stores them and checks the file when it is complete.
+Several requests may be open at a time, so that a high-latency connection stays busy. Small files share a
+request, and a large file arrives in pieces. A file that arrives whole is checked against its hash here. If a
+file is very large or its download was interrupted, its pieces are passed to the caller. The caller stores
+them, and checks the file when it is complete.
 
 Source: ``docs/wire.md``, section "Published sets".
 """
@@ -20,7 +21,7 @@ from facechain.node.wire.limits import MAX_FILE_CHUNK_BYTES, MAX_FILES_ASKED
 from facechain.node.wire.messages import GetSetFiles, SetFiles
 
 BUFFER_BYTES: Final = 4 << 20
-"""At most this much of one file stays in memory before it is handed to the caller."""
+"""Number of bytes of one file that are buffered in memory before they are passed to the caller."""
 FIRST_GUESS_BYTES: Final = 4 << 10
 """The size that images are assumed to have until the peer has sent some."""
 
@@ -74,7 +75,10 @@ class _Assembly:
 
 
 class SetDownload:
-    """Decides what to ask one peer next, and checks its replies. They must be passed in the order of the requests."""
+    """Decides what to request next from one peer, and checks the peer's replies.
+
+    Replies must be passed to `on_reply` in the order of the requests.
+    """
 
     def __init__(self, batch: bytes, files: Iterable[SoughtFile], *, image_bytes_max: int) -> None:
         """`batch` is the field of `GetSetFiles`. Each file must be listed only once."""
@@ -84,7 +88,7 @@ class SetDownload:
         self._assemblies: dict[bytes, _Assembly] = {}
         self._guess_bytes = FIRST_GUESS_BYTES
         self.lacking: set[bytes] = set()
-        """The files that the peer does not offer in an acceptable size."""
+        """The files that the peer lacks, or offers with a size that this node does not accept."""
         self.has_oversized = False
         """Whether the peer has offered an image of more than `image_bytes_max`."""
 
