@@ -133,7 +133,7 @@ class PeerConnection:
         return self._failure
 
     def is_transferring(self) -> bool:
-        """Return whether a slow transfer occupies the line and makes progress, so that other messages must wait."""
+        """Return whether a slow transfer is making progress on this connection, delaying other messages."""
         return self._transfer.is_moving
 
     def ended_by(self, error: WireError) -> bool:

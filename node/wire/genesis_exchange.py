@@ -1,8 +1,8 @@
-"""The frames with which a peer hands the genesis to a new node, from wire version 5 on.
+"""Defines the frames with which a peer sends the genesis to a new node, from wire version 5 on.
 
-The new node opens a WebSocket at /genesis, and both run the usual handshake with a network id of zeros. That proves
-the new node's key, so the peer can apply its allow list, deny list and bans. The peer then sends one frame, which is
-either the genesis or a Disconnect. `transport` does the I/O.
+The new node opens a WebSocket at /genesis, and both sides run the usual handshake with a network id of zeros.
+The handshake authenticates the new node's key, so the peer can apply its allow list, deny list and bans. The
+peer then sends one frame, which is either the genesis or a Disconnect. `transport` does the I/O.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class GenesisOffer:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GenesisAnswer:
-    """What a peer says about its network. Nothing shows yet that this is the network that the user wants."""
+    """A peer's network id and genesis. The caller must still check that this is the intended network."""
 
     network_id: bytes
     genesis: Genesis | None

@@ -125,7 +125,7 @@ class Timeouts:
     close_seconds: float = 2.0
     """Time allowed for flushing the send queue and closing the WebSocket."""
     lowest_bytes_per_second: float = LOWEST_BYTES_PER_SECOND
-    """A transfer that keeps this rate does not time out."""
+    """The minimum transfer rate. A transfer at this rate or faster does not time out."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -372,10 +372,11 @@ class GetSetFiles:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetFiles:
-    """The reply to GetSetFiles, which covers as many of the leading files as fit.
+    """The reply to GetSetFiles. It covers the requested files in order, as many as fit in one message.
 
-    `sizes` has the full size of each as a big-endian u32, or 0 if the sender does not hand it out. `data` has their
-    contents, of which only the first may be a piece. A reply without sizes means that the peer should ask again later.
+    `sizes` has the full size of each file as a big-endian u32, or 0 if the sender does not serve that file.
+    `data` has the files' contents. Only the first file may be incomplete. If `sizes` is empty, the requesting
+    node should ask again later.
     """
 
     sizes: Annotated[tuple[bytes, ...], Packed(SIZE_BYTES, limits.MAX_FILES_ASKED)]

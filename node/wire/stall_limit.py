@@ -15,7 +15,7 @@ from typing import Final
 from facechain.media.system.tcp_progress import tcp_progress
 
 LOWEST_BYTES_PER_SECOND: Final = 2_048
-"""A transfer earns one second for this many bytes."""
+"""The minimum transfer rate. Each time this many bytes are transferred, the allowance grows by a second."""
 CHECKS_PER_STALL: Final = 10
 
 

@@ -120,8 +120,9 @@ async def request_genesis(
 ) -> GenesisAnswer:
     """Ask a peer for the genesis of its network. The network id of `local` is ignored.
 
-    A peer that is too old to send its genesis still names its network when it refuses a Hello. That refusal
-    is no offence, so the peer bans nobody for it.
+    If the peer is too old to send its genesis, this function sends it a Hello with a network id of zeros. The
+    peer refuses the Hello, and names its own network in the refusal. Peers do not ban a node for such a
+    Hello.
 
     Raises:
         ConnectFailed: the address is unreachable, TLS failed, or it is not a facechain peer port.
@@ -149,7 +150,10 @@ async def request_genesis(
 async def _dialled(
     host: str, port: int, path: str, timeouts: Timeouts
 ) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
-    """Yield a WebSocket whose socket is closed afterwards, even if the event loop ends right then."""
+    """Connect to a peer, and yield the WebSocket.
+
+    The socket is closed when the `with` block ends, even if the event loop stops immediately afterwards.
+    """
     async with _client_session() as session:
         websocket = await _upgrade(session, host, port, path, timeouts)
         dialled: socket.socket = websocket.get_extra_info("socket")
@@ -440,10 +444,10 @@ class Listener:
     async def _send_genesis(
         self, websocket: web.WebSocketResponse, offer: GenesisOffer, pending: _Pending, host: str
     ) -> None:
-        """Let a new node prove its key, send it the genesis or a refusal, and end the connection.
+        """Authenticate a new node, send it the genesis or a refusal, and close the connection.
 
-        The socket keeps its handshake slot and its deadline until the end, so strangers can hold no more
-        memory or time here than with unfinished handshakes.
+        The socket keeps its handshake slot and its deadline until it is closed. An attacker can therefore tie
+        up no more memory or time with these requests than with unfinished handshakes.
         """
         peer = await self._respond(websocket, replace(self._local, network_id=ANY_NETWORK), pending.deadline)
         try:
@@ -567,7 +571,10 @@ async def _receive_within(websocket: WebSocket, seconds: float) -> bytes:
 
 
 async def _receive_frame(websocket: WebSocket) -> bytes:
-    """Return the next frame of a connection that is being set up. Raises HandshakeError for anything else."""
+    """Return the next binary frame during a handshake.
+
+    Raises HandshakeError if another type of frame arrives, or if the connection closes.
+    """
     received = await websocket.receive()
     if received.type in {WSMsgType.TEXT, WSMsgType.PING, WSMsgType.PONG}:
         raise HandshakeProtocolError(f"expected a binary message, got {received.type.name}")
