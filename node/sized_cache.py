@@ -1,4 +1,7 @@
-"""A cache that is limited by the memory of its values. `bounded_dict` limits one by their number."""
+"""A cache with a limit on the total size of its values.
+
+To limit the number of entries instead, use `bounded_dict`.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +31,7 @@ class SizedCache(Generic[K, V]):
             return self._entries[key][0]
 
     def put(self, key: K, value: V, size_bytes: int) -> None:
-        """Add or replace a value. One that exceeds the limit by itself is not kept."""
+        """Add or replace a value. A value that is larger than the whole cache is not stored."""
         with self._lock:
             if key in self._entries:
                 self._used_bytes -= self._entries.pop(key)[1]

@@ -33,7 +33,10 @@ def version_of(database: sqlite3.Connection) -> int:
 
 
 def is_damage(error: Exception) -> bool:
-    """Return whether an error shows a damaged file. A full or read-only disk is no damage, and the file must stay."""
+    """Return whether an error means that the database file is damaged.
+
+    A full or read-only disk does not count, because the file is intact and must not be deleted.
+    """
     return getattr(error, "sqlite_errorname", "").startswith(_DAMAGE)
 
 

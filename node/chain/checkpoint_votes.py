@@ -106,7 +106,7 @@ class CheckpointVotes:
         return vote.author in self._administrators and _place(vote) is not None and self._is_signed(vote)
 
     def with_quorum(self, more: Iterable[Statement], quorum: int | None = None) -> frozenset[BlockPlace]:
-        """Return the blocks that reach a quorum with the known votes and `more`, on any branch.
+        """Return the blocks on any branch that have a quorum, counting the known votes and those in `more`.
 
         `quorum` defaults to the current quorum, and applies even if it is not a majority. The caller must
         have verified the signatures.

@@ -47,7 +47,7 @@ FAILURE_BYTES_MAX: Final = 400
 NICENESS: Final = 10
 """The `nice` increment of a worker process, so that mining yields to all other work on the machine."""
 KEEP_PRIORITY: Final = "--keep-priority"
-"""The argument with which a worker runs at the priority of its node."""
+"""The command-line option that stops a worker from lowering its process priority."""
 CHUNK_SECONDS: Final = 0.03
 """Seconds that a mining worker should search between two checks for a new job from its parent process."""
 CHUNK_NONCES: Final = (256, 2**30)

@@ -77,8 +77,9 @@ class MiningWorkerPool:
     ) -> None:
         """Configure the pool without starting it.
 
-        Workers yield to other programs, except for the first one of a miner that `is_paced`. That miner needs about a
-        second of one core for a block. At a low priority, a busy machine would make each block take ten times as long.
+        Workers run at a low priority. If `is_paced` is set, the first worker keeps the node's priority. A
+        paced miner needs about a second of one core per block, and at a low priority each block would take
+        ten times as long on a busy machine.
 
         Raises ValueError unless `count` is 1 to `WORKERS_MAX`, and ModuleNotFoundError if the backend is not
         installed.

@@ -43,7 +43,10 @@ class Split:
     None if the peer's branch has too little work for this node to store its headers.
     """
     final_height: int | None
-    """A final block of the peer's branch that conflicts with this node's. None if none is proven."""
+    """The height of a final block on the peer's branch that conflicts with this node's final block.
+
+    None if no such block is proven.
+    """
 
 
 class SplitWatch:
@@ -52,11 +55,14 @@ class SplitWatch:
     def __init__(self, chain: ActiveChain) -> None:
         self._chain = chain
         self._votes: dict[bytes, dict[bytes, Statement]] = {}
-        """Each administrator's last votes for other branches, by payload. The chain keeps only the highest ones."""
+        """Each administrator's most recent votes for other branches, by payload.
+
+        They are kept here because the chain keeps only the votes for the highest blocks.
+        """
         self._cache: dict[object, Split | None] = {}
 
     async def on_refused(self, statements: Iterable[Statement]) -> None:
-        """Keep the authentic votes for other branches among the peers' statements that the mempool has refused."""
+        """Keep any authentic votes for other branches that peers have sent and the mempool has refused."""
         new = [
             vote for vote in votes_among(statements) if vote.payload not in self._votes.get(vote.author, ())
         ]

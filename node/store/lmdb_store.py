@@ -183,7 +183,11 @@ class LmdbStore(Store):
 
 
 def _create_file(folder: Path) -> None:
-    """Create the data file atomically. LMDB syncs neither its name nor its first pages, without which it is unreadable."""
+    """Create the LMDB data file atomically.
+
+    LMDB itself syncs neither the new file's directory entry nor its first pages. If a crash loses them, the
+    store cannot be read.
+    """
     try:
         with staged(folder / DATA_NAME) as new, creating_files(new.parent, DATA_NAME, "lock.mdb"):
             _NEW_ENVIRONMENT(str(new.parent), map_size=OPEN_ROOM_BYTES, mode=0o600).close()
