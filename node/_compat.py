@@ -1,4 +1,7 @@
-"""Definitions that earlier releases offered and that facechain no longer uses. `facechain.moves` keeps their old paths."""
+"""Definitions from earlier releases that facechain itself no longer uses.
+
+The module `facechain.moves` keeps their old import paths working.
+"""
 
 from __future__ import annotations
 
