@@ -6,7 +6,6 @@ comparison.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -25,8 +24,6 @@ from .uploaded import UploadedFiles
 
 FETCHED: Final = "fetched"
 """Name of the subfolder for images downloaded from peers. It is inside the folder of uploaded images."""
-
-_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -133,8 +130,6 @@ class ImageFolders:
                 kept.append(digest)
         self.uploaded.sync(kept)
         self.fetched.remove(kept)
-        for digest in damaged:
-            _log.warning("the damaged upload %s was replaced with a good copy", digest.hex())
         return kept
 
     def erase(self, digests: Collection[bytes]) -> int:

@@ -6,6 +6,7 @@ kept as an upload and not in the cache. Calls do file I/O, so make them in an ex
 
 from __future__ import annotations
 
+import logging
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -13,6 +14,8 @@ from typing import Final
 from .hashed_files import FOLDER_MODE, NAME_CHARACTERS, read_checked
 
 SUFFIX: Final = ".damaged"
+
+_log = logging.getLogger(__name__)
 
 
 class DamagedUploads:
@@ -48,6 +51,12 @@ class DamagedUploads:
         with suppress(FileNotFoundError):
             return read_checked(self._path(digest), digest)
         return None
+
+    def on_replaced(self, digest: bytes) -> None:
+        """Delete a damaged file whose good copy is stored, and log that. Do nothing if no such file waits."""
+        if digest in self.digests:
+            self.discard(digest)
+            _log.warning("the damaged upload %s was replaced with a good copy", digest.hex())
 
     def discard(self, digest: bytes) -> None:
         """Delete a damaged file, if there is one, because it was replaced or erased."""

@@ -273,7 +273,7 @@ class UploadedFiles(HashedFiles):
         with self._lock:
             if self.remote is not None:
                 self.listed.add(digest, Location.BUCKET)
-                self.damaged.discard(digest)  # the bucket has confirmed the good copy
+                self.damaged.on_replaced(digest)  # the bucket has confirmed the good copy
             elif self._local_size(digest) != len(data):
                 self._unsynced.add(digest)  # first, since other threads see the file at once
                 self._discarded.discard(digest)
@@ -297,7 +297,7 @@ class UploadedFiles(HashedFiles):
             if not self._discarded.isdisjoint(digests):
                 raise OSError(errno.EIO, os.strerror(errno.EIO))
             for digest in self.among(self.damaged.digests.intersection(digests)):
-                self.damaged.discard(digest)
+                self.damaged.on_replaced(digest)
         self.listed.save()
 
     @contextmanager
