@@ -48,6 +48,16 @@ def test_evaluation_refuses_faces_that_cannot_answer(run_folder: Path, cpu: Devi
     assert evaluate(load_generator(alone), FACES, [], options=OPTIONS, device=cpu).judgement is None
 
 
+def test_checkpoint_is_judged_by_the_discriminator_in_its_folder(run_folder: Path, cpu: Device) -> None:
+    newest = max(run_folder.glob("checkpoints/*/generator.safetensors"))
+    of_checkpoint, of_run = (
+        evaluate(load_generator(path), FACES, [], options=OPTIONS, device=cpu).judgement
+        for path in (newest, run_folder / "generator.safetensors")
+    )
+    assert of_checkpoint is not None
+    assert of_checkpoint.to_json() == of_run.to_json()
+
+
 def test_a_training_state_of_another_run_is_not_asked(run_folder: Path, cpu: Device, tmp_path: Path) -> None:
     loaded = load_generator(run_folder / "generator.safetensors")
     other = replace(loaded, config=replace(loaded.config, seed=77))
