@@ -151,6 +151,8 @@ def _random_id_remover(paths: Sequence[str]) -> Callable[[str], str]:
     }
 
     def replacement(found: re.Match[str]) -> str:
+        if found[0].lower() in _TELLING:
+            return found[0]
         return "0" if alphabets.get(len(found[0]), frozenset()).issuperset(found[0]) else found[0]
 
     return partial(_TOKEN.sub, replacement) if alphabets else str

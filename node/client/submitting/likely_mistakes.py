@@ -223,6 +223,8 @@ def _may_be_figures(group: ImageGroup) -> bool:
     """
     if len(group.paths) > FIGURES_MAX:
         return False
+    if all(any(map(str.isdigit, path.rpartition("/")[2])) for path in group.paths):
+        return False  # Numbered files, such as fake_1.png, are samples.
     folders = [path.rpartition("/")[0].lower() for path in group.paths]
     return not any(word in folder for word in group.words for folder in folders)
 

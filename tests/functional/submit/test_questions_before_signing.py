@@ -115,6 +115,14 @@ def test_question_names_the_smallest_of_many_groups_and_suggests_only_the_genera
     assert meant(asked)[-2:] == ["--register", "x/generation/a/1.png"]
 
 
+def test_suggestion_registers_a_few_numbered_fakes_and_not_the_photographs_beside_them(typed):
+    photographs = {f"000{number}.png": image(number) for number in range(4)}
+    write_tree("ours", photographs | {"fake_1.png": image(5), "fake_2.png": image(6)})
+    option, pattern = meant(typed(*PUBLISH, code=5))[-2:]
+    assert option == "--register"
+    assert pattern.startswith("fake_")
+
+
 def test_suggestion_registers_the_faces_and_not_a_figure_about_their_generation(typed):
     faces = {f"images/{number}.png": image(number) for number in range(3)}
     write_tree("ours", faces | {"face_generation_steps.png": image(5)})

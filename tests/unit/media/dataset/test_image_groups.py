@@ -72,6 +72,11 @@ def test_random_names_are_one_group_although_some_lack_digits_or_contain_a_keywo
     assert len(group_images([f"{name}.jpg" for name in names])) == 1
 
 
+def test_keyword_with_the_length_and_letters_of_the_random_names_sets_its_image_apart():
+    paths = [f"{name}.png" for name in (*random_ids(ascii_lowercase + digits, 8), "original")]
+    assert [len(group.paths) for group in group_images(paths)] == [3_000, 1]
+
+
 def test_words_beside_random_names_still_set_images_apart():
     ids = random_ids(ascii_uppercase + digits, 8, count=200)
     paths = [*(f"{name}{end}.png" for name in ids for end in ("", "_mask")), "overview.png"]
