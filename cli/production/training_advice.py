@@ -170,7 +170,7 @@ def explaining_lack_of_memory() -> Iterator[None]:
 def _lack_of_memory(error: Exception) -> str | None:
     """Return a message that says whether GPU or main memory ran out, or None for any other error.
 
-    PyTorch raises RuntimeError in both cases, so they are told apart by the error's text.
+    PyTorch raises RuntimeError in both cases, so only the error's text distinguishes them.
     """
     detail = ". ".join(str(error).strip().partition("\n")[0].split(". ")[:2]).rstrip(".")
     if re.search(GPU_OUT_OF_MEMORY, str(error)):

@@ -271,8 +271,10 @@ class Regenerator:
             check_generated(provenance)
         except CannotRegenerate as error:
             if not self._policy.regenerate:
-                is_other_kind = has_declared_origin(provenance) or provenance.has_replaced_faces
-                return not_tried(error.message) if is_other_kind else NO_SEED
+                if has_declared_origin(provenance) or provenance.has_replaced_faces:
+                    # `NO_SEED` speaks of synthetic images, and this one may be a photograph.
+                    return not_tried(error.message)
+                return NO_SEED
             advice = "leave out --regenerate to check only its registration"
             found = self._cannot(CheckFailedError(error.message, advice=advice))
             if found.error is not None and has_declared_origin(provenance):
