@@ -17,7 +17,7 @@ from facechain.gan.errors import CheckpointError, DatasetError
 from facechain.gan.faces.generation import AnyGenerator
 from facechain.gan.faces.onnx_generator import OnnxGenerator
 from facechain.gan.json_files import canonical_json
-from facechain.gan.model.checkpoints import STATE_FILE, load_state, newest_state, state_tensors
+from facechain.gan.model.checkpoints import STATE_FILE, checkpoint_folder, load_state, state_tensors
 from facechain.gan.model.config import LossKind, from_json
 from facechain.gan.model.networks import make_discriminator
 from facechain.gan.plots import histogram_comparison, roc_curve
@@ -230,8 +230,9 @@ def _judge(
 ) -> DiscriminatorMetrics | None:
     if isinstance(loaded, OnnxGenerator):
         return None
-    of_checkpoint = loaded.path.with_name(STATE_FILE)
-    path = of_checkpoint if of_checkpoint.is_file() else newest_state(loaded.path.parent)
+    # A resumed run has later checkpoints than its generator, and their discriminators never met it.
+    folders = (loaded.path.parent, checkpoint_folder(loaded.path.parent, loaded.images_seen))
+    path = next(filter(Path.is_file, (folder / STATE_FILE for folder in folders)), None)
     if path is None or loaded.config.adapt:
         return None
     state = load_state(path)

@@ -1,4 +1,5 @@
 import json
+import shutil
 from dataclasses import replace
 from pathlib import Path
 
@@ -13,7 +14,9 @@ from facechain.gan.errors import CheckpointError, DatasetError
 from facechain.gan.metrics.evaluate import EvaluationOptions, evaluate
 from facechain.gan.metrics.extractors import NAMES
 from facechain.gan.model.checkpoints import load_generator
+from facechain.gan.model.presets import TINY
 from facechain.gan.provenance_records import read_stages
+from facechain.gan.training.train_generator import TrainingRun
 from support.faces import made_faces, write_zip
 
 FACES = made_faces(people=20, per_person=3)
@@ -56,6 +59,21 @@ def test_checkpoint_is_judged_by_the_discriminator_in_its_folder(run_folder: Pat
     )
     assert of_checkpoint is not None
     assert of_checkpoint.to_json() == of_run.to_json()
+
+
+def test_generator_is_not_judged_by_a_later_discriminator(cpu: Device, tmp_path: Path) -> None:
+    config = replace(TINY, total_images=2 * TINY.batch)
+    TrainingRun(tmp_path, config=config, faces=FACES, device=cpu).run(checkpoint_images=TINY.batch)
+    first, _ = sorted(tmp_path.glob("checkpoints/*/generator.safetensors"))
+    of_run = tmp_path / "generator.safetensors"
+    shutil.copy(first, of_run)  # as in a run that was resumed and killed
+
+    def judgement(path):
+        return evaluate(load_generator(path), FACES, [], options=OPTIONS, device=cpu).judgement
+
+    assert judgement(of_run).to_json() == judgement(first).to_json()
+    first.with_name("train_state.pt").unlink()
+    assert judgement(of_run) is None
 
 
 def test_a_training_state_of_another_run_is_not_asked(run_folder: Path, cpu: Device, tmp_path: Path) -> None:
