@@ -3,7 +3,7 @@
 Only a mirror fetches these files from its peers. Any other node normally lacks those that were uploaded
 elsewhere, so a missing file counts as lost only if the list of uploads has it.
 
-After a restore, that list is as old as the backup. A missing file that a stage records therefore also counts
+After a restore, that list is as old as the backup. So a missing file that the chain names also counts
 as lost if its author publishes through this node. This is assumed if the author's key is in the data
 directory, or if the author has uploaded other attached files here. A mirror does not make this assumption,
 and `sets.holdings` reports what it lacks.

@@ -83,7 +83,7 @@ class PackedFiles:
         self._buckets: defaultdict[int, bytes] = defaultdict(bytes)
 
     def add(self, file: RecordedFile) -> bool:
-        """Add a file, or return False if it was already added `USUAL_COPIES` times."""
+        """Add a file, or return False if `USUAL_COPIES` files with the same content were already added."""
         packed = file.packed()
         bucket = hash(packed) % _BUCKETS
         if self._buckets[bucket].count(packed) >= USUAL_COPIES:

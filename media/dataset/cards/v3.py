@@ -1,6 +1,6 @@
-"""The wording of `facechain-fetched-folder-3`, which release 0.9.0 writes.
+"""The texts of a fetched folder's data set card and Croissant file, in the format `facechain-fetched-folder-3`.
 
-Its output must never change, and does not depend on the Python version.
+Release 0.9.0 writes this version. The texts must never change, and do not depend on the Python version.
 """
 
 from __future__ import annotations

@@ -98,7 +98,7 @@ class ShardedFolder:
         self._lock = threading.Lock()
 
     def add(self, shard: str, form: ShardForm, open_archive: OpenArchive) -> None:
-        """List the images inside the file `shard`. An archive or a table without images is not a shard."""
+        """Add the images inside the file `shard` to this folder. An archive or table without images is no shard."""
         before = len(self.packed)
         if form is ShardForm.ARCHIVE:
             self._add_archive(shard, open_archive(Path(self.describe(shard)), self._tree.open(shard)))

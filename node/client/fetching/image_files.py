@@ -143,7 +143,7 @@ class ImageFiles:
     def _pixel_hashes(self, files: Iterable[bytes]) -> dict[int, bytes]:
         """Return the pixel hashes of the small files, keyed by their index in `files`.
 
-        Large files are left out, because threads can decode them without copying them to another process.
+        Worker processes compute them. Large files are left to threads, which need no copy of the bytes.
         """
         return self._calls.call(pixel_hashes, [data if len(data) <= GROUP_BYTES else b"" for data in files])
 

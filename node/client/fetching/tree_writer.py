@@ -128,7 +128,7 @@ class TreeWriter:
         return self._place(path) or f"{self._root}/{path}"
 
     def name_on_disk(self, path: str) -> str:
-        """Return a path as the folder spells it."""
+        """Return `path` as it is stored on disk, where a Mac may have put its accents in another Unicode form."""
         return self._on_disk(path).removeprefix(f"{self._root}/")
 
     def _is_too_long(self, path: str) -> bool:

@@ -108,7 +108,7 @@ class WrittenFiles:
             yield _line([path, *_STAMP.unpack(stamp)])
 
     def add(self, path: str, state: os.stat_result) -> None:
-        """Record a file that was just written. The line outlasts a killed process, but is not synced."""
+        """Record a file that was just written. The entry survives a killed process, but maybe not a power cut."""
         self._stamps[path] = stamp = _stamp(state, is_certain=True)
         self._has_news = True
         try:

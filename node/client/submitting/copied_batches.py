@@ -75,7 +75,7 @@ class CopiedBatch:
 
 
 class BatchSearch:
-    """One search for the batches of a copy."""
+    """Asks a node which of its batches registered the images in a local copy of a data set."""
 
     def __init__(
         self,
@@ -85,7 +85,11 @@ class BatchSearch:
         attach: Sequence[str],
         register: Sequence[str],
     ) -> None:
-        """`attach` and `register` have the patterns with which the author published the folder, if the user gives them."""
+        """Prepare the search.
+
+        `attach` and `register` are the file name patterns that the author gave to `submit --attach` and
+        `--register`. They are empty unless the user repeats them.
+        """
         self._client, self._copy, self._outbox, self._patterns = client, copy, outbox, (attach, register)
         self._found: dict[bytes, CopiedBatch] = {}
         self._seen_parts: set[bytes] = set()

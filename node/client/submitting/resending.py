@@ -85,7 +85,7 @@ async def _sendable(client: NodeApi, saved: Iterable[Statement]) -> list[Stateme
 
 
 def _needed(ordered: Sequence[Statement]) -> list[Statement]:
-    """Return the statements without the stages that no part refers to, directly or through other stages."""
+    """Return the statements that register images, and the stage statements on which they depend, even indirectly."""
     needed: set[bytes] = set()
     for statement in reversed(ordered):
         if statement.kind is Kind.IMAGE_BATCH or statement.id in needed:

@@ -48,7 +48,7 @@ class EarlierBackups:
     @classmethod
     @contextmanager
     def beside(cls, copy: DataDir) -> Iterator[Self]:
-        """Yield an instance for the new backup `copy`.
+        """Open the earlier backups that lie in the same folder as the new backup `copy`, to take files from them.
 
         The store and the node's files must already have been copied into `copy`.
         """
