@@ -143,7 +143,7 @@ class ImageFiles:
     def _pixel_hashes(self, files: Iterable[bytes]) -> dict[int, bytes]:
         """Return the pixel hashes of the small files, keyed by their index in `files`.
 
-        Worker processes compute them. Large files are left to threads, which need no copy of the bytes.
+        In a long job, worker processes compute them. Large files are left to threads, which need no copy.
         """
         return self._calls.call(pixel_hashes, [data if len(data) <= GROUP_BYTES else b"" for data in files])
 
