@@ -102,11 +102,12 @@ class WorkerPool:
                 stop_worker(self._idle.pop())
 
     def close(self) -> None:
-        """End all workers. Every call of `answer` that is waiting raises WorkerDiedError."""
+        """End all workers and wait for them. Every call of `answer` that is waiting raises WorkerDiedError."""
         with self._lock:
             self._is_closed = True
             for process in self._busy:
                 process.kill()
+                process.wait()
         self.free_memory()
 
 

@@ -1,14 +1,19 @@
 """`fetch` and `verify` give the same answers in worker processes, and leave none behind."""
 
 import os
+import pickle
 import shutil
+import signal
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from pathlib import Path
 
 import psutil
 import pytest
 
 from facechain.cli.main import run
 from facechain.media.workers import worker_calls, worker_pool
+from facechain.media.workers.python_process import worker_program
 from facechain.node.client import NodeClient
 from facechain.node.client.auditing.data_set import image_stream
 from support.commands import output
@@ -38,6 +43,17 @@ def test_workers_take_over_after_the_first_calls_and_a_dead_one_loses_no_result(
         assert calls.call(os.readlink, "/proc/self") == str(started[0].pid)
         started[0].kill()
         assert calls.call(os.readlink, "/proc/self") == str(os.getpid())
+
+
+def test_a_busy_worker_has_ended_when_close_returns(started, tmp_path):
+    os.mkfifo(pipe := tmp_path / "pipe")
+    with ThreadPoolExecutor(1) as thread:
+        pool = worker_pool.WorkerPool(worker_program(worker_calls.__name__))
+        answer = thread.submit(pool.answer, pickle.dumps((Path.read_bytes, pipe)))
+        with pipe.open("wb"):  # returns when the worker has begun to read
+            pool.close()
+            assert started[0].returncode == -signal.SIGKILL
+        assert isinstance(answer.exception(), worker_pool.WorkerDiedError)
 
 
 @pytest.mark.usefixtures("image_node")
