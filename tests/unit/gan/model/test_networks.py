@@ -50,6 +50,29 @@ def test_attention_is_the_textbook_sum() -> None:
     assert torch.allclose(layer(image)[0].flatten(1), expected, atol=1e-5)
 
 
+def test_sharp_attention_trains_without_subnormal_numbers_and_with_the_same_results() -> None:
+    torch.manual_seed(0)
+    layer = SelfAttention(16)
+    nn.init.ones_(layer.gate)
+    images = (8 * torch.randn(2, 16, 8, 8)).requires_grad_()
+
+    def passes(*, training: bool) -> tuple[int, torch.Tensor, torch.Tensor]:
+        subnormal = []
+
+        def note(saved: torch.Tensor) -> torch.Tensor:
+            subnormal.append(int(((saved != 0) & (saved.abs() < torch.finfo().tiny)).sum()))
+            return saved
+
+        with torch.autograd.graph.saved_tensors_hooks(note, lambda saved: saved):
+            result = layer.train(training)(images)
+        return sum(subnormal), result, torch.autograd.grad(result.square().sum(), images)[0]
+
+    plain, bounded = passes(training=False), passes(training=True)
+    assert plain[0] > 0
+    assert bounded[0] == 0
+    torch.testing.assert_close(bounded[1:], plain[1:])
+
+
 def test_discriminator_scores_each_image() -> None:
     scores = Discriminator(TINY.discriminator)(torch.randn(5, 3, 16, 16))
     assert scores.shape == (5,)
