@@ -107,6 +107,7 @@ class WorkerPool:
             self._is_closed = True
             for process in self._busy:
                 process.kill()
+            for process in self._busy:
                 process.wait()
         self.free_memory()
 
