@@ -14,7 +14,7 @@ ATTENTION_REDUCTION = 8
 DCGAN_STD = 0.02
 LEAK = 0.2
 SCORE_RANGE = 40.0
-"""In training on a CPU, no attention score is further than this below the highest of its row.
+"""In float32 training on a CPU, no attention score is further than this below the highest of its row.
 
 Lower scores give weights that are too small to change a sum. They also give subnormal numbers, with which a CPU
 computes many times more slowly.
@@ -41,9 +41,9 @@ class SelfAttention(nn.Module):
         key = self.key(images).flatten(2).transpose(1, 2)
         value = self.value(images).flatten(2).transpose(1, 2)
         scores = query @ key.transpose(1, 2)
-        if self.training and scores.device.type == "cpu":
-            values = scores.detach()  # in place, so that the backward pass has no further step
-            values.clamp_min_(values.amax(dim=-1, keepdim=True) - SCORE_RANGE)
+        if self.training and scores.is_cpu and scores.dtype == torch.float32:
+            detached = scores.detach()  # shares their memory, so gradients pass the floor unchanged
+            detached.clamp_min_(detached.amax(dim=-1, keepdim=True) - SCORE_RANGE)
         weights: Tensor = torch.softmax(scores, dim=-1).to(value.dtype)
         mixed = (weights @ value).transpose(1, 2).reshape(count, channels, height, width)
         added: Tensor = images + self.gate.to(images.dtype) * mixed
