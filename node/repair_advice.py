@@ -1,0 +1,65 @@
+"""The advice for each kind of damage, which errors, logs, `doctor` and the alerts share.
+
+It is written for the operator of the only copy. Each advice begins with the step that loses least, and none deletes
+what cannot be made again. `docs/recovery.md` has the same steps at length.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+from facechain.media.system.command_lines import join_words
+
+FROM_A_PEER: Final = (
+    "if another node has the whole chain, rename the folder store/ and start this node with --peers HOST:PORT"
+)
+UNUSABLE_STORE: Final = (
+    f"stop the node; {FROM_A_PEER}; otherwise run `facechain db restore BACKUP --replace`, "
+    "which keeps the present store"
+)
+"""For a store that cannot be rebuilt from its own blocks."""
+DAMAGED_STORE: Final = (
+    "stop the node and run `facechain db reindex`, which rebuilds the store or names the next step"
+)
+FULL_STORE: Final = (
+    "check that another node has the whole chain, and only then run `facechain db prune --keep N --compact`"
+)
+PRUNED_SETS: Final = (
+    f"send readers to a node that was never pruned; to hand them out here again, {UNUSABLE_STORE}; "
+    "that backup must be from before the pruning, and lacks the later blocks"
+)
+LOST_FINAL_BLOCKS: Final = (
+    "if another node has them, run `facechain peers add HOST:PORT`; if a backup has them, stop the node and run "
+    "`facechain db restore BACKUP --replace`; if neither has, give them up: add --abandon-final-blocks to that "
+    "command, or without any backup, start the node once with FACECHAIN_NODE_MINING_CATCH_UP=false"
+)
+COPIED_NODE: Final = (
+    "stop the copy, and remove `mine` and `witness_key` from its settings, because no key may mine or vote in two "
+    "places; then remove its node-key.pem, and start it again"
+)
+PUT_BACK: Final = "put a copy back with `facechain submit --batch COPY --upload-only`"
+"""For files that were uploaded once. It must not be advised for others, because it would publish them."""
+
+
+def restore_uploads(backup: str = "BACKUP", data_dir: Path | None = None) -> str:
+    """Return the step that takes lost files from a backup, and leaves the chain as it is."""
+    options = [] if data_dir is None else ["--data-dir", str(data_dir.absolute())]
+    command = join_words(["facechain", "db", "restore", backup, "--uploads-only", *options])
+    return f"stop the node, run `{command}`, and start it again"
+
+
+def lost_files(data_dir: Path | None = None) -> str:
+    """Return the advice for uploaded images, lists and attachments that are lost or damaged."""
+    return (
+        f"a running node asks its peers; if none has the files, {restore_uploads(data_dir=data_dir)}; "
+        f"if no backup has them, {PUT_BACK}"
+    )
+
+
+LOST_FILES: Final = lost_files()
+
+
+def copy_from_backup(path: Path, saved_as: str) -> str:
+    """Return the advice for one damaged or lost file, whose path within a backup is `saved_as`."""
+    return f"copy that one file from a backup: `{join_words(['cp', f'BACKUP/{saved_as}', str(path)])}`"
