@@ -39,7 +39,7 @@ def hide_command(*, image: str, api: str, data_dir: DataDir) -> None:
     A running node applies this at once. The registration stays on the chain, signed statements and proofs are
     still served, and other nodes are not affected. To delete a file from all nodes, use `facechain erase`.
     """
-    from facechain.node.image_store.operator_hidden import hide, hide_statement
+    from facechain.node.image_store.storage.operator_hidden import hide, hide_statement
 
     target = _find(image, api, data_dir)
     for digest in target.files:
@@ -60,7 +60,7 @@ def show_command(*, image: str, api: str, data_dir: DataDir) -> None:
     """
     from facechain.node.client.administering.hiding import HidingTarget, hash_of_file
     from facechain.node.client.base.hash_parsing import hash_unless_file
-    from facechain.node.image_store.operator_hidden import HiddenImages, show_again, show_statement
+    from facechain.node.image_store.storage.operator_hidden import HiddenImages, show_again, show_statement
 
     digest = hash_of_file(Path(image)) if Path(image).is_file() else hash_unless_file(image)
     try:
@@ -85,7 +85,7 @@ def show_command(*, image: str, api: str, data_dir: DataDir) -> None:
 @json_option
 def list_command(*, data_dir: DataDir, as_json: bool) -> None:
     """List the file hashes of the hidden images, and then the ids of the hidden batches and statements."""
-    from facechain.node.image_store.operator_hidden import HiddenImages
+    from facechain.node.image_store.storage.operator_hidden import HiddenImages
 
     hidden = HiddenImages(data_dir.hidden_pictures)
     hashes = [digest.hex() for digest in (*hidden.all(), *sorted(hidden.statements.ids()))]

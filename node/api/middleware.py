@@ -17,7 +17,7 @@ from aiohttp.typedefs import Handler
 
 from facechain.consensus.base.errors import ConsensusError
 from facechain.node.chain.chain_writer import StorePaused
-from facechain.node.image_store.s3_bucket import StorageUnavailable
+from facechain.node.image_store.storage.s3_bucket import StorageUnavailable
 from facechain.node.store.errors import StoreError
 from facechain.node.wire.limits import MAX_HTTP_BODY_BYTES
 from facechain.node.wire.stall_limit import sent_bytes, stall_limit

@@ -7,8 +7,8 @@ import logging
 import time
 from typing import Final
 
-from facechain.node.image_store.s3_bucket import StorageUnavailable
-from facechain.node.image_store.uploaded import UploadedFiles
+from facechain.node.image_store.storage.s3_bucket import StorageUnavailable
+from facechain.node.image_store.storage.uploaded import UploadedFiles
 
 STEP_SECONDS: Final = 2.0
 PROBE_SECONDS: Final = 60.0

@@ -13,8 +13,8 @@ from itertools import cycle
 from typing import Final
 
 from facechain.consensus.payloads import ImageBatch
-from facechain.node.image_store.attachment_status import DueDeletion
-from facechain.node.image_store.label_status import parts_of
+from facechain.node.image_store.due.attachment_status import DueDeletion
+from facechain.node.image_store.due.label_status import parts_of
 
 from .base.chain_snapshot import ChainSnapshot
 from .base.image_file_storage import ImageFileStore

@@ -35,8 +35,8 @@ from facechain.node.api.handlers.batch_downloads import why_no_download, zip_nam
 from facechain.node.api.handlers.server_config_and_context import ApiContext
 from facechain.node.api.views.batch_parts import linked_parts
 from facechain.node.api.views.batch_summary import StoredFiles
-from facechain.node.image_store.label_status import is_any_withdrawn
-from facechain.node.image_store.s3_bucket import StorageUnavailable
+from facechain.node.image_store.due.label_status import is_any_withdrawn
+from facechain.node.image_store.storage.s3_bucket import StorageUnavailable
 from facechain.node.proofs.key_names import names_of
 from facechain.node.proofs.left_out_images import spread
 

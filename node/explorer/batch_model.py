@@ -16,7 +16,7 @@ from facechain.media.dataset.published_model import PublishedModel
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.views.served_folder import is_served
-from facechain.node.image_store.attachment_status import AttachingBatch
+from facechain.node.image_store.due.attachment_status import AttachingBatch
 
 
 def generator_view(

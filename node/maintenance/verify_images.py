@@ -10,11 +10,11 @@ from pathlib import Path
 
 from facechain.consensus.base.exit_codes import CodedError, ExitCode
 from facechain.media.files.image_finder import join_names
-from facechain.node.image_store.attached_files import FOLDER as ATTACHED_FOLDER
-from facechain.node.image_store.attached_files import has_hash
-from facechain.node.image_store.combined_store import FETCHED
-from facechain.node.image_store.damaged_uploads import DamagedUploads
-from facechain.node.image_store.hashed_files import NAME_CHARACTERS, HashedFiles, read_checked
+from facechain.node.image_store.storage.attached_files import FOLDER as ATTACHED_FOLDER
+from facechain.node.image_store.storage.attached_files import has_hash
+from facechain.node.image_store.storage.combined_store import FETCHED
+from facechain.node.image_store.storage.damaged_uploads import DamagedUploads
+from facechain.node.image_store.storage.hashed_files import NAME_CHARACTERS, HashedFiles, read_checked
 from facechain.node.settings.data_dir import DataDir
 
 from .backups.non_store_files import image_store_of

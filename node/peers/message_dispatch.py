@@ -16,7 +16,7 @@ from typing import Any
 from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.block import SealedHeader
 from facechain.node.chain.active_chain import ActiveChain
-from facechain.node.image_store.peer_message_dispatch import FileMessage, ImageExchange
+from facechain.node.image_store.exchange.peer_message_dispatch import FileMessage, ImageExchange
 from facechain.node.store.errors import StoreError
 from facechain.node.sync.actions import Action, PeerId, Punish, Send
 from facechain.node.sync.statement_relay import ReadStatements, Relay, read_statements

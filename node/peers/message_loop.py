@@ -21,8 +21,8 @@ from facechain.consensus.statement import Statement
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.chain.tip_change_types import ChainUpdate
-from facechain.node.image_store.combined_store import ImageFolders
-from facechain.node.image_store.peer_message_dispatch import ImageExchange
+from facechain.node.image_store.exchange.peer_message_dispatch import ImageExchange
+from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.sync.actions import Action, BlockReady, DropPeer, PeerId, Punish, Send, StatementReceived
 from facechain.node.sync.limits_and_peer_state import DEFAULT_LIMITS
 from facechain.node.sync.low_work_header_check import SALT_BYTES, HeaderRules

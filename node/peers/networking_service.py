@@ -16,11 +16,11 @@ from functools import partial
 from random import SystemRandom
 
 from facechain.node.chain.chain_writer import ChainWriter
-from facechain.node.image_store.combined_store import ImageFolders
-from facechain.node.image_store.comparison_thumbnails import References
-from facechain.node.image_store.mirror_policy import MirrorPolicy
-from facechain.node.image_store.s3_files import BucketFiles
-from facechain.node.image_store.unservable_files import WithheldFiles
+from facechain.node.image_store.due.unservable_files import WithheldFiles
+from facechain.node.image_store.storage.combined_store import ImageFolders
+from facechain.node.image_store.storage.comparison_thumbnails import References
+from facechain.node.image_store.storage.mirror_policy import MirrorPolicy
+from facechain.node.image_store.storage.s3_files import BucketFiles
 from facechain.node.settings.config import NodeConfig
 from facechain.node.store.errors import StoreError
 from facechain.node.store.interface import Store

@@ -66,7 +66,7 @@ DEFENCES: Final[dict[str, Change]] = {
         api_limits(IDLE_SECONDS=3.0, READ_BODY_SECONDS=3.0),
         patched("node.chain.active_chain", HEADERS_WAITING_MAX=SCALED_HEADERS),
         default("node.settings.config:NodeConfig", mirror=True),
-        patched("node.image_store.sets.sources", TURN_SECONDS=2.0, REPLY_SECONDS=4.0),
+        patched("node.image_store.exchange.sets.sources", TURN_SECONDS=2.0, REPLY_SECONDS=4.0),
     ),
     # the handshake
     "handshake-signature": patched("node.wire.handshake", verify_signature=yes),
@@ -186,7 +186,7 @@ DEFENCES: Final[dict[str, Change]] = {
     # the files of sets
     "file-hashes": patched("node.sync.set_download", sha256=removals.Alike),
     "file-sizes": default("node.settings.config:NodeConfig", max_image_mib=4_096),
-    "file-turns": patched("node.image_store.sets.sources", TURN_SECONDS=FOR_EVER),
+    "file-turns": patched("node.image_store.exchange.sets.sources", TURN_SECONDS=FOR_EVER),
     # HTTP
     "http-body": limits(MAX_HTTP_BODY_BYTES=HUGE),
     "http-line": limits(MAX_HTTP_LINE_BYTES=1 << 20),

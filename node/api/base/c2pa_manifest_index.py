@@ -28,8 +28,8 @@ from facechain.media.marks.iscc_parser import (
 )
 from facechain.media.marks.manifest_parser import FINGERPRINT, Manifest, find_store, read_manifest
 from facechain.media.system.file_access import open_descriptor
-from facechain.node.image_store.hashed_files import FILE_MODE
-from facechain.node.image_store.s3_files import FILES_PER_STEP, BucketFiles
+from facechain.node.image_store.storage.hashed_files import FILE_MODE
+from facechain.node.image_store.storage.s3_files import FILES_PER_STEP, BucketFiles
 
 from .limits import MANIFESTS_PER_STEP
 

@@ -20,7 +20,7 @@ from facechain.consensus.block import SealedHeader
 from facechain.consensus.params import Genesis
 from facechain.consensus.state import StateView
 from facechain.node.chain.active_chain import ActiveChain
-from facechain.node.image_store.operator_hidden import HiddenImages, HiddenStatements
+from facechain.node.image_store.storage.operator_hidden import HiddenImages, HiddenStatements
 from facechain.node.index.block_index import IndexIncomplete
 from facechain.node.index.catalogue import Catalogue
 from facechain.node.index.chain_index import ChainReader

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
     from facechain.media.marks.generator_model import Model
     from facechain.media.marks.marker import MarkOptions
-    from facechain.node.image_store.comparison_thumbnails import References
+    from facechain.node.image_store.storage.comparison_thumbnails import References
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -16,8 +16,8 @@ from facechain.consensus.statement import Statement
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.reorg_watch import ReorgWatch
 from facechain.node.clock_health import ClockTrouble
-from facechain.node.image_store.sets.holdings import SetHoldings
-from facechain.node.image_store.upkeep import MissingFiles
+from facechain.node.image_store.due.holdings import SetHoldings
+from facechain.node.image_store.exchange.upkeep import MissingFiles
 from facechain.node.mempool import Mempool, Submission
 from facechain.node.peers.operator_commands import PeerAdmin
 from facechain.node.peers.split_watch import Split

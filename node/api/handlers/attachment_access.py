@@ -21,8 +21,8 @@ from facechain.node.api.base.error_responses import ApiProblem, batch_not_found
 from facechain.node.api.base.image_file_storage import ImageFileStore, storage_error
 from facechain.node.api.base.parameters import path_hash
 from facechain.node.api.views.served_folder import ServedFolder, attachment_rule
-from facechain.node.image_store.attachment_status import AttachingBatch, recorded_bytes_max
-from facechain.node.image_store.label_status import parts_of
+from facechain.node.image_store.due.attachment_status import AttachingBatch, recorded_bytes_max
+from facechain.node.image_store.due.label_status import parts_of
 
 from .bulk_uploads import held_objects
 from .server_config_and_context import ApiContext, context_of

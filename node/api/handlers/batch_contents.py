@@ -39,8 +39,8 @@ from facechain.node.api.views.batch_parts import linked_parts
 from facechain.node.api.views.batch_proof import BatchProof, has_statements_after
 from facechain.node.api.views.batch_summary import BatchSummary, SummaryReader
 from facechain.node.api.views.served_folder import is_served, served_folder
-from facechain.node.image_store.attachment_status import AttachingBatch
-from facechain.node.image_store.label_status import why_not_kept
+from facechain.node.image_store.due.attachment_status import AttachingBatch
+from facechain.node.image_store.due.label_status import why_not_kept
 
 from .folder_archive import ZIP_TOO_LARGE, FolderArchive
 from .server_config_and_context import ApiContext

@@ -21,7 +21,7 @@ from facechain.node.api.base.error_responses import ApiProblem, try_again
 from facechain.node.api.base.lanes import Lane, in_lane
 from facechain.node.api.base.parameters import path_hash
 from facechain.node.api.views.batch_parts import linked_parts
-from facechain.node.image_store.s3_bucket import StorageUnavailable
+from facechain.node.image_store.storage.s3_bucket import StorageUnavailable
 
 from .batch_contents import END_OF_IMAGES, BatchContents, Refusal, batch_contents, proven_batch
 from .cors import set_sharing_headers

@@ -21,7 +21,7 @@ from facechain.media.pixels.pixel_hashing import (
 )
 from facechain.media.pixels.png_encoding import encode_png
 from facechain.node.api.base.error_responses import ApiProblem
-from facechain.node.image_store.regenerated_portraits import Portrait, RegeneratedPortraits
+from facechain.node.image_store.due.regenerated_portraits import Portrait, RegeneratedPortraits
 
 from .server_config_and_context import ApiContext
 

@@ -20,7 +20,7 @@ from facechain.node.api.base.error_responses import ApiProblem, bad_request, not
 from facechain.node.api.base.parameters import path_hash, read_uint
 from facechain.node.api.base.route_types import Query
 from facechain.node.api.views.face_choice import CLUSTER, ChosenFace, FaceChooser, FaceFilter
-from facechain.node.image_store.regenerated_portraits import PortraitRecipes
+from facechain.node.image_store.due.regenerated_portraits import PortraitRecipes
 
 from .face_files import SIZE_MAX, FaceFiles
 from .server_config_and_context import ApiContext, context_of

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch
     from facechain.media.dataset.zip_stream import ZipStream
     from facechain.node.api.base.chain_snapshot import ChainSnapshot
-    from facechain.node.image_store.attached_files import AttachedFiles
+    from facechain.node.image_store.storage.attached_files import AttachedFiles
 
 ZIP_TOO_LARGE: Final = "zip-too-large"
 

@@ -40,9 +40,9 @@ from facechain.node.api.base.upload_decoding_queue import UploadDecoder
 from facechain.node.api.views.batch_proof import BatchProofs
 from facechain.node.api.views.shared_images import RecentLosses
 from facechain.node.api.views.statements import MempoolStatus
-from facechain.node.image_store.combined_store import ImageFolders
-from facechain.node.image_store.comparison_thumbnails import References
-from facechain.node.image_store.on_demand import FetchBusy, OnDemandFetcher
+from facechain.node.image_store.exchange.on_demand import FetchBusy, OnDemandFetcher
+from facechain.node.image_store.storage.combined_store import ImageFolders
+from facechain.node.image_store.storage.comparison_thumbnails import References
 from facechain.node.index.stale_statements import StaleStatements
 from facechain.node.index.stale_withdrawals import StaleWithdrawals
 from facechain.node.proofs.absence import AbsenceProver

@@ -21,7 +21,7 @@ from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.error_responses import ApiProblem, problem_of
 from facechain.node.api.base.image_file_storage import storage_error
 from facechain.node.api.base.parameters import read_body
-from facechain.node.image_store.block_images import batch_files
+from facechain.node.image_store.due.block_images import batch_files
 from facechain.node.proofs.file_serving_status import BatchChoice, FileStatus
 from facechain.node.wire.thumbnail_upload_body import read_references
 

@@ -26,7 +26,7 @@ from facechain.consensus.statement import BatchHeader
 from facechain.media.dataset.built_in_models import facts_of
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_file_storage import ImageFileStore
-from facechain.node.image_store.s3_bucket import StorageUnavailable
+from facechain.node.image_store.storage.s3_bucket import StorageUnavailable
 from facechain.node.index.chain_index import Place
 from facechain.node.proofs.file_serving_status import CLAIMS_MAX
 from facechain.node.proofs.left_out_images import FILES_SAMPLED, LeftOut, PartImages, spread

@@ -19,7 +19,7 @@ from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.statement import BatchHeader
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.error_responses import batch_not_found
-from facechain.node.image_store.label_status import is_any_withdrawn
+from facechain.node.image_store.due.label_status import is_any_withdrawn
 from facechain.node.index.chain_index import Place
 from facechain.node.proofs.key_successors import with_successors
 

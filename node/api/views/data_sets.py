@@ -17,7 +17,7 @@ from facechain.consensus.payloads import Stage
 from facechain.consensus.statement import BatchHeader
 from facechain.node.api.base.chain_snapshot import ChainSnapshot, TipCache
 from facechain.node.api.base.image_file_storage import ImageFileStore
-from facechain.node.image_store.label_status import is_any_withdrawn
+from facechain.node.image_store.due.label_status import is_any_withdrawn
 from facechain.node.index.batch_groups import PREFIX_DIGITS_MIN
 from facechain.node.index.block_index import IndexIncomplete
 from facechain.node.index.catalogue import DataSetEntry, FoundDataSets, PublishedPart

@@ -15,9 +15,9 @@ from facechain.media.dataset.file_list import ListedFile
 from facechain.media.errors import FileRejected
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_file_storage import ImageFileStore
-from facechain.node.image_store.attachment_rule import AttachmentRule
-from facechain.node.image_store.attachment_status import AttachingBatch
-from facechain.node.image_store.stored_list import FolderOverview, StoredList
+from facechain.node.image_store.due.attachment_rule import AttachmentRule
+from facechain.node.image_store.due.attachment_status import AttachingBatch
+from facechain.node.image_store.storage.stored_list import FolderOverview, StoredList
 
 README_BYTES: Final = 2**16
 

@@ -22,10 +22,10 @@ from facechain.media.files.cut_short import is_cut_short
 from facechain.media.files.synced import sync_files, sync_tree
 from facechain.media.files.temporary import is_temporary, temporary_folder
 from facechain.media.system.file_access import unless_refused
-from facechain.node.image_store.attached_files import FOLDER as ATTACHED_FOLDER
-from facechain.node.image_store.attached_files import has_hash
-from facechain.node.image_store.combined_store import FETCHED
-from facechain.node.image_store.damaged_uploads import DamagedUploads
+from facechain.node.image_store.storage.attached_files import FOLDER as ATTACHED_FOLDER
+from facechain.node.image_store.storage.attached_files import has_hash
+from facechain.node.image_store.storage.combined_store import FETCHED
+from facechain.node.image_store.storage.damaged_uploads import DamagedUploads
 from facechain.node.keys.node_key import NODE_KEY_FILE
 from facechain.node.maintenance.errors import MaintenanceRefused
 from facechain.node.mining import recent_peers

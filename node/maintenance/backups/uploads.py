@@ -17,12 +17,12 @@ from typing import Final, Self
 from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.media.dataset.attachments import AttachmentKind
 from facechain.media.dataset.given_up import given_up_marker
-from facechain.node.image_store.attached_files import FOLDER as ATTACHED_FOLDER
-from facechain.node.image_store.attachment_status import AttachingBatch
-from facechain.node.image_store.damaged_uploads import DamagedUploads
-from facechain.node.image_store.label_status import parts_of
-from facechain.node.image_store.operator_hidden import HiddenImages
-from facechain.node.image_store.upload_list import REPLACEMENT_TABLE, Location
+from facechain.node.image_store.due.attachment_status import AttachingBatch
+from facechain.node.image_store.due.label_status import parts_of
+from facechain.node.image_store.storage.attached_files import FOLDER as ATTACHED_FOLDER
+from facechain.node.image_store.storage.damaged_uploads import DamagedUploads
+from facechain.node.image_store.storage.operator_hidden import HiddenImages
+from facechain.node.image_store.storage.upload_list import REPLACEMENT_TABLE, Location
 from facechain.node.index.batch_groups import GroupIndex
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.index.erasure_requests import ErasureIndex

@@ -14,7 +14,7 @@ from facechain.consensus.payloads import Retract
 from facechain.media.dataset.attachments import ATTACHMENTS_RECORD, PIECE_BYTES, RecordedFile
 from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.api.base.image_file_storage import ImageFileStore
-from facechain.node.image_store.operator_hidden import hide, hide_statement
+from facechain.node.image_store.storage.operator_hidden import hide, hide_statement
 from facechain.node.wire.length_prefixed_files import join_objects
 from support.chain import ADMIN, STRANGER, SUBMITTER
 from support.file_requests import Authors, ask, offer, on_disk, path, put, register, shows
@@ -155,7 +155,7 @@ def test_failed_sync_discards_the_unsynced_images_too(tmp_path, monkeypatch):
 
     store = ImageFileStore.open(tmp_path)
     store.files.write(PICTURES[0].file_hash, PICTURES[0].data)
-    monkeypatch.setattr("facechain.node.image_store.attached_files.sync_files", fail)
+    monkeypatch.setattr("facechain.node.image_store.storage.attached_files.sync_files", fail)
     with pytest.raises(OSError, match="the disk failed"):
         store.keep_attachments(bytes(32), {sha256(TABLE): TABLE})
     assert not any(path.is_file() for path in tmp_path.rglob("*"))

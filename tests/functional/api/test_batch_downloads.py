@@ -28,9 +28,9 @@ from facechain.node.api.handlers import batch_downloads
 from facechain.node.api.handlers.batch_contents import BatchContents
 from facechain.node.client import NodeClient, verify_data_set
 from facechain.node.http_server import ApiServer
-from facechain.node.image_store.combined_store import ImageFolders
-from facechain.node.image_store.operator_hidden import hide, hide_statement
-from facechain.node.image_store.unservable_files import WithheldFiles
+from facechain.node.image_store.due.unservable_files import WithheldFiles
+from facechain.node.image_store.storage.combined_store import ImageFolders
+from facechain.node.image_store.storage.operator_hidden import hide, hide_statement
 from support.api_thread import ApiThread
 from support.chain import SUBMITTER, make_genesis
 from support.deadline import wait_until

@@ -20,9 +20,9 @@ from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.node.api.handlers.server_config_and_context import ApiConfig
 from facechain.node.api.views import batch_proof
 from facechain.node.http_server import ApiServer
-from facechain.node.image_store.combined_store import ImageFolders
-from facechain.node.image_store.operator_hidden import hide, hide_statement
-from facechain.node.image_store.unservable_files import WithheldFiles
+from facechain.node.image_store.due.unservable_files import WithheldFiles
+from facechain.node.image_store.storage.combined_store import ImageFolders
+from facechain.node.image_store.storage.operator_hidden import hide, hide_statement
 from facechain.node.index.chain_index import ChainReader
 from support.api import TOKEN, Served, write_objects
 from support.chain import ADMIN, PRODUCER, SUBMITTER, make_stage

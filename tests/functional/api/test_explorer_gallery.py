@@ -12,7 +12,7 @@ from facechain.cli.main import run
 from facechain.consensus.payloads import Retract
 from facechain.node.explorer.gallery_data import rank_by_typicality
 from facechain.node.explorer.thumbnails import SIDE_PIXELS, make_thumbnail
-from facechain.node.image_store.combined_store import ImageFolders
+from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.settings.data_dir import DataDir
 from support.api import register, serve, write_objects
 from support.api_thread import ApiThread

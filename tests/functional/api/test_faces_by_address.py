@@ -29,8 +29,8 @@ from facechain.node.api.handlers import face_files
 from facechain.node.api.handlers.faces import FACES
 from facechain.node.explorer import thumbnails
 from facechain.node.explorer.batch_labels import PartLabels
-from facechain.node.image_store.combined_store import ImageFolders
-from facechain.node.image_store.operator_hidden import hide, hide_statement, show_again
+from facechain.node.image_store.storage.combined_store import ImageFolders
+from facechain.node.image_store.storage.operator_hidden import hide, hide_statement, show_again
 from facechain.node.maintenance import prune
 from support import portrait_batches
 from support.api import bearer, serve, write_objects

@@ -23,9 +23,9 @@ from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.media.dataset.published_labels import RecordedFile
 from facechain.node.api.routes import ROUTES
 from facechain.node.explorer import detect_page, gallery_pages, pages
-from facechain.node.image_store.combined_store import ImageFolders
-from facechain.node.image_store.operator_hidden import HiddenImages, HiddenStatements, hide_statement
-from facechain.node.image_store.unservable_files import WithheldFiles
+from facechain.node.image_store.due.unservable_files import WithheldFiles
+from facechain.node.image_store.storage.combined_store import ImageFolders
+from facechain.node.image_store.storage.operator_hidden import HiddenImages, HiddenStatements, hide_statement
 from facechain.node.maintenance import prune
 from facechain.node.settings.data_dir import DataDir
 from support.api import Served, serve, write_objects

@@ -19,7 +19,7 @@ from facechain.consensus.payloads import Retract
 from facechain.node.api.base.error_responses import try_again
 from facechain.node.api.base.upload_decoding_queue import UploadDecoder
 from facechain.node.explorer import batch_proof_check, portrait_check, thumbnails
-from facechain.node.image_store.regenerated_portraits import RegeneratedPortraits
+from facechain.node.image_store.due.regenerated_portraits import RegeneratedPortraits
 from support.api import write_objects
 from support.api_thread import ApiThread
 from support.chain import PRODUCER, SUBMITTER, make_genesis

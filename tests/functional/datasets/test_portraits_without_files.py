@@ -14,9 +14,9 @@ from facechain.consensus.payloads import Retract
 from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.media.regeneration import load_portraits
 from facechain.node.explorer import thumbnails
-from facechain.node.image_store import regenerated_portraits
-from facechain.node.image_store.combined_store import ImageFolders
-from facechain.node.image_store.operator_hidden import hide
+from facechain.node.image_store.due import regenerated_portraits
+from facechain.node.image_store.storage.combined_store import ImageFolders
+from facechain.node.image_store.storage.operator_hidden import hide
 from support.api_thread import ApiThread
 from support.chain import PRODUCER
 from support.portrait_batches import encoded, photograph, portrait, put, register

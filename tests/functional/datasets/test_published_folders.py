@@ -22,7 +22,7 @@ from facechain.node.client import AsyncNodeClient, NodeApi, NodeClient
 from facechain.node.client.base.errors import CheckFailedError, UnreachableError
 from facechain.node.client.batch import published_folder
 from facechain.node.client.fetching.tree_writer import TreeWriter
-from facechain.node.image_store import stored_list
+from facechain.node.image_store.storage import stored_list
 from facechain.node.sized_cache import SizedCache
 from support.chain import SUBMITTER
 from support.commands import output

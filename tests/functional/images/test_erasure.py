@@ -9,7 +9,7 @@ import pytest
 from facechain.cli.main import run
 from facechain.consensus.payloads import Retract
 from facechain.node.client import AsyncNodeClient, NotFoundError, RefusedError, UsageError, verify_proof
-from facechain.node.image_store.erasing import Eraser
+from facechain.node.image_store.due.erasing import Eraser
 from facechain.node.keys.keystore import Keystore
 from facechain.node.service import clock_ms
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
@@ -70,7 +70,7 @@ async def test_an_erased_file_goes_from_nodes_that_are_online_offline_restored_o
 
 
 async def test_erased_files_are_deleted_when_a_restored_node_gets_their_batch_again(tmp_path, monkeypatch):
-    monkeypatch.setattr("facechain.node.image_store.erasing.AGAIN_SECONDS", 3_600)
+    monkeypatch.setattr("facechain.node.image_store.due.erasing.AGAIN_SECONDS", 3_600)
     authors, own, backup = Authors(), tmp_path / "own", tmp_path / "backup"
     batch = authors.batch(SUBMITTER, [FIRST])
     blocks = [authors.builder.mine([item]) for item in (batch, authors.erasure(SUBMITTER, batch))]

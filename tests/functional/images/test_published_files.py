@@ -15,8 +15,9 @@ from facechain.consensus.payloads import Stage
 from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.media.portraits.options import PortraitOptions
 from facechain.media.portraits.recipe import PORTRAITS_SHA256
-from facechain.node.image_store import on_demand, portrait_searches, upkeep
-from facechain.node.image_store.fetched_cache import FetchedImages
+from facechain.node.image_store.due import portrait_searches
+from facechain.node.image_store.exchange import on_demand, upkeep
+from facechain.node.image_store.storage.fetched_cache import FetchedImages
 from facechain.node.maintenance.doctor_status_checks import examine_status
 from facechain.node.maintenance.verify import Level, verify_data_dir
 from facechain.node.maintenance.verify_images import ImageDamage

@@ -17,9 +17,9 @@ from facechain.media.files.s3_folders import S3Client
 from facechain.node.api import s3_monitor
 from facechain.node.api.base.c2pa_manifest_index import ManifestIndex, manifest_of
 from facechain.node.client import AsyncNodeClient, UploadResult
-from facechain.node.image_store.s3_bucket import StorageUnavailable
-from facechain.node.image_store.s3_files import BucketFiles
-from facechain.node.image_store.uploaded import UploadedFiles
+from facechain.node.image_store.storage.s3_bucket import StorageUnavailable
+from facechain.node.image_store.storage.s3_files import BucketFiles
+from facechain.node.image_store.storage.uploaded import UploadedFiles
 from facechain.node.maintenance.backups.backup import back_up
 from facechain.node.maintenance.doctor_checks import CheckSeverity, examine_uploads
 from facechain.node.service import clock_ms

@@ -16,7 +16,7 @@ from facechain.media.verdict.signed_result import InvalidResultError, verify_res
 from facechain.node.api.handlers.server_config_and_context import ApiContext
 from facechain.node.client import MarkingClient, NodeClient, UsageError
 from facechain.node.client.base.low_level_client import NodeApi
-from facechain.node.image_store.comparison_thumbnails import References
+from facechain.node.image_store.storage.comparison_thumbnails import References
 from facechain.node.settings.data_dir import DataDir
 from support.answers import check_answer, page_of, request
 from support.chain import PRODUCER, SUBMITTER

@@ -14,7 +14,7 @@ from facechain.cli.main import run
 from facechain.cli.testnet.process import clean_environment
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.given_up import given_up_marker
-from facechain.node.image_store.operator_hidden import hide, hide_statement
+from facechain.node.image_store.storage.operator_hidden import hide, hide_statement
 from support.commands import failure, joined, output
 from support.deadline import wait_until
 from support.folder_trees import image, read_tree, write_tree

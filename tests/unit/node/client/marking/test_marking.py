@@ -33,9 +33,9 @@ from facechain.node.client import (
     UsageError,
 )
 from facechain.node.client.marking.queue import keys_with_backlog
-from facechain.node.image_store.combined_store import ImageFolders
-from facechain.node.image_store.comparison_thumbnails import References
-from facechain.node.image_store.s3_bucket import StorageUnavailable
+from facechain.node.image_store.storage.combined_store import ImageFolders
+from facechain.node.image_store.storage.comparison_thumbnails import References
+from facechain.node.image_store.storage.s3_bucket import StorageUnavailable
 from support.api_thread import ApiThread
 from support.chain import STRANGER, SUBMITTER, make_genesis
 from support.marking import chain, signer_files

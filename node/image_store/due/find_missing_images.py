@@ -1,0 +1,321 @@
+"""Determines which registered images this node lacks and may fetch.
+
+It also removes cached images that were withdrawn or whose blocks left the chain. Calls read the store and the
+image folders, so make them in an executor.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import replace
+from typing import Final
+
+from facechain.consensus.block import Block
+from facechain.consensus.payloads import Retract, RoleApproval, RoleProposal
+from facechain.consensus.reinstatement import split_targets
+from facechain.consensus.state import StateView
+from facechain.consensus.statement import Statement
+from facechain.consensus.withhold_or_erase_requests import FileState, Publication
+from facechain.node.chain.active_chain import ActiveChain
+from facechain.node.image_store.storage.combined_store import ImageFolders
+from facechain.node.index.chain_index import ChainReader, Place
+from facechain.node.proofs.file_serving_status import FileStates
+from facechain.node.store.schema import Table, height_key
+from facechain.node.sync.image_fetch import WantedFiles
+from facechain.node.wire.limits import MAX_FILES_LISTED
+
+from .block_images import BlockImages, batch_files, block_files, images_at
+from .portrait_searches import PortraitSearches
+from .regenerated_portraits import PortraitRecipes
+
+BLOCKS_PER_SEARCH: Final = 256
+"""Maximum number of blocks that one search for missing images examines."""
+
+FILES_PER_COUNT: Final = 512
+"""Number of files that one step of counting the missing files examines."""
+
+BATCH_BYTES_MIN: Final = 256
+"""A block body smaller than this cannot register any image, so the search for missing images skips it."""
+
+CLAIMS_MAX: Final = 16
+"""Maximum number of registrations that are read for one cached image, to see if it is in a withdrawn, pruned batch."""
+
+REFUSED_MAX: Final = 65_536
+"""Maximum number of file hashes remembered as not being images, so that the files are not fetched again."""
+
+
+class MissingImages:
+    """Finds the registered images that this node lacks and may fetch."""
+
+    def __init__(self, chain: ActiveChain, folders: ImageFolders) -> None:
+        self._chain = chain
+        self._folders = folders
+        self._states = FileStates()
+        self._refused: dict[bytes, None] = {}
+        self._recipes = PortraitRecipes()
+        self.portrait_searches = PortraitSearches()
+        self.leaves_mirrored = folders.policy.is_mirror
+        """Whether to skip the images of mirrored sets, because the mirror fetches those itself."""
+
+    def refuse(self, digest: bytes) -> None:
+        """Remember not to fetch this file again, because it is not an acceptable image."""
+        self._refused[digest] = None
+        while len(self._refused) > REFUSED_MAX:
+            del self._refused[next(iter(self._refused))]
+
+    def at(self, height: int) -> tuple[WantedFiles, ...]:
+        """Return download requests for the image files that this node lacks from its chain's block at `height`."""
+        with self._chain.snapshot() as chain:
+            if not self._may_have_files(chain, height):
+                return ()
+            images = images_at(chain, StateView(chain.reader), height)
+            portraits = self._spare_portraits(chain, height)
+            mirrored = self._mirrored(chain, height) if self.leaves_mirrored else set()
+        if images is None:
+            return ()
+        if self.portrait_searches.is_given_up(height, time.monotonic()):
+            return self._missing(images, skipped=portraits | mirrored)
+        found = self._missing(images, skipped=mirrored)
+        has_portraits = any(not portraits.isdisjoint(wanted.missing.values()) for wanted in found)
+        return tuple(replace(wanted, has_portraits=has_portraits) for wanted in found)
+
+    def _mirrored(self, chain: ChainReader, height: int) -> set[bytes]:
+        is_kept = self._folders.policy.kept_authors(chain)
+        kept = (item for item in chain.statements_at(height) if item is not None and is_kept(item.author))
+        return {digest for item in kept for digest in batch_files(item)}
+
+    def _spare_portraits(self, chain: ChainReader, height: int) -> set[bytes]:
+        """Return the files of a block that this node can do without: public portraits that it has not lost."""
+        portraits, others = set[bytes](), list[Statement]()
+        for index, item in enumerate(chain.statements_at(height)):
+            if item is not None and item.header.batch is not None:
+                if self._recipes.at(chain, Place(height, index)) is None:
+                    others.append(item)
+                else:
+                    portraits.update(batch_files(item))
+        for item in others if portraits else ():
+            portraits.difference_update(batch_files(item))
+        return portraits - self._folders.uploaded.awaited(portraits)
+
+    def is_unlikely(self, wanted: WantedFiles) -> bool:
+        """Return whether a file is a portrait of a block whose portraits no peer had."""
+        return wanted.has_portraits and self.portrait_searches.was_in_vain(wanted.height)
+
+    def _may_have_files(self, chain: ChainReader, height: int) -> bool:
+        """Return whether the block at `height` has a batch whose image files are offered for download."""
+        body = chain.body(chain.block_hash(height) or bytes(32))
+        numbered = () if body is None else enumerate(body.statements)
+        places = (Place(height, index) for index, item in numbered if item.header.batch is not None)
+        return any(self._states.publication_at(chain, at) is not Publication.UNPUBLISHED for at in places)
+
+    def newest(self, lowest: int, highest: int) -> tuple[tuple[WantedFiles, ...], int]:
+        """Search from the height `highest` down to `lowest` for a block whose image files this node lacks.
+
+        Returns (download requests for the first such block, height at which to continue the search). The
+        requests are empty if no block was found. At most `BLOCKS_PER_SEARCH` blocks are examined per call.
+        """
+        first = max(lowest, highest - BLOCKS_PER_SEARCH + 1)
+        for height in self._with_bodies(first, highest):
+            found = self.at(height)
+            if found:
+                return found, height - 1
+        return (), first - 1
+
+    def _with_bodies(self, lowest: int, highest: int) -> list[int]:
+        """Return the heights from `highest` down to `lowest` of the blocks that could register images.
+
+        Only the size of each body is checked, which quickly rules out the many empty blocks.
+        """
+        with self._chain.store.read() as reader:
+            active = reader.scan(
+                Table.ACTIVE, start=height_key(lowest), stop=height_key(highest + 1), reverse=True
+            )
+            return [
+                int.from_bytes(key, "big")
+                for key, block_hash in active
+                if len(reader.get(Table.BODIES, block_hash) or b"") >= BATCH_BYTES_MIN
+            ]
+
+    def one(self, digest: bytes) -> WantedFiles | None:
+        """Return a download request for a single image, the one with the file hash `digest`.
+
+        Returns None if the image is not registered, was hidden by this node's operator, or may not be
+        distributed.
+        """
+        allowed = self.allowed((digest,))
+        if not allowed or digest in self._refused or digest in self._folders.hidden:
+            return None
+        with self._chain.snapshot() as chain:  # the body may be pruned
+            places = chain.claims_of_file(digest, limit=1)
+            sealed = chain.sealed_header(chain.block_hash(places[0].height) or b"") if places else None
+            is_portrait = bool(places) and self._recipes.at(chain, places[0].place) is not None
+        if sealed is None:
+            return None
+        return WantedFiles(
+            block_hash=sealed.hash,
+            start=0,
+            height=sealed.header.height,
+            time_s=sealed.header.time_ms // 1_000,
+            missing={0: digest},
+            private=_private(allowed, (digest,)),
+            is_single=True,
+            has_portraits=is_portrait and not self._folders.uploaded.awaited((digest,)),
+        )
+
+    def allowed(self, digests: Iterable[bytes]) -> dict[bytes, FileState]:
+        """Return those of these files that nodes may pass on, each with whether it is public or private.
+
+        Files that are unregistered, withdrawn, erased or registered as never to be served are left out.
+        """
+        with self._chain.snapshot() as chain:
+            states = ((digest, self._states.state(chain, digest)) for digest in digests)
+            return {digest: state for digest, state in states if state is not None and not state.is_withheld}
+
+    def lacking(self) -> Iterator[tuple[int, list[bytes]]]:
+        """Yield the published files that this node lacks, each once, with the height of their block.
+
+        Each step is short and may yield no file, so that the caller can pause. Files of pruned blocks are
+        left out, and so are those that the operator has hidden, and public portraits that were not uploaded here.
+        """
+        tip = self._chain.tree.tip.height
+        for lowest in range(max(self._chain.pruned_below, 1), tip + 1, BLOCKS_PER_SEARCH):
+            yield lowest, []
+            for height in self._with_bodies(lowest, lowest + BLOCKS_PER_SEARCH - 1):
+                files = self._published_at(height)
+                for start in range(0, len(files) + 1, FILES_PER_COUNT):
+                    yield height, self._lacking_among(files[start : start + FILES_PER_COUNT], height)
+
+    def _published_at(self, height: int) -> list[bytes]:
+        files: dict[bytes, None] = {}
+        with self._chain.snapshot() as chain:
+            for place, _, records in chain.batches_at(height) if chain.block_hash(height) else ():
+                if records is not None and self._is_published(chain, place):
+                    files.update(dict.fromkeys(records.file_hashes()))
+            spare = self._spare_portraits(chain, height) if files else set()
+        return [digest for digest in files if digest not in spare]
+
+    def lost_uploads(self) -> Iterator[list[bytes]]:
+        """Yield the lost uploads that this node would serve if it had them, a few or none in each step."""
+        page = [b""]
+        while page := self._folders.uploaded.listed.lost_after(page[-1]):
+            yield [key for key in self.allowed(page) if not self._folders.hidden.is_hidden_by_operator(key)]
+
+    def _is_published(self, chain: ChainReader, place: Place) -> bool:
+        return self._states.publication_at(chain, place) is Publication.PUBLISHED
+
+    def _lacking_among(self, files: list[bytes], height: int) -> list[bytes]:
+        """Return the published `files` that this node lacks, except those that a block below `height` has too."""
+        known = self._folders.among(files)
+        known |= self._folders.hidden.by_operator([digest for digest in files if digest not in known])
+        with self._chain.snapshot() as chain:
+            return [
+                digest
+                for digest in files
+                if digest not in known
+                and self._states.state(chain, digest) is FileState.PUBLISHED
+                and not any(
+                    self._chain.pruned_below <= claim.height < height
+                    and self._is_published(chain, claim.place)
+                    for claim in chain.claims_of_file(digest, limit=CLAIMS_MAX)
+                )
+            ]
+
+    def _missing(self, images: BlockImages, skipped: Collection[bytes] = ()) -> tuple[WantedFiles, ...]:
+        self._drop_withdrawn(images.withdrawn)
+        sought = [name for name in images.files if name not in skipped]
+        if not sought:
+            return ()
+        known = {*skipped, *self._folders.among(sought)}
+        known |= self._folders.hidden.by_operator([name for name in sought if name not in known])
+        allowed = self.allowed(name for name in images.files if name not in known)
+        lists: dict[int, dict[int, bytes]] = {}
+        for number, name in enumerate(images.files):
+            if name in known or name in self._refused or name not in allowed:
+                continue
+            known.add(name)
+            start, item = number - number % MAX_FILES_LISTED, number % MAX_FILES_LISTED
+            lists.setdefault(start, {})[item] = name
+        return tuple(
+            WantedFiles(
+                block_hash=images.block_hash,
+                start=start,
+                height=images.height,
+                time_s=images.time_s,
+                missing=missing,
+                private=_private(allowed, missing.values()),
+            )
+            for start, missing in lists.items()
+        )
+
+    def withdraw(self, retracts: Iterable[Retract]) -> list[int]:
+        """Remove withdrawn files from the cache, and return the heights of the blocks that registered them."""
+        heights = []
+        with self._chain.snapshot() as chain:
+            for retract in retracts:
+                place = chain.place_of(retract.target)
+                if place is None:
+                    continue
+                heights.append(place.height)
+                if place.height < self._chain.pruned_below:
+                    self._drop_withdrawn(self._pruned(chain, place, retract.record))
+        for height in heights:
+            self.at(height)
+        return heights
+
+    def reinstated(self, decisions: Iterable[Statement]) -> set[int]:
+        """Return the heights of the blocks that registered what these proposals and approvals have reinstated."""
+        heights: set[int] = set()
+        with self._chain.snapshot() as chain:
+            for statement in decisions:
+                payload = statement.decode_payload()
+                proposal = payload.proposal if isinstance(payload, RoleApproval) else statement.id
+                entry = StateView(chain.reader).proposal(proposal)
+                if entry is not None and entry.effective_height:
+                    targets = split_targets(RoleProposal.decode(entry.payload).targets or b"")
+                    heights.update(
+                        place.height for item in targets if (place := chain.place_of(item.statement))
+                    )
+        return heights
+
+    def _drop_withdrawn(self, digests: Collection[bytes]) -> None:
+        """Remove withdrawn files from the cache of images that were fetched from peers.
+
+        A file can be registered more than once. It stays if only a later registration was withdrawn, not the
+        first.
+        """
+        held = self._folders.fetched.among(digests)
+        if held:
+            self._folders.fetched.remove(held.difference(self.allowed(held)))
+
+    def _pruned(self, chain: ChainReader, place: Place, record: int | None) -> list[bytes]:
+        """Return the hashes of the cached files that belong to a batch whose image records were pruned.
+
+        `place` is the batch's block height and position in the block. If `record` is given, only the image at
+        that index in the batch counts.
+        """
+        sealed = chain.sealed_header(chain.block_hash(place.height) or b"")
+        names = [] if sealed is None else self._folders.fetched.dated(sealed.header.time_ms // 1_000)
+        return [
+            name
+            for name in names
+            for claim in chain.claims_of_file(name, limit=CLAIMS_MAX)
+            if claim.place == place and record in {None, claim.record}
+        ]
+
+    def forget(self, disconnected: Iterable[Block], waiting: Iterable[Statement]) -> None:
+        """Remove cached images of disconnected blocks, unless the active chain or the mempool also registers them."""
+        known = {name for statement in waiting for name in batch_files(statement)}
+        with self._chain.snapshot() as chain:
+            for block in disconnected:
+                self._folders.recent.remove(block_files(block.body))
+                held = self._folders.fetched.among(block_files(block.body))
+                gone = [
+                    name for name in held if name not in known and not chain.claims_of_file(name, limit=1)
+                ]
+                self._folders.fetched.remove(gone)
+
+
+def _private(allowed: Mapping[bytes, FileState], digests: Iterable[bytes]) -> frozenset[bytes]:
+    """Return those of `digests` whose files are registered as private, and so are accepted only if encrypted."""
+    return frozenset(digest for digest in digests if allowed[digest] is FileState.PRIVATE)

@@ -1,0 +1,304 @@
+"""Counts the published files that this node lacks, and gets its damaged and lost uploads back, in the background.
+
+The count compares the chain with the folders, so it also notices files that were deleted behind the node's
+back. It is repeated after a change, and rests in proportion to its cost, so on a long chain it lags behind.
+
+Vanished uploads are fetched from peers and kept as uploads again, even if the node caches no other images. Public
+portraits count as missing only on the node to which they were uploaded.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import logging
+import time
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final, TypeVar
+
+from facechain.node.chain.chain_writer import ChainWriter
+from facechain.node.chain.tip_change_types import ChainUpdate
+from facechain.node.image_store.due.catalogue import PublishedSet, SetCatalogue
+from facechain.node.image_store.due.find_missing_images import MissingImages
+from facechain.node.image_store.due.holdings import FileCounts, SetHoldings, SetState, count_files
+from facechain.node.image_store.due.missing_attachments import MissingAttachments
+from facechain.node.image_store.storage.combined_store import ImageFolders
+from facechain.node.image_store.storage.rehashing import BYTES_PER_SECOND, STEP_BYTES, rehash
+from facechain.node.index.lazy_block import blocks_in_memory
+from facechain.node.mempool import Drop
+
+from .fetching import ImageFetcher
+from .sets.mirror import SetMirror
+
+T = TypeVar("T")
+
+POLL_SECONDS: Final = 1.0
+REPEAT_SECONDS: Final = 60.0
+"""Pause after which the work is repeated although nothing seems to have changed."""
+REST_FACTOR: Final = 20
+"""Each step of the count rests this many times as long as it computed, so it takes at most 5% of a core."""
+IDLE_FACTOR: Final = 10
+"""While nothing changes, the next run also waits this many times as long as the last one took."""
+EXAMPLES_MAX: Final = 3
+SURVEY_STEP_SECONDS: Final = 0.05
+"""The survey of the uploads works for so long at a time. A stopping node waits for that."""
+SURVEY_IDLE_FACTOR: Final = 100
+"""The pause after a survey, or after a check of all hashes, as a multiple of the time that it took."""
+REHASH_DELAY_SECONDS: Final = 10.0
+"""How long after the node's start the check of all hashes begins.
+
+The delay lets the node connect to its peers, from which it can replace damaged files.
+"""
+LONGEST_PAUSE_SECONDS: Final = 30 * 86_400.0
+"""Upper limit for the pause before a task is repeated, even on a very large node."""
+RECOVERED_AT_ONCE: Final = 4
+"""Most lost uploads that are asked for singly at a time, which leaves most searches to visitors."""
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MissingFiles:
+    """The published files that a node lacks."""
+
+    count: int
+    unavailable: int
+    """How many of them are known to be at no peer either."""
+    examples: tuple[str, ...]
+    """The hashes of a few unavailable files."""
+    damaged: int
+    """Number of damaged uploads that wait for a good copy."""
+    cache: str
+    """The state of the cache of fetched files: `off`, `full` or `ok`."""
+    lost: int = 0
+    """Number of uploads that have vanished from this node and are not back yet, encrypted ones included."""
+    lost_labels: int = 0
+    """Number of batches with missing or damaged labels or attachments. `lost` includes this number."""
+    lost_label_batches: tuple[str, ...] = ()
+    """The ids of a few of their batches."""
+    labels_elsewhere: int = 0
+    """Number of other authors' batches whose published labels this node lacks.
+
+    Labels that the node is known to have lost are counted in `lost_labels` instead.
+    """
+    labels_elsewhere_batches: tuple[str, ...] = ()
+    """The ids of the newest of those batches."""
+
+
+class ImageUpkeep:
+    """Keeps `missing_files` and `data_sets` current, and repairs the uploads. `run` works until it is cancelled."""
+
+    def __init__(
+        self, runner: ChainWriter, folders: ImageFolders, fetcher: ImageFetcher, mirror: SetMirror
+    ) -> None:
+        self._folders, self._fetcher, self._mirror = folders, fetcher, mirror
+        self._catalogue, self._counting_sets = SetCatalogue(runner.chain), asyncio.Lock()
+        self._missing = MissingImages(runner.chain, folders)
+        self._attachments = MissingAttachments(runner.chain, folders)
+        self._chain_changes = 0
+        self._logged_unavailable = 0
+        self._unavailable_since: dict[bytes, float] = {}
+        self._logged_damaged: set[bytes] = set()
+        self.missing_files: MissingFiles | None = None
+        """The latest count, or None until the first is complete."""
+        self.data_sets: SetHoldings | None = None
+        runner.moved.subscribe(self._on_update)
+
+    def _on_update(self, update: ChainUpdate, _drops: Sequence[Drop]) -> None:
+        empty = sum(not block.body.statements for block in blocks_in_memory(update.connected))
+        self._chain_changes += len(update.disconnected) + len(update.connected) - empty
+
+    async def run(self) -> None:
+        uploaded, on_demand = self._folders.uploaded, self._fetcher.on_demand
+        async with asyncio.TaskGroup() as tasks:
+            repairs = _repeat(self.repair, lambda: (len(uploaded.damaged.digests), on_demand.connected_at))
+            tasks.create_task(repairs, name="repair uploads")
+            surveys = _repeat(self.survey, lambda: True, idle_factor=SURVEY_IDLE_FACTOR)
+            tasks.create_task(surveys, name="survey uploads")
+            tasks.create_task(self._keep_rehashing(), name="rehash files")
+            recoveries = _repeat(self.recover, lambda: (uploaded.listed.lost_count, on_demand.connected_at))
+            tasks.create_task(recoveries, name="recover uploads")
+            sets = _repeat(self.count_sets, lambda: (self._changes(), self._mirror.changes))
+            tasks.create_task(sets, name="count sets")
+            await _repeat(self.count, lambda: (self._changes(), len(on_demand.unavailable)))
+
+    async def _keep_rehashing(self) -> None:
+        await asyncio.sleep(REHASH_DELAY_SECONDS)
+        await _repeat(self.rehash, lambda: True, idle_factor=SURVEY_IDLE_FACTOR)
+
+    def _changes(self) -> object:
+        """Return a value that changes whenever the chain's statements or the stored files change."""
+        uploaded = self._folders.uploaded
+        return (
+            self._chain_changes,
+            (
+                uploaded.count,
+                uploaded.listed.lost_count,
+                uploaded.attached.changes,
+                self._folders.fetched.count,
+            ),
+            (uploaded.attached.size_bytes, len(uploaded.damaged.digests)),
+        )
+
+    async def survey(self) -> None:
+        """Compare the list of uploads with the files."""
+        steps = itertools.chain(self._folders.uploaded.survey(), self._folders.uploaded.attached.survey())
+        while await asyncio.to_thread(_advance, steps):
+            pass
+
+    async def rehash(self) -> None:
+        """Check the hash of every stored file once, within the budget of the module `rehashing`."""
+        steps = rehash(self._folders)
+        while cost := await asyncio.to_thread(_spend, steps):  # noqa: ASYNC110 - it rests, and waits for nothing
+            await asyncio.sleep(cost / BYTES_PER_SECOND)
+
+    async def count_sets(self) -> SetHoldings:
+        """Count the complete sets on this node, and ask the mirror to complete or repair the others."""
+        states: list[tuple[PublishedSet, SetState]] = []
+        async with self._counting_sets:
+            async for found in _with_rests(self._compared_sets()):
+                for item, counts in found:
+                    if counts.needs_attempt:
+                        self._mirror.want(item)
+                    if (state := counts.state(self._mirror.obstacle(item.id))) is not None:
+                        states.append((item, state))
+        self.data_sets = SetHoldings.of(states, mirror=self._folders.policy.is_mirror)
+        return self.data_sets
+
+    def _compared_sets(self) -> Iterator[list[tuple[PublishedSet, FileCounts]]]:
+        """Compare each set with the disk, newest first. Each step yields at most one result."""
+        yield from ([] for _ in self._catalogue.refresh())
+        for item in reversed(self._catalogue.sets.values()):
+            for counts in count_files(self._mirror.contents, item.id):
+                yield [] if counts is None else [(item, counts)]
+
+    async def recover(self) -> None:
+        """Try once to get each lost upload back. Unlike the search by blocks, this needs no room in the cache."""
+
+        async def fetch_each(digests: list[bytes]) -> None:
+            for digest in digests:
+                if (data := await self._fetcher.fetch(digest)) is not None:
+                    await asyncio.to_thread(self._folders.repair, digest, data)
+
+        async for lost in _with_rests(self._missing.lost_uploads()):
+            if not await asyncio.to_thread(self._folders.uploaded.has_room):
+                return
+            async with asyncio.TaskGroup() as tasks:
+                for start in range(RECOVERED_AT_ONCE):
+                    tasks.create_task(fetch_each(lost[start::RECOVERED_AT_ONCE]))
+
+    async def count(self) -> MissingFiles:
+        """Count the missing files. If the cache has room for them, have them searched for again."""
+        by_height, unavailable = Counter[int](), list[bytes]()
+        async for height, files in _with_rests(self._missing.lacking()):
+            by_height[height] += len(files)
+            unavailable += (digest for digest in files if digest in self._fetcher.on_demand.unavailable)
+        lost = sum([len(some) async for some in _with_rests(self._missing.lost_uploads())])
+        labels = [batch async for some in _with_rests(self._attachments.lost()) for batch in some]
+        before = self.missing_files
+        if lost > (0 if before is None else before.lost - before.lost_labels):
+            _log.warning("this node has lost %d of its uploads, and asks its peers for them", lost)
+        is_full = await asyncio.to_thread(self._folders.fetched.is_full)
+        if not is_full:
+            self._fetcher.on_lacking(+by_height)
+        self._log_unavailable(unavailable)
+        self.missing_files = MissingFiles(
+            count=by_height.total(),
+            unavailable=len(unavailable),
+            examples=tuple(digest.hex() for digest in unavailable[:EXAMPLES_MAX]),
+            damaged=len(self._folders.uploaded.damaged.digests),
+            cache=("full" if is_full else "ok") if self._folders.fetched.is_wanted else "off",
+            lost=lost + len(labels),
+            lost_labels=len(labels),
+            lost_label_batches=tuple(batch.id.hex() for batch in labels[:EXAMPLES_MAX]),
+            labels_elsewhere=len(self._attachments.elsewhere),
+            labels_elsewhere_batches=tuple(
+                batch.hex() for batch in self._attachments.elsewhere[:EXAMPLES_MAX]
+            ),
+        )
+        return self.missing_files
+
+    def _log_unavailable(self, digests: list[bytes]) -> None:
+        """Warn when more files are unavailable for a while. At first they may only be waiting for their upload."""
+        now = time.monotonic()
+        self._unavailable_since = {digest: self._unavailable_since.get(digest, now) for digest in digests}
+        lasting = [
+            digest for digest, since in self._unavailable_since.items() if now - since >= REPEAT_SECONDS
+        ]
+        if len(lasting) > self._logged_unavailable:
+            _log.warning(
+                "neither this node nor its peers have %d of the published files, such as %s",
+                len(lasting),
+                lasting[0].hex(),
+            )
+        self._logged_unavailable = len(lasting)
+
+    async def repair(self) -> None:
+        """Try once to replace each damaged upload with a good copy."""
+        damaged = self._folders.uploaded.damaged
+        await asyncio.to_thread(damaged.forget_deleted)
+        # A power cut can bring back a damaged file whose replacement is stored.
+        await asyncio.to_thread(self._folders.uploaded.confirm, damaged.digests.copy())
+        waiting = damaged.digests.copy()
+        for digest in waiting - self._logged_damaged:
+            _log.warning("the damaged upload %s waits in %s for a good copy", digest.hex(), damaged.folder)
+        self._logged_damaged = waiting
+        for digest in waiting:
+            data = await asyncio.to_thread(damaged.read_if_intact, digest) or await self._fetcher.fetch(
+                digest
+            )
+            if data is not None:
+                await asyncio.to_thread(self._folders.repair, digest, data)
+
+
+def _advance(steps: Iterator[None]) -> bool:
+    """Take steps for a short time, and return whether more may remain."""
+    until = time.monotonic() + SURVEY_STEP_SECONDS
+    return any(time.monotonic() > until for _ in steps)
+
+
+def _spend(costs: Iterator[int]) -> int:
+    """Advance `costs` until its values add up to `STEP_BYTES`, and return their sum.
+
+    Return 0 if the iterator was already exhausted.
+    """
+    spent = 0
+    for cost in costs:
+        spent += cost
+        if spent >= STEP_BYTES:
+            break
+    return spent
+
+
+async def _with_rests(steps: Iterator[T]) -> AsyncIterator[T]:
+    """Take each step in a thread, and rest in proportion to its processor time."""
+
+    def timed_step() -> tuple[T, float] | None:
+        begun = time.thread_time()
+        step = next(steps, None)
+        return None if step is None else (step, time.thread_time() - begun)
+
+    while timed := await asyncio.to_thread(timed_step):
+        yield timed[0]
+        await asyncio.sleep(REST_FACTOR * timed[1])
+
+
+async def _repeat(
+    work: Callable[[], Awaitable[object]], state: Callable[[], object], *, idle_factor: int = IDLE_FACTOR
+) -> None:
+    """Run `work` whenever `state()` has changed, and from time to time if it has not."""
+    seen, due = None, 0.0
+    while True:
+        begun = time.monotonic()
+        if state() != seen or begun >= due:
+            seen = state()
+            try:
+                await work()
+            except Exception as error:  # noqa: BLE001 - a failure with images must not stop the node
+                _log.warning("the image files could not be checked: %r", error)
+            due = (
+                begun + REPEAT_SECONDS + min(idle_factor * (time.monotonic() - begun), LONGEST_PAUSE_SECONDS)
+            )
+        await asyncio.sleep(POLL_SECONDS)
