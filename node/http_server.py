@@ -36,9 +36,9 @@ from .explorer.page_helpers import not_found_as_page
 from .explorer.pages import add_pages
 from .explorer.statement_page import LABELS
 from .explorer.thumbnails import THUMBNAILS
-from .image_store.operator_hidden import HiddenImages
-from .image_store.regenerated_portraits import RegeneratedPortraits
-from .image_store.unservable_files import WithheldFiles
+from .image_store.due.regenerated_portraits import RegeneratedPortraits
+from .image_store.due.unservable_files import WithheldFiles
+from .image_store.storage.operator_hidden import HiddenImages
 from .proofs.absence import AbsenceProver
 from .proofs.checkpoint_chain import LinkProver
 from .proofs.proof_file_builder import ProofFiles

@@ -56,7 +56,7 @@ if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
 
     from .api.base.marking_interface import MarkChoices, MarkedUpload, RegistrationCredentials
-    from .image_store.comparison_thumbnails import References
+    from .image_store.storage.comparison_thumbnails import References
     from .settings.config import NodeConfig
 
 _log = logging.getLogger(__name__)

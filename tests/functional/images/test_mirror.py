@@ -16,7 +16,7 @@ from facechain.consensus.payloads import Retract
 from facechain.media.dataset.attachments import ATTACHMENTS_RECORD
 from facechain.media.dataset.file_list import ListedFile, encode_list
 from facechain.node.image_store.exchange import upkeep
-from facechain.node.image_store.sets import mirror, serving, set_writer
+from facechain.node.image_store.exchange.sets import mirror, serving, set_writer
 from facechain.node.image_store.storage.operator_hidden import hide, hide_statement
 from facechain.node.maintenance.doctor_set_checks import set_rows
 from facechain.node.maintenance.doctor_status_checks import examine_status

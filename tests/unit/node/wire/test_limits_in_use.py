@@ -9,7 +9,7 @@ import pytest
 
 from facechain.node.image_store.exchange import serving
 from facechain.node.image_store.exchange import serving as image_serving
-from facechain.node.image_store.sets import sources
+from facechain.node.image_store.exchange.sets import sources
 from facechain.node.peers import message_loop
 from facechain.node.peers.rules.address_book import AddressBook
 from facechain.node.peers.rules.address_entry import PeerPolicy
