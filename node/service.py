@@ -41,6 +41,7 @@ from .chain.tip_change_types import ChainUpdate
 from .clock_health import ClockHealth, ClockTrouble
 from .http_server import ApiServer
 from .index.lazy_block import blocks_in_memory
+from .index.removals import DECISIONS, is_removal, is_revocation_in_force
 from .index.role_holders import producers_at
 from .mempool import Drop, Mempool, Submission
 from .mining.backends import backend_from_setting
@@ -149,7 +150,7 @@ class Node:
         self._start_height = chain.tree.tip.height
         self._catch_up = self._build_catch_up()
         self._registered_height = 0
-        """The height of the last block with a registration that was connected since the start."""
+        """The height of the last block with a registration or a removal that was connected since the start."""
         self._is_sole_producer = False
         """Whether this node's mining key was the only key allowed to mine, when the miner last checked the chain."""
         self._has_mined_recent_blocks = False
@@ -368,7 +369,7 @@ class Node:
         )
         for block in blocks_in_memory(update.connected):
             for statement in block.body.statements:
-                if statement.header.batch is not None:
+                if self._awaits_votes(statement):
                     self._registered_height = block.header.height
                 self.events.publish(
                     ReceiptChanged(id=statement.id, receipt="sealed", height=block.header.height)
@@ -473,6 +474,13 @@ class Node:
                 )
 
         return await self.runner.call(read_situation)
+
+    def _awaits_votes(self, statement: Statement) -> bool:
+        """Return whether witnesses vote for the block of a statement that was just mined."""
+        if statement.kind not in DECISIONS:
+            return statement.header.batch is not None or is_removal(statement)
+        with self.chain.view() as view:
+            return is_revocation_in_force(view, statement)
 
     async def build_template(self, *, producer: bytes, now_ms: int) -> Template:
         """Build the next block without its nonce and signature. Raise ConsensusError if none can be valid."""

@@ -18,6 +18,7 @@ from .decisions import checked, lacking_approvals, report_decisions, submit_all,
 
 if TYPE_CHECKING:
     from facechain.consensus.reinstatement import Target
+    from facechain.node.client.administering.decisions import Decision
     from facechain.node.client.administering.revoking import Revocation
     from facechain.node.client.administering.stolen_key import SuspectStatement, Theft
     from facechain.node.client.base.responses import RoleHolding
@@ -53,7 +54,8 @@ def revoke_stolen(*, subject: str, suspect_since: int, note: str, signing: Signi
     administrator has proposed the same, the command approves that.
 
     Each administrator of a quorum runs the command, until it says that the key is revoked. In the JSON, that is
-    `revoked`. The exit code is 0 also while approvals or a block are awaited, and 2 if the thief is a key ahead.
+    `revoked`, and `final` says whether a checkpoint covers the revocation. The exit code is 0 also while approvals
+    or a block are awaited, and 2 if the thief is a key ahead.
     """
     from facechain.node.client.administering.revoking import revoke_stolen_key
     from facechain.node.client.administering.role_checks import check_stolen_roles
@@ -61,9 +63,7 @@ def revoke_stolen(*, subject: str, suspect_since: int, note: str, signing: Signi
     theft = _trace(subject, suspect_since, signing.api, signing.data_dir)
     proposals = [checked(item) for item in theft.revocations(note)]
     if not proposals:
-        code = report_decisions(signing, [], revoked=True, still_held=[])
-        say(_REVOKED)
-        return code
+        return _report_revoked(signing, theft, [])
     warn(signing.ask(lambda client: check_stolen_roles(client, proposals)))
     author, key = signing.author(), theft.keys[0]
     done = signing.ask(
@@ -73,10 +73,31 @@ def revoke_stolen(*, subject: str, suspect_since: int, note: str, signing: Signi
     )
     held = [{"key": entry.key.hex(), "role": entry.role} for entry in done.theft.roles if entry.held]
     results = [(f"revoke {item.role.label} {item.subject.hex()[:16]}", step) for item, step in done.steps]
-    code = report_decisions(signing, results, revoked=done.is_complete, still_held=held)
-    for line in [_REVOKED] if done.is_complete else _what_remains(done):
+    if done.is_complete:
+        return _report_revoked(signing, done.theft, results)
+    code = report_decisions(
+        signing, results, revoked=False, still_held=held, final=False, checkpoint_needed=None
+    )
+    for line in _what_remains(done):
         say(line)
     return code or (ExitCode.FAILED if done.is_outrun else ExitCode.OK)
+
+
+def _report_revoked(signing: Signing, theft: Theft, results: list[tuple[str, Decision]]) -> int:
+    from facechain.node.client.administering.revoking import describe_not_final, height_to_make_final
+
+    height = signing.ask(lambda client: height_to_make_final(client, theft))
+    code = report_decisions(
+        signing, results, revoked=True, still_held=[], final=height is None, checkpoint_needed=height
+    )
+    say(_REVOKED)
+    if height is None:
+        say("The revocation is final.")
+    else:
+        found, advice = describe_not_final(height)
+        warn([found])
+        say(f"next: {advice}")
+    return code
 
 
 def _what_remains(done: Revocation) -> list[str]:
@@ -152,6 +173,10 @@ def trace(*, subject: str, suspect_since: int, api: str, data_dir: DataDir, as_j
         say(
             "Revoking does not remove the files of these batches from the nodes. Look at each batch, and if it is "
             "the thief's, run: facechain erase BATCH"
+        )
+        say(
+            "That also deletes the owner's files if the batch repeats them. For such a batch, run instead: "
+            "facechain retract BATCH --reason 'Stolen key'"
         )
 
 

@@ -6,7 +6,7 @@ same answer.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, Protocol, TypeVar
@@ -71,6 +71,7 @@ class AuthoredRegistration(Protocol):
 
 
 AnyClaim = TypeVar("AnyClaim", bound=AuthoredRegistration)
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -146,7 +147,12 @@ def deciding_registration(registrations: Sequence[AnyClaim]) -> AnyClaim:
     Registrations by a key that was reported as compromised are skipped, because a thief may have made them.
     If there are no others, the oldest of those decides.
     """
-    return next((item for item in registrations if not _is_disputed(item)), registrations[0])
+    return oldest_undisputed(registrations, _is_disputed)
+
+
+def oldest_undisputed(registrations: Sequence[T], is_disputed: Callable[[T], bool]) -> T:
+    """Apply the rule of `deciding_registration` to registrations in any form, as serving and `retract` do."""
+    return next((item for item in registrations if not is_disputed(item)), registrations[0])
 
 
 def combined_reasons(

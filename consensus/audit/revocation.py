@@ -77,6 +77,8 @@ _STAGES: Final = {
     StageType.TRAINING: (Cause.MODEL_WITHDRAWN, "its model"),
     StageType.DATASET: (Cause.DATA_WITHDRAWN, "its training data"),
 }
+WITHDRAWING_STAGES: Final = frozenset(_STAGES)
+"""The types of stage whose withdrawal withdraws every image that was made from them."""
 
 
 class RevocationSource(Protocol):

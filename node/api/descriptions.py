@@ -217,6 +217,8 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
     },
     "get_checkpoints": {
         "administrators_changed": "The heights at which the administrators changed.",
+        "removals": "The recent blocks above the checkpoint that end a role, dispute a key, withdraw or erase.",
+        "disputes": "The revocations of stolen keys that are not final yet.",
         "chain": "The hashes of the blocks named in `at`.",
         "overdue": "The oldest registration that has waited too long for a checkpoint: its height, and how many `blocks` follow it.",
         "other_votes": "With `at`: the signed votes that the node has seen for blocks that its chain lacks.",

@@ -292,6 +292,8 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             administrators=some(HEX),
             administrators_changed=some(NUMBER),
             registrations=some(NUMBER),
+            removals=some(NUMBER),
+            disputes=some(record(height=NUMBER, key=HEX)),
             blocks=some(record(height=NUMBER, hash=HEX, approvals=some(HEX))),
             chain=some(_BLOCK_NAME),
             other_votes=some(HEX),

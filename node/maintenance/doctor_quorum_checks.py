@@ -6,6 +6,7 @@ It reports:
 - a network with only one producer
 - peers whose final blocks conflict with this node's
 - proposals that have waited too long
+- the revocation of a stolen key, until it is final
 
 It never recommends a proposal that may have been made with a stolen key.
 """
@@ -15,6 +16,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
+from facechain.node.client.administering.revoking import describe_not_final
 from facechain.node.settings.network_presets import RECOMMENDED_VERSION
 from facechain.node.settings.quorum_advice import minority_warning
 
@@ -101,6 +103,8 @@ def examine_decisions(
     """
     administrators, quorum = set(checkpoints["administrators"]), checkpoints["quorum"]
     yield from examine_quorum(quorum, len(administrators), version)
+    if disputes := checkpoints.get("disputes"):
+        yield warning("revocation", *describe_not_final(max(item["height"] for item in disputes)))
 
     def waiting(what: str, item: Mapping[str, Any], cure: str, first: str) -> DoctorFinding:
         blocks, missing = checkpoints["height"] - item["height"], administrators - set(item["approvals"])

@@ -1,9 +1,10 @@
 """Runs real witnesses and two real, paced miners with the standard block interval, through partitions and load.
 
-A run has up to four parts. In the *storm*, the network is split between its miners again and again while images
+A run has up to five parts. In the *storm*, the network is split between its miners again and again while images
 are registered, so witnesses vote for blocks that go stale. Then come single registrations on an idle network, and a
 lasting load. A run may end with a *separation*, in which each miner is without peers for so long that its witnesses
-vote all the same. No two conflicting blocks may ever have a quorum, and each later registration must be final in time.
+vote all the same, and with a *theft*, in which a revoked producer mines a longer branch from below its revocation.
+No two conflicting blocks may ever have a quorum, and each later registration must be final in time.
 """
 
 from __future__ import annotations
@@ -20,6 +21,8 @@ from unittest.mock import patch
 
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.chain import UNLIMITED_REORG
+from facechain.consensus.enums_and_permissions import Role
+from facechain.consensus.payloads import Cancel, RoleApproval
 from facechain.node.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS
 from facechain.node.mining.controller import MinerController
 from facechain.node.mining.pacing import BURST_BLOCKS
@@ -28,6 +31,7 @@ from facechain.node.peers import dialer
 from facechain.node.service import SystemClock
 from facechain.node.settings.network_presets import PRESETS, STANDARD
 from support.chain import keys, make_batch, make_genesis
+from support.statements import grant, revoke
 
 from .ambient import START_MS
 from .events import Violation
@@ -58,6 +62,7 @@ class Plan:
     idle_registrations: int = 0
     loaded_seconds: float = 0
     separations: int = 0
+    has_theft: bool = False
     has_one_server: bool = False
     """Whether all witnesses are beside the first miner, so that it makes blocks final without any peer."""
 
@@ -76,6 +81,7 @@ class Plan:
             idle_registrations=3,
             loaded_seconds=1_200,
             separations=1,
+            has_theft=True,
             has_one_server=seed % 4 in {1, 2} and seed % 5 != 0,
         )
 
@@ -132,6 +138,7 @@ class WitnessedWorld(World):
         """By height and block hash, the keys that signed a vote."""
         self.slowest = Counter()
         self.without_peers = Counter()
+        self.thefts = 0
         self._parents = {}
         self._sequences = Counter()
         self._final_at = {}
@@ -146,6 +153,8 @@ class WitnessedWorld(World):
             self._load()
             for _ in range(self.plan.separations):
                 self._separate()
+            if self.plan.has_theft:
+                self._steal()
             for node in self.nodes:
                 node.bury()
 
@@ -211,9 +220,12 @@ class WitnessedWorld(World):
         self.nodes[number].submit(statement, lambda _: None)
         return statement, self.events.now
 
-    def _seconds_to_final(self, statement, since):
+    def _place(self, statement):
         with self.nodes[0].aside(), self.nodes[0].chain.snapshot() as chain:
-            place = chain.place_of(statement.id)
+            return chain.place_of(statement.id)
+
+    def _seconds_to_final(self, statement, since):
+        place = self._place(statement)
         at = None if place is None else self._final_at.get(place.height)
         return None if at is None else at - since
 
@@ -266,6 +278,42 @@ class WitnessedWorld(World):
             raise Violation("no witness voted beside a node that had mined all recent blocks")
         self.without_peers["votes_without_peers"] += votes
         self._mend(pairs)
+
+    def _decide(self, payload):
+        """Let a quorum decide at the first node. Return the last approval, once it is in a block."""
+        node, signed = self.nodes[0], []
+        for key in WITNESS_KEYS[: self.plan.quorum]:
+            signed.append(self.register.sign(key, node.next_sequence(key.public), payload))
+            node.submit(signed[-1], lambda _: None)
+            end = self.events.now + LOADED_SECONDS_MAX
+            while self._place(signed[-1]) is None:
+                if self.events.now > end:
+                    raise Violation("a decision of the administrators is in no block")
+                self._pass(5)
+            payload = RoleApproval(proposal=signed[0].id)
+        return signed[-1]
+
+    def _steal(self):
+        """Revoke a producer, who comes back with a longer branch when a registration would be final."""
+        *honest, thief = self.nodes
+        self._decide(grant(Role.PRODUCER, thief.mining_key))
+        self._pass(300)
+        for node in honest:
+            self.network.cut(node, thief, reset=True)
+        revocation = self._decide(revoke(Role.PRODUCER, thief.mining_key, suspect_since=1))
+        self._pass(RECOVERY_SECONDS_MAX if self.plan.old_witnesses else LOADED_SECONDS_MAX)
+        while thief.chain.tree.tip.chainwork <= 1.1 * honest[0].chain.tree.tip.chainwork:
+            sequence = thief.next_sequence(thief.mining_key.public)  # a block with a statement need not wait
+            thief.submit(self.register.sign(thief.mining_key, sequence, Cancel(note="")), lambda _: None)
+            thief.mine(thief.mining_key)
+            self._pass(1)
+        place = self._place(revocation)
+        for node in honest:
+            self.network.mend(node, thief)
+        self._pass(600)
+        if place is None or self._place(revocation) != place or place.height not in self._final_at:
+            raise Violation(f"a thief has outgrown the revocation: {self.heights()}")
+        self.thefts += 1
 
     def _mend(self, pairs):
         """End a partition, and require that checkpoints go on."""
@@ -327,6 +375,7 @@ class WitnessedWorld(World):
         stale = [at for at in self.votes if at[0] >= len(active) or active[at[0]].hash != at[1]]
         return Counter(
             witnessed_runs=1,
+            forks_below_revocation=self.thefts,
             witnessed_partitions=self.faults,
             votes=sum(map(len, self.votes.values())),
             stale_votes=sum(len(self.votes[at]) for at in stale),

@@ -26,6 +26,7 @@ from facechain.node.index.catalogue import Catalogue
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.index.errors import RowDamaged
 from facechain.node.index.perceptual_index import HashIndex
+from facechain.node.index.removals import is_removal
 from facechain.node.index.watermark_index import WatermarkIndex
 from facechain.node.proofs.batch_cache import BatchCache
 from facechain.node.proofs.file_serving_status import FileStates
@@ -65,6 +66,8 @@ class BlockCounts:
     statements: int
     images: int
     size_bytes: int
+    removals: int = 0
+    """How many of the statements withdraw, erase or rotate a key."""
 
 
 class CountsCache:
@@ -89,6 +92,7 @@ class CountsCache:
             statements=len(body.statements),
             images=sum(batch.record_count for batch in batches),
             size_bytes=body.byte_count(),
+            removals=sum(map(is_removal, body.statements)),
         )
         self._counts[block_hash] = counts
         if len(self._counts) > BLOCK_COUNTS_KEPT:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
 from facechain.consensus.base.errors import ConsensusError
@@ -10,10 +10,11 @@ from facechain.consensus.base.hashing import HASH_BYTES
 from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.payloads import Checkpoint
 from facechain.consensus.state import ENDORSEMENTS_PREFIX, OPEN_END, RoleEntry, role_key
-from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.chain_snapshot import BlockCounts, ChainSnapshot
 from facechain.node.api.base.limits import ENDORSED_BLOCKS_MAX, REGISTRATION_BLOCKS_MAX, ROLE_ENTRIES_MAX
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.index.checkpoint_votes import changed_quorums
+from facechain.node.index.removals import revocations_above
 from facechain.node.index.stale_statements import StaleStatements
 from facechain.node.proofs.checkpoint_chain import LinkProver
 from facechain.node.store.schema import Table, prefix_stop
@@ -31,8 +32,9 @@ def checkpoints_view(snapshot: ChainSnapshot, first: int | None = None, at: Sequ
     `at` lists further heights for which the caller wants this node's block hashes.
     """
     in_force = checkpoint_view(snapshot)
+    final = 0 if in_force is None else in_force["height"]
     if first is None:
-        first = 0 if in_force is None else in_force["height"]
+        first = final
     administrators = snapshot.state.administrators()
     votes = snapshot.chain.reader.scan(
         Table.PARAMETERS,
@@ -48,7 +50,8 @@ def checkpoints_view(snapshot: ChainSnapshot, first: int | None = None, at: Sequ
         "checkpoint": in_force,
         "administrators": [key.hex() for key in administrators],
         "administrators_changed": _changes(snapshot),
-        "registrations": recent_registrations(snapshot, 0 if in_force is None else in_force["height"]),
+        "registrations": recent_registrations(snapshot, final),
+        **_removals_view(snapshot, final),
         "blocks": [
             {
                 "height": int.from_bytes(key[len(ENDORSEMENTS_PREFIX) : _HEIGHT_END], "big"),
@@ -102,9 +105,24 @@ def links_view(snapshot: ChainSnapshot, prover: LinkProver) -> JsonObject:
 
 def recent_registrations(snapshot: ChainSnapshot, final: int) -> list[int]:
     """Return the heights of the recent blocks above the checkpoint that register images, ascending."""
-    heights = range(max(final, snapshot.height - REGISTRATION_BLOCKS_MAX) + 1, snapshot.height + 1)
-    counts = {at: snapshot.counts.get(snapshot.chain, snapshot.chain.block_hash(at) or b"") for at in heights}
-    return [at for at, found in counts.items() if found is not None and found.images]
+    return [at for at, counts in _recent_blocks(snapshot, final) if counts.images]
+
+
+def _removals_view(snapshot: ChainSnapshot, final: int) -> JsonObject:
+    """Return the JSON fields for what was taken back above the checkpoint."""
+    revocations = list(revocations_above(snapshot.chain.reader, final))
+    heights = {at for at, counts in _recent_blocks(snapshot, final) if counts.removals}
+    disputes = {(at, item.subject) for at, item in revocations if item.suspect_since is not None}
+    return {
+        "removals": sorted(heights.union(at for at, _ in revocations)),
+        "disputes": [{"height": at, "key": key.hex()} for at, key in sorted(disputes)],
+    }
+
+
+def _recent_blocks(snapshot: ChainSnapshot, final: int) -> Iterator[tuple[int, BlockCounts]]:
+    for at in range(max(final, snapshot.height - REGISTRATION_BLOCKS_MAX) + 1, snapshot.height + 1):
+        if (counts := snapshot.counts.get(snapshot.chain, snapshot.chain.block_hash(at) or b"")) is not None:
+            yield at, counts
 
 
 def _changes(snapshot: ChainSnapshot) -> list[int]:

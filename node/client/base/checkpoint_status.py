@@ -8,7 +8,7 @@ for another branch can still get enough votes to count.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import zip_longest
 from typing import Any, Final, Protocol, Self, TypeVar
 
@@ -142,11 +142,19 @@ class Checkpoints:
     """Signed votes for blocks that the node's chain lacks, in hex and not verified. Nodes up to 0.7.0 report none."""
     overdue: Overdue | None = None
     """None if no registration is overdue, or if the node has release 0.7.0 or an earlier one."""
+    removals: frozenset[int] = frozenset()
+    """The heights of the recent blocks above the checkpoint that end a role, dispute a key, withdraw or erase."""
+    disputes: Mapping[bytes, int] = field(default_factory=dict)
+    """For each stolen key whose revocation is not final, the height of that revocation.
+
+    Nodes up to 0.10.0 report neither these nor `removals`.
+    """
 
     @classmethod
     def of(cls, value: object) -> Self:
         fields = Fields.of("checkpoints", value)
         blocks = [EndorsedBlock.of(item) for item in fields.objects("blocks")]
+        disputes = () if fields.is_null("disputes") else fields.objects("disputes")
         return cls(
             height=fields.number("height"),
             quorum=fields.number("quorum"),
@@ -162,6 +170,8 @@ class Checkpoints:
             ),
             other_votes=() if fields.is_null("other_votes") else tuple(map(str, fields.items("other_votes"))),
             overdue=None if fields.is_null("overdue") else Overdue.of(fields.content["overdue"]),
+            removals=frozenset(() if fields.is_null("removals") else fields.numbers("removals")),
+            disputes={item.hash("key"): item.number("height") for item in disputes},
         )
 
     @property
@@ -188,11 +198,13 @@ class Checkpoints:
         auditor learns to trust their successors. A block below the newest checkpoint is due only if auditors
         still need this vote for that.
 
-        The `registration_heights` among the last `BLOCKS_BETWEEN` are due too. None of those is skipped, so that
-        administrators on the same branch complete a quorum for the lowest, even if the branch then goes stale.
+        The `registration_heights` and `removal_heights` among the last `BLOCKS_BETWEEN` are due too. None of those is
+        skipped, so that administrators on the same branch complete a quorum for the lowest, even if the branch
+        then goes stale.
         """
         deepest = self.height - depth
-        recent = (height for height in self.registration_heights() if height > deepest - BLOCKS_BETWEEN)
+        urgent = (*self.registration_heights(), *self.removal_heights())
+        recent = (height for height in urgent if height > deepest - BLOCKS_BETWEEN)
         wanted = {deepest - deepest % every, *self.changes, *recent}
         due = {
             height
@@ -215,6 +227,14 @@ class Checkpoints:
                 heights.append(height)
             heights += (height + gap for gap in RETRY_BLOCKS if following is None or height + gap < following)
         return heights
+
+    def removal_heights(self) -> list[int]:
+        """Return the heights to vote for so that revocations, withdrawals and erasures become final soon.
+
+        They never change the `registration_heights`, at which witnesses up to release 0.10.0 complete a quorum.
+        """
+        ordered = sorted(self.removals)
+        return ordered + [last + gap for last in ordered[-1:] for gap in RETRY_BLOCKS]
 
     def is_overtaken(self, height: int) -> bool:
         """Return whether no block of another branch at `height` can become final, given the votes on this chain.

@@ -73,7 +73,7 @@ class Witness:
         depth: int,
         tell: Callable[[WitnessReport], None],
     ) -> None:
-        """Set up automatic checkpoint votes for every `every`-th block and for blocks with registrations.
+        """Set up automatic checkpoint votes for every `every`-th block and for blocks with registrations or removals.
 
         Each is cast once `depth` blocks follow it. `tell` is called with a report whenever the status changes.
         """
@@ -137,6 +137,8 @@ class Witness:
         sooner = [at for at in checkpoint_status.registration_heights() if deepest < at < following]
         if sooner and sooner[0] in checkpoint_status.registrations:
             following, tip = sooner[0], sooner[0] + self._depth
+        if removals := [at for at in checkpoint_status.removals if deepest < at < following]:
+            following, tip = min(removals), min(removals) + self._depth
         plan = f"block {following} is next, when the tip is at {tip}"
         mine = next((block for block in checkpoint_status.blocks.values() if key in block.approvals), None)
         if mine is None:
