@@ -13,7 +13,7 @@ from facechain.media.errors import FileRejected
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.views.batch_parts import stage_details
-from facechain.node.api.views.served_folder import README_BYTES, is_withheld, served_folder
+from facechain.node.api.views.served_folder import README_BYTES, file_rule, served_folder
 
 from .file_groups import FileGroup, groups_of
 from .readme_html import readme_html
@@ -35,7 +35,7 @@ def folder_view(
 
     def is_shown(file: ListedFile) -> bool:
         if not file.is_image:
-            return not is_withheld(snapshot, folder.objects, folder.batch, file.digest)
+            return file_rule(snapshot, folder.objects).serves(file.digest, folder.attaching)
         is_published = snapshot.files.state(snapshot.chain, file.digest) is FileState.PUBLISHED
         return is_published and not folder.objects.hides(file.digest)
 

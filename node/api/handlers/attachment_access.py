@@ -20,7 +20,7 @@ from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.error_responses import ApiProblem, batch_not_found
 from facechain.node.api.base.image_file_storage import ImageFileStore, storage_error
 from facechain.node.api.base.parameters import path_hash
-from facechain.node.api.views.served_folder import ServedFolder, attachment_rule
+from facechain.node.api.views.served_folder import ServedFolder, file_rule
 from facechain.node.image_store.due.attachment_status import AttachingBatch, recorded_bytes_max
 from facechain.node.image_store.due.label_status import parts_of
 
@@ -72,11 +72,10 @@ class AttachmentAccess:
         """Return the hashes of the files that this node may serve. The files need not be stored."""
 
         def decide(snapshot: ChainSnapshot) -> set[bytes]:
-            kinds = self._check_standing(snapshot, digests)
-            rule = attachment_rule(snapshot, self.objects)
-            if any(rule.is_hidden(self.batch, kind) for kind in kinds):
-                return set()
-            return {item for item in digests if not rule.is_withheld(self.batch.id, item)}
+            rule = file_rule(snapshot, self.objects)
+            served = {item for item in digests if rule.serves(item, self.batch)}
+            self._check_standing(snapshot, set(digests) - served)
+            return served
 
         return await self.context.reader.view(decide)
 
@@ -90,14 +89,12 @@ class AttachmentAccess:
         await self.context.reader.view(lambda snapshot: self._check_standing(snapshot, digests))
         await self.context.reader.transfer(lambda: self._check_recorded(files))
 
-    def _check_standing(self, snapshot: ChainSnapshot, digests: Collection[bytes]) -> set[AttachmentKind]:
-        kinds = set(map(self.batch.kind_of, digests))
-        for kind in kinds:
+    def _check_standing(self, snapshot: ChainSnapshot, digests: Collection[bytes]) -> None:
+        for kind in set(map(self.batch.kind_of, digests)):
             if kind not in self.batch.recorded:
                 raise ApiProblem(404, "not-attached", f"batch {self.batch.id.hex()} has no such attachment")
             if (gone := self.batch.why_gone(snapshot.chain, snapshot.files, kind)) is not None:
                 raise ApiProblem(410, str(gone), _why_gone(gone, kind))
-        return kinds
 
     def _check_recorded(self, files: Sequence[RecordedFile]) -> None:
         for kind in {self.batch.kind_of(file.digest) for file in files}:
@@ -110,7 +107,9 @@ class AttachmentAccess:
                 raise ApiProblem(413, "oversized", text, expected=limit, got=size_bytes)
         others = [file for file in files if file not in self.batch.recorded.values()]
         if others and (listed := self.batch.recorded.get(AttachmentKind.FILE_LIST)) is not None:
-            others = ServedFolder(batch=self.batch.id, recorded=listed, objects=self.objects).unlisted(others)
+            others = ServedFolder(attaching=self.batch, recorded=listed, objects=self.objects).unlisted(
+                others
+            )
         if others:
             text = "neither the batch's stage nor a valid file list on this node has this hash and size"
             raise ApiProblem(422, "object-mismatch", text, got=others[0].digest.hex())
@@ -120,7 +119,7 @@ class AttachmentAccess:
         waiting = waiting_batches(self.context) if images else ()
 
         def decide(snapshot: ChainSnapshot) -> set[bytes]:
-            status, rule = UploadPolicy(snapshot, waiting).status, attachment_rule(snapshot, self.objects)
+            status, rule = UploadPolicy(snapshot, waiting).status, file_rule(snapshot, self.objects)
             closed = {item for item in images if rule.withholds_if_image(self.batch, item, status(item))}
             return closed.union(filter(self.objects.hides, images))
 
@@ -140,10 +139,10 @@ class AttachmentAccess:
     async def sources(self, digests: Collection[bytes], refused: Collection[bytes]) -> dict[bytes, bytes]:
         """Map each file's hash to another batch that has the file, so that the two can share one copy.
 
-        See `AttachmentRule.sources` for the conditions.
+        See `FileRule.sources` for the conditions.
         """
         return await self.context.reader.view(
-            lambda snapshot: attachment_rule(snapshot, self.objects).sources(self.batch, digests, refused)
+            lambda snapshot: file_rule(snapshot, self.objects).sources(self.batch, digests, refused)
         )
 
     async def store(self, write: Callable[[], T], size_bytes: int) -> T:

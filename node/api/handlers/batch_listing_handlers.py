@@ -36,7 +36,7 @@ from facechain.node.api.views.batch_parts import parts_view
 from facechain.node.api.views.batch_versions import versions_view
 from facechain.node.api.views.blocks import JsonObject
 from facechain.node.api.views.decryption_key_grants import grants_view
-from facechain.node.api.views.served_folder import attachment_rule
+from facechain.node.api.views.served_folder import file_rule
 
 from .server_config_and_context import context_of, json_view
 
@@ -138,7 +138,7 @@ async def post_look_ups(request: web.Request) -> web.Response:
     def view(snapshot: ChainSnapshot) -> JsonObject:
         answer = bulk_lookup_view(snapshot, digests, search)
         if context.objects is not None:
-            rule = attachment_rule(snapshot, context.objects)
+            rule = file_rule(snapshot, context.objects)
             for digest, item in zip(digests, answer["images"], strict=True):
                 if batches := rule.batches_serving(digest):
                     item["attached_by"] = [batch.hex() for batch in batches]

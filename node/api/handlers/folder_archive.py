@@ -17,7 +17,7 @@ from facechain.media.dataset.registration_file import encode_registration
 from facechain.media.errors import FileRejected
 from facechain.media.files.listed_paths import OWN_CHECKSUMS, OWN_LIST, OWN_PROOF, OWN_REGISTRATION
 from facechain.node.api.base.error_responses import ApiProblem
-from facechain.node.api.views.served_folder import ServedFolder, is_withheld, served_folder
+from facechain.node.api.views.served_folder import ServedFolder, file_rule, served_folder
 
 if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch
@@ -139,7 +139,8 @@ def _bad_list(text: str) -> ApiProblem:
 
 def _withheld(snapshot: ChainSnapshot, folder: ServedFolder) -> frozenset[bytes]:
     digests = (file.digest for file in folder.stored_list.attachments())
-    return frozenset(item for item in digests if is_withheld(snapshot, folder.objects, folder.batch, item))
+    rule = file_rule(snapshot, folder.objects)
+    return frozenset(item for item in digests if not rule.serves(item, folder.attaching))
 
 
 def _unavailable(text: str) -> ApiProblem:

@@ -1,6 +1,6 @@
 """Finds a batch's file list for routes, zips and pages, and decides which attached files they may serve.
 
-The decisions come from `AttachmentRule`. Calls block, so make them in an executor.
+The decisions come from `FileRule`. Calls block, so make them in an executor.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ from facechain.media.dataset.file_list import ListedFile
 from facechain.media.errors import FileRejected
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_file_storage import ImageFileStore
-from facechain.node.image_store.due.attachment_rule import AttachmentRule
 from facechain.node.image_store.due.attachment_status import AttachingBatch
+from facechain.node.image_store.due.file_rule import FileRule
 from facechain.node.image_store.storage.stored_list import FolderOverview, StoredList
 
 README_BYTES: Final = 2**16
@@ -26,9 +26,13 @@ README_BYTES: Final = 2**16
 class ServedFolder:
     """A batch's file list on this node's disk."""
 
-    batch: bytes
+    attaching: AttachingBatch
     recorded: RecordedFile
     objects: ImageFileStore
+
+    @property
+    def batch(self) -> bytes:
+        return self.attaching.id
 
     @property
     def stored_list(self) -> StoredList:
@@ -80,31 +84,26 @@ def served_folder(
         return None
     if not objects.files.attached.has(batch.id, batch.recorded[kind].digest):
         return None
-    return ServedFolder(batch=batch.id, recorded=batch.recorded[kind], objects=objects)
+    return ServedFolder(attaching=batch, recorded=batch.recorded[kind], objects=objects)
 
 
-def attachment_rule(snapshot: ChainSnapshot, objects: ImageFileStore) -> AttachmentRule:
+def file_rule(snapshot: ChainSnapshot, objects: ImageFileStore) -> FileRule:
     """Return the rule that decides which attached files this node hands out."""
-    return AttachmentRule(
+    return FileRule(
         chain=snapshot.chain,
         states=snapshot.files,
         groups=snapshot.catalogue,
         uploads=objects.files,
         hidden_ids=snapshot.hidden_ids,
-        hides=objects.hides,
+        has_marker=objects.hides,
     )
 
 
 def is_served(
     snapshot: ChainSnapshot, objects: ImageFileStore, batch: AttachingBatch, kind: AttachmentKind
 ) -> bool:
-    """Apply `AttachmentRule.is_served`."""
-    return attachment_rule(snapshot, objects).is_served(batch, kind)
-
-
-def is_withheld(snapshot: ChainSnapshot, objects: ImageFileStore, batch: bytes, digest: bytes) -> bool:
-    """Apply `AttachmentRule.is_withheld`."""
-    return attachment_rule(snapshot, objects).is_withheld(batch, digest)
+    """Apply `FileRule.is_served`."""
+    return file_rule(snapshot, objects).is_served(batch, kind)
 
 
 def _encoding_of(text: bytes) -> str:

@@ -1,22 +1,21 @@
-"""Compares what the author of a set has signed with the files on this node.
+"""Compares what the author of a set has signed with this node's storage, and applies `FileRule` to each file.
 
-A file counts as missing only if the node would serve it. An erased, withdrawn or hidden file is therefore
-neither fetched nor reported as missing. Calls read the store and the disk, so make them in an executor.
+Calls read the store and the disk, so make them in an executor.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import cache
 from itertools import islice
 from typing import Final
 
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.state import StateView
-from facechain.consensus.withhold_or_erase_requests import FileState
+from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
-from facechain.media.dataset.file_list import ListedFile
 from facechain.media.dataset.given_up import given_up_marker
 from facechain.media.errors import FileRejected
 from facechain.media.formats.identification import IMAGE_SUFFIXES
@@ -25,14 +24,15 @@ from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.stored_list import StoredList
 from facechain.node.index.batch_groups import GroupIndex
 from facechain.node.index.chain_index import ChainReader
-from facechain.node.proofs.file_serving_status import FileStates
+from facechain.node.proofs.file_serving_status import CLAIMS_MAX, FileStates
+from facechain.node.proofs.key_successors import with_successors
 from facechain.node.proofs.revocation_status import RevocationReader
 from facechain.node.sync.set_download import SoughtFile
 from facechain.node.wire.messages import IMAGES
 
-from .attachment_rule import AttachmentRule
 from .attachment_status import AttachingBatch, recorded_bytes_max
 from .block_images import batch_files
+from .file_rule import Bytes, FileRule, Holding
 from .label_status import is_any_withdrawn
 from .regenerated_portraits import PortraitRecipes
 
@@ -49,6 +49,7 @@ class SetFacts:
     """Whether the settings ask this node to keep the sets of this author."""
     is_disputed: bool
     is_pruned: bool
+    is_never_uploaded: bool
     has_portraits: bool
     """Whether any node can regenerate the images, so that their author need not have uploaded them."""
 
@@ -59,6 +60,14 @@ class SetFacts:
         Disputed sets are not fetched, because a thief with a stolen key could use them to fill the disk.
         """
         return self.is_mirrored and not self.is_disputed
+
+    def unseen(self, *, is_image: bool, is_list: bool = False) -> Holding:
+        """Return the state of a file of this set that the node has never had."""
+        if self.is_never_uploaded and not is_list:  # `--no-objects` uploads the list
+            return Holding.NEVER_UPLOADED
+        if self.is_kept or (is_image and not self.has_portraits):  # every node caches images
+            return Holding.NOT_ARRIVED
+        return Holding.NOT_WANTED
 
     @property
     def lacks_parts(self) -> bool:
@@ -71,10 +80,27 @@ class FileGroup:
 
     batch: bytes
     """The set's id if the group consists of attached files, or `IMAGES` if it consists of images."""
-    missing: Sequence[SoughtFile]
-    present: int
+    states: Mapping[bytes, Holding]
+    sizes: Mapping[bytes, int] = field(default_factory=dict)
+    """The signed sizes of the attached files that are not stored."""
+    cached: Collection[bytes] = ()
+    """The images that are in the cache, and not among the uploads."""
+    height: int = 0
+    """The height of the block that registers the images."""
     is_recorded: bool = False
     """Whether the group has the files that the batch's stage records: file list, labels and model."""
+
+    def having(self, *states: Holding) -> list[bytes]:
+        """Return the hashes of the files that are in one of these states."""
+        return [digest for digest, state in self.states.items() if state in states]
+
+    def sought(self, facts: SetFacts) -> list[SoughtFile]:
+        """Return the files to store as uploads. A mirror keeps asking for those that an author may upload later."""
+        found = self.having(Holding.LOST)
+        if facts.is_kept:
+            found += self.having(Holding.NOT_ARRIVED, Holding.NEVER_UPLOADED)
+            found += (digest for digest in self.cached if self.states[digest] is Holding.HERE)
+        return [SoughtFile(digest=digest, size_bytes=self.sizes.get(digest, 0)) for digest in found]
 
 
 class SetContents:
@@ -83,20 +109,40 @@ class SetContents:
     def __init__(self, chain: ActiveChain, folders: ImageFolders) -> None:
         self._chain, self.folders = chain, folders
         self._states, self._groups, self._recipes = FileStates(), GroupIndex(), PortraitRecipes()
+        self.never_uploaded: set[bytes] = set()
+        """The ids of the sets whose files no node was given, as `holdings` has last found."""
 
     @contextmanager
-    def rule(self) -> Iterator[AttachmentRule]:
-        """Yield an `AttachmentRule`. It holds a snapshot of the chain, so keep the `with` block short."""
+    def rule(self, batch: AttachingBatch | None = None) -> Iterator[FileRule]:
+        """Yield the rule, for the files of `batch` or for any. It holds a snapshot, so keep the `with` block short."""
         hidden = self.folders.hidden
         with self._chain.snapshot() as chain:
-            yield AttachmentRule(
+            yield FileRule(
                 chain=chain,
                 states=self._states,
                 groups=self._groups,
                 uploads=self.folders.uploaded,
                 hidden_ids=hidden.statements.ids(),
-                hides=hidden.is_hidden_by_operator,
+                has_marker=hidden.has_marker,
+                is_dropped=self._dropped(chain),
+                is_plain=lambda _digest: batch is not None and batch.header.public,
             )
+
+    def _dropped(self, chain: ChainReader) -> Callable[[bytes], bool]:
+        folders, own_keys = self.folders, cache(self.folders.own_keys)
+
+        @cache
+        def is_dropped(set_id: bytes) -> bool:
+            if not folders.uploaded.listed.is_mirrored(set_id) or (place := chain.place_of(set_id)) is None:
+                return False
+            author = chain.header_at(place)[1].author
+            if folders.policy.kept_authors(chain)(author):
+                return False
+            if not folders.policy.is_mirror:  # a lab may have been a mirror only to get its own sets back
+                return not own_keys()
+            return own_keys().isdisjoint(with_successors(chain, author))
+
+        return is_dropped
 
     def facts(self, set_id: bytes) -> SetFacts | None:
         """Return the facts about a set.
@@ -116,6 +162,7 @@ class SetContents:
                 is_mirrored=self.folders.policy.kept_authors(chain)(batch.author),
                 is_disputed=result is Result.DISPUTED,
                 is_pruned=place.height < self._chain.pruned_below,
+                is_never_uploaded=set_id in self.never_uploaded,
                 has_portraits=self._recipes.at(chain, place) is not None,
             )
 
@@ -123,30 +170,40 @@ class SetContents:
         """Return whether the operator has accepted that a set's attached files are lost."""
         return self.folders.hidden.is_hidden_by_operator(given_up_marker(set_id))
 
-    def groups(self, batch: AttachingBatch) -> Iterator[FileGroup]:
-        """Compare all files of a set with the disk, and yield the results one group at a time.
+    def groups(self, facts: SetFacts) -> Iterator[FileGroup]:
+        """Yield the states of all files of a set, one group at a time.
 
-        Images that are only in the cache count as missing. The first group contains the file list. The
-        attachments are included only if that list is on disk, so the caller should store it before taking the
-        next group.
+        To save time, an upload that is stored and not hidden counts as here without a look at the chain. The first
+        group contains the file list. The attachments are included only if that list is on disk, so the caller
+        should store it before taking the next group.
         """
-        yield self._recorded(batch)
+        batch = facts.batch
+        self.file_list(batch)  # notes a damaged list
+        recorded = [
+            ("", file) for kind, file in batch.recorded.items() if file.size_bytes <= recorded_bytes_max(kind)
+        ]
+        yield self._attached(facts, recorded, is_recorded=True)
         for part in batch.parts:
             with self._chain.snapshot() as chain:
                 found = chain.statement(part)
-            digests = list(dict.fromkeys(() if found is None else batch_files(found[1])))
-            for start in range(0, len(digests), FILES_PER_GROUP):
-                yield self._images(batch, digests[start : start + FILES_PER_GROUP])
+            if found is not None:
+                height, digests = found[0].height, list(dict.fromkeys(batch_files(found[1])))
+                for start in range(0, len(digests), FILES_PER_GROUP):
+                    yield self._images(facts, digests[start : start + FILES_PER_GROUP], height)
         if (listed := self.file_list(batch)) is not None:
             with suppress(FileRejected, FileNotFoundError):  # an invalid or erased list has no attachments
-                lines = listed.attachments()
-                while some := list(islice(lines, FILES_PER_GROUP)):
-                    yield self._attachments(batch, some)
+                lines = (
+                    line
+                    for line in listed.attachments()
+                    if batch.kind_of(line.digest) is AttachmentKind.FILE_LIST
+                )
+                while some := [(line.path, line.content) for line in islice(lines, FILES_PER_GROUP)]:
+                    yield self._attached(facts, some, is_recorded=False)
 
     def file_list(self, batch: AttachingBatch) -> StoredList | None:
         """Return a set's file list, if this node has it and it is valid."""
         file, stored = batch.recorded.get(AttachmentKind.FILE_LIST), self.folders.uploaded.attached
-        if file is None or not self._has(batch, file):
+        if file is None or not stored.holds(batch.id, file):
             return None
         listed = StoredList(path=stored.path(batch.id, file.digest))
         try:
@@ -165,63 +222,83 @@ class SetContents:
             return listed is not None and listed.overview().summary.shards > 0
         return False
 
-    def _recorded(self, batch: AttachingBatch) -> FileGroup:
-        self.file_list(batch)
-        absent = {kind: file for kind, file in batch.recorded.items() if not self._has(batch, file)}
-        with self.rule() as rule:
-            missing = {
-                file.digest: SoughtFile(digest=file.digest, size_bytes=file.size_bytes)
-                for kind, file in absent.items()
-                if file.size_bytes <= recorded_bytes_max(kind) and rule.is_served(batch, kind)
-            }
-        present = len(batch.recorded) - len(absent)
-        return FileGroup(batch=batch.id, missing=list(missing.values()), present=present, is_recorded=True)
-
-    def _images(self, batch: AttachingBatch, digests: list[bytes]) -> FileGroup:
-        here = self.folders.uploaded.among(digests)
-        due = self.due_images(batch, [digest for digest in digests if digest not in here])
-        return FileGroup(batch=IMAGES, missing=[SoughtFile(digest=item) for item in due], present=len(here))
-
-    def due_images(self, batch: AttachingBatch, digests: Sequence[bytes]) -> list[bytes]:
-        """Return those of the given images that this node would serve if it had them."""
-        hidden = self.folders.hidden.by_operator(digests)
-        expected = FileState.PUBLISHED if batch.header.public else FileState.PRIVATE
-        with self._chain.snapshot() as chain:
-            shown = (digest for digest in digests if digest not in hidden)
-            return [digest for digest in shown if self._states.state(chain, digest) is expected]
-
-    def _attachments(self, batch: AttachingBatch, lines: list[ListedFile]) -> FileGroup:
-        absent = [line for line in lines if not self._has(batch, line.content)]
-        missing: dict[bytes, SoughtFile] = {}
-        with self.rule() as rule:
-            is_served = bool(absent) and rule.is_served(batch, AttachmentKind.FILE_LIST)
-            for line in absent if is_served else ():
-                if batch.kind_of(line.digest) is not AttachmentKind.FILE_LIST or rule.hides(line.digest):
-                    continue
-                # Only its bytes show whether a file is an image. Until they are here, its name decides.
-                if _is_named_as_image(line.path) and rule.withholds_if_image(batch, line.digest):
-                    continue
-                missing.setdefault(line.digest, SoughtFile(digest=line.digest, size_bytes=line.size_bytes))
-        present = sum(line.size_bytes > 0 for line in lines) - len(absent)
-        return FileGroup(batch=batch.id, missing=list(missing.values()), present=present)
-
-    def _has(self, batch: AttachingBatch, file: RecordedFile) -> bool:
-        return self.folders.uploaded.attached.holds(batch.id, file)
-
-    def lost_among(self, group: FileGroup) -> list[SoughtFile]:
-        """Return the missing files of a group that were once stored on this node as uploads."""
+    def absent_images(
+        self, digests: Collection[bytes], facts: SetFacts | None = None, cached: Collection[bytes] = ()
+    ) -> dict[bytes, Holding]:
+        """Return the states of images that are not among the uploads."""
         uploads = self.folders.uploaded
-        if group.batch == IMAGES:
-            lost = uploads.awaited([file.digest for file in group.missing])
-            return [file for file in group.missing if file.digest in lost]
-        if not group.missing or not uploads.listed.has_lost_attachments(group.batch):
-            return []
-        return [file for file in group.missing if uploads.listed.is_attachment_lost(group.batch, file.digest)]
+        found = dict.fromkeys(digests, Bytes.NEVER_SEEN) | dict.fromkeys(cached, Bytes.STORED)
+        found |= dict.fromkeys(uploads.vanished(digests), Bytes.VANISHED)
+        found |= dict.fromkeys(uploads.damaged.digests.intersection(digests), Bytes.DAMAGED)
+        unseen = Holding.NOT_ARRIVED if facts is None else facts.unseen(is_image=True)
+        with self.rule(None if facts is None else facts.batch) as rule:
+            return {digest: rule.state(digest, None, what, unseen=unseen) for digest, what in found.items()}
+
+    def first_published_by(self, batch: AttachingBatch, digests: Sequence[bytes]) -> list[bytes]:
+        """Return those images of a batch that no older, unpruned batch publishes, so that each is counted once."""
+        with self._chain.snapshot() as chain:
+            first = chain.place_of(batch.id)
+            return [
+                digest
+                for digest in digests
+                if first is not None
+                and not any(
+                    self._chain.pruned_below <= claim.height
+                    and claim.place < first
+                    and self._states.publication_at(chain, claim.place) is Publication.PUBLISHED
+                    for claim in chain.claims_of_file(digest, limit=CLAIMS_MAX)
+                )
+            ]
+
+    def lost_images(self) -> Iterator[list[bytes]]:
+        """Yield the vanished uploads that are `LOST`, also those of pruned blocks, a few or none in each step."""
+        page = [b""]
+        while page := self.folders.uploaded.listed.lost_after(page[-1]):
+            yield [digest for digest, state in self.absent_images(page).items() if state is Holding.LOST]
+
+    def _images(self, facts: SetFacts, digests: list[bytes], height: int) -> FileGroup:
+        states = dict.fromkeys(self.folders.uploaded.among(digests), Holding.HERE)
+        absent = [digest for digest in digests if digest not in states]
+        cached, hidden = self.folders.fetched.among(absent), self.folders.hidden.by_operator(states)
+        with self.rule() as rule:
+            states |= {digest: rule.state(digest) for digest in hidden}
+        states |= self.absent_images(absent, facts, cached)
+        return FileGroup(batch=IMAGES, states=states, cached=cached, height=height)
+
+    def _attached(
+        self, facts: SetFacts, files: list[tuple[str, RecordedFile]], *, is_recorded: bool
+    ) -> FileGroup:
+        batch, states, sizes = facts.batch, dict[bytes, Holding](), dict[bytes, int]()
+        compared = [(path, file, self._bytes_of(batch, file)) for path, file in files if file.size_bytes]
+        with self.rule() as rule:
+            for path, file, found in compared:
+                if found is Bytes.STORED and not rule.hides(file.digest, batch):
+                    states.setdefault(file.digest, Holding.HERE)
+                    continue
+                unseen = facts.unseen(
+                    is_image=False, is_list=file == batch.recorded.get(AttachmentKind.FILE_LIST)
+                )
+                states[file.digest] = rule.state(
+                    file.digest, batch, found, unseen=unseen, is_image=is_named_as_image(path)
+                )
+                sizes[file.digest] = file.size_bytes
+        return FileGroup(batch=batch.id, states=states, sizes=sizes, is_recorded=is_recorded)
+
+    def _bytes_of(self, batch: AttachingBatch, file: RecordedFile) -> Bytes:
+        uploads = self.folders.uploaded
+        is_lost = uploads.listed.is_attachment_lost(batch.id, file.digest)
+        size_bytes = uploads.attached.size_of(batch.id, file.digest)
+        if not size_bytes:
+            return Bytes.NEVER_SEEN if is_lost is None else Bytes.VANISHED
+        if is_lost:
+            return Bytes.DAMAGED
+        return Bytes.STORED if size_bytes == file.size_bytes else Bytes.NEVER_SEEN
 
 
 def _is_removed(chain: ChainReader, part: bytes) -> bool:
     return None in chain.erasures_of(part) or is_any_withdrawn(chain, (part,))
 
 
-def _is_named_as_image(path: str) -> bool:
+def is_named_as_image(path: str) -> bool:
+    """Return whether an attachment counts as an image while its bytes are not here to show that."""
     return path.lower().endswith(tuple(IMAGE_SUFFIXES))

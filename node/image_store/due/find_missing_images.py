@@ -7,7 +7,7 @@ image folders, so make them in an executor.
 from __future__ import annotations
 
 import time
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 from typing import Final
 
@@ -26,14 +26,13 @@ from facechain.node.sync.image_fetch import WantedFiles
 from facechain.node.wire.limits import MAX_FILES_LISTED
 
 from .block_images import BlockImages, batch_files, block_files, images_at
+from .contents import SetContents
+from .file_rule import Holding
 from .portrait_searches import PortraitSearches
 from .regenerated_portraits import PortraitRecipes
 
 BLOCKS_PER_SEARCH: Final = 256
 """Maximum number of blocks that one search for missing images examines."""
-
-FILES_PER_COUNT: Final = 512
-"""Number of files that one step of counting the missing files examines."""
 
 BATCH_BYTES_MIN: Final = 256
 """A block body smaller than this cannot register any image, so the search for missing images skips it."""
@@ -51,6 +50,7 @@ class MissingImages:
     def __init__(self, chain: ActiveChain, folders: ImageFolders) -> None:
         self._chain = chain
         self._folders = folders
+        self._contents = SetContents(chain, folders)
         self._states = FileStates()
         self._refused: dict[bytes, None] = {}
         self._recipes = PortraitRecipes()
@@ -144,7 +144,7 @@ class MissingImages:
         distributed.
         """
         allowed = self.allowed((digest,))
-        if not allowed or digest in self._refused or digest in self._folders.hidden:
+        if not allowed or digest in self._refused:
             return None
         with self._chain.snapshot() as chain:  # the body may be pruned
             places = chain.claims_of_file(digest, limit=1)
@@ -164,62 +164,11 @@ class MissingImages:
         )
 
     def allowed(self, digests: Iterable[bytes]) -> dict[bytes, FileState]:
-        """Return those of these files that nodes may pass on, each with whether it is public or private.
-
-        Files that are unregistered, withdrawn, erased or registered as never to be served are left out.
-        """
+        """Return those of these files that this node fetches if it lacks them, each as public or private."""
+        found = self._contents.absent_images(list(digests))
+        due = [digest for digest, state in found.items() if state in {Holding.NOT_ARRIVED, Holding.LOST}]
         with self._chain.snapshot() as chain:
-            states = ((digest, self._states.state(chain, digest)) for digest in digests)
-            return {digest: state for digest, state in states if state is not None and not state.is_withheld}
-
-    def lacking(self) -> Iterator[tuple[int, list[bytes]]]:
-        """Yield the published files that this node lacks, each once, with the height of their block.
-
-        Each step is short and may yield no file, so that the caller can pause. Files of pruned blocks are
-        left out, and so are those that the operator has hidden, and public portraits that were not uploaded here.
-        """
-        tip = self._chain.tree.tip.height
-        for lowest in range(max(self._chain.pruned_below, 1), tip + 1, BLOCKS_PER_SEARCH):
-            yield lowest, []
-            for height in self._with_bodies(lowest, lowest + BLOCKS_PER_SEARCH - 1):
-                files = self._published_at(height)
-                for start in range(0, len(files) + 1, FILES_PER_COUNT):
-                    yield height, self._lacking_among(files[start : start + FILES_PER_COUNT], height)
-
-    def _published_at(self, height: int) -> list[bytes]:
-        files: dict[bytes, None] = {}
-        with self._chain.snapshot() as chain:
-            for place, _, records in chain.batches_at(height) if chain.block_hash(height) else ():
-                if records is not None and self._is_published(chain, place):
-                    files.update(dict.fromkeys(records.file_hashes()))
-            spare = self._spare_portraits(chain, height) if files else set()
-        return [digest for digest in files if digest not in spare]
-
-    def lost_uploads(self) -> Iterator[list[bytes]]:
-        """Yield the lost uploads that this node would serve if it had them, a few or none in each step."""
-        page = [b""]
-        while page := self._folders.uploaded.listed.lost_after(page[-1]):
-            yield [key for key in self.allowed(page) if not self._folders.hidden.is_hidden_by_operator(key)]
-
-    def _is_published(self, chain: ChainReader, place: Place) -> bool:
-        return self._states.publication_at(chain, place) is Publication.PUBLISHED
-
-    def _lacking_among(self, files: list[bytes], height: int) -> list[bytes]:
-        """Return the published `files` that this node lacks, except those that a block below `height` has too."""
-        known = self._folders.among(files)
-        known |= self._folders.hidden.by_operator([digest for digest in files if digest not in known])
-        with self._chain.snapshot() as chain:
-            return [
-                digest
-                for digest in files
-                if digest not in known
-                and self._states.state(chain, digest) is FileState.PUBLISHED
-                and not any(
-                    self._chain.pruned_below <= claim.height < height
-                    and self._is_published(chain, claim.place)
-                    for claim in chain.claims_of_file(digest, limit=CLAIMS_MAX)
-                )
-            ]
+            return {digest: state for digest in due if (state := self._states.state(chain, digest))}
 
     def _missing(self, images: BlockImages, skipped: Collection[bytes] = ()) -> tuple[WantedFiles, ...]:
         self._drop_withdrawn(images.withdrawn)
@@ -227,7 +176,6 @@ class MissingImages:
         if not sought:
             return ()
         known = {*skipped, *self._folders.among(sought)}
-        known |= self._folders.hidden.by_operator([name for name in sought if name not in known])
         allowed = self.allowed(name for name in images.files if name not in known)
         lists: dict[int, dict[int, bytes]] = {}
         for number, name in enumerate(images.files):

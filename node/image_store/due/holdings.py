@@ -6,16 +6,20 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from collections.abc import Callable, Container, Generator, Iterable, Iterator
+from dataclasses import dataclass, field
 from enum import StrEnum
+from functools import partial
 from typing import Final
 
+from facechain.media.dataset.attachments import AttachmentKind
+from facechain.node.image_store.storage.upload_list import SetNote
 from facechain.node.wire.messages import IMAGES
 
-from .catalogue import PublishedSet
-from .contents import SetContents, SetFacts
+from .contents import FileGroup, SetContents, SetFacts
+from .file_rule import Holding
 
+FILES_PER_STEP: Final = 32
 NAMED_MAX: Final = 20
 """Most incomplete sets that the status names."""
 
@@ -42,18 +46,22 @@ class SetState(StrEnum):
     NO_PEER = "no-peer"
     WAITING = "waiting"
     PRUNED = "pruned"
+    HIDDEN = "hidden"
     NOT_UPLOADED = "not-uploaded"
-    """The set's files were not uploaded to the network.
-
-    Either this node never had any of its images or attachments and no peer has one, or the author hosts the
-    set elsewhere, in shards.
-    """
     DISPUTED = "disputed"
     NOT_MIRRORED = "not-mirrored"
     WHOLE = "whole"
 
 
-_NOT_EXPECTED: Final = {SetState.WHOLE, SetState.NOT_MIRRORED, SetState.DISPUTED, SetState.NOT_UPLOADED}
+_NOT_EXPECTED: Final = {
+    SetState.WHOLE,
+    SetState.NOT_MIRRORED,
+    SetState.DISPUTED,
+    SetState.NOT_UPLOADED,
+    SetState.HIDDEN,
+}
+_SEEN: Final = (Holding.HERE, Holding.LOST)
+_UNSEEN: Final = (Holding.NOT_ARRIVED, Holding.NEVER_UPLOADED, Holding.NOT_WANTED)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -63,6 +71,8 @@ class SetHolding:
     id: str
     author: str
     state: str
+    never_uploaded: bool = False
+    """Whether no node was given more than the file list, so that a repair must upload nothing else."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -78,111 +88,213 @@ class SetHoldings:
     """Some of the sets that are not whole: the most urgent first, and among those the newest."""
 
     @classmethod
-    def of(cls, states: Iterable[tuple[PublishedSet, SetState]], *, mirror: bool) -> SetHoldings:
+    def of(cls, states: Iterable[tuple[SetFacts, SetState]], *, mirror: bool) -> SetHoldings:
         """Summarise the sets, which are given newest first."""
         counts, named = Counter[SetState](), {state: list[SetHolding]() for state in SetState}
-        for item, state in states:
+        for facts, state in states:
             counts[state] += 1
             if state is not SetState.WHOLE and counts[state] <= NAMED_MAX:
-                named[state].append(SetHolding(id=item.id.hex(), author=item.author.hex(), state=state.value))
+                named[state].append(
+                    SetHolding(
+                        id=facts.batch.id.hex(),
+                        author=facts.batch.author.hex(),
+                        state=state.value,
+                        never_uploaded=facts.is_never_uploaded,
+                    )
+                )
+        intended = _NOT_EXPECTED if mirror else {*_NOT_EXPECTED, SetState.PRUNED}
         return cls(
             mirror=mirror,
             total=counts.total(),
             whole=counts[SetState.WHOLE],
-            incomplete=sum(number for state, number in counts.items() if state not in _NOT_EXPECTED),
+            incomplete=sum(number for state, number in counts.items() if state not in intended),
             others=tuple(item for items in named.values() for item in items)[:NAMED_MAX],
         )
 
 
 @dataclass(slots=True, kw_only=True)
 class FileCounts:
-    """The result of comparing one set with the disk."""
+    """The states in which the files of one set are."""
 
     facts: SetFacts
-    present: int = 0
-    """The number of images and attachments that are here."""
-    missing_images: int = 0
-    missing_attached: int = 0
-    lost: int = 0
-    """How many of the missing files this node had as uploads."""
-    cached: int = 0
-    """The number of present images that are only in the cache, and not among the uploads."""
-    is_given_up: bool = False
-    has_shards: bool = False
+    obstacle: Obstacle
+    """The result of the last attempt to complete the set."""
+    is_given_up: bool
+    is_own: bool = False
+    """Whether the author publishes through this node: the key is here, or has uploaded attached files."""
+    images: set[Holding] = field(default_factory=set)
+    attached: set[Holding] = field(default_factory=set)
+    lacks_recorded: bool = False
+    """Whether the node has never had the file list, the labels or the model, although they were uploaded."""
+    needs_attempt: bool = False
+    missing: int = 0
+    """The number of published images that have not arrived or are lost, without those of an older set."""
+    unavailable: list[bytes] = field(default_factory=list)
+    """Those of the `missing` images that no peer had."""
+    sought: Counter[int] = field(default_factory=Counter)
+    """The number of images that the cache should ask for, by the height of their block."""
+    is_at_no_peer: bool = False
 
     @property
-    def needs_attempt(self) -> bool:
-        """Whether the mirror has files to fetch, or files to move from the cache to the uploads."""
-        if self.facts.is_kept:
-            return bool(self.missing_images or self.missing_attached or self.cached)
-        return self.lost > 0
+    def has_lost_attached(self) -> bool:
+        """After a restore, the list of uploads is as old as the backup, so an own author's files count too."""
+        return Holding.LOST in self.attached or (self.is_own and self.lacks_recorded)
 
-    def state(self, obstacle: Obstacle) -> SetState | None:
-        """Return the set's state, or None if the set is left out of the counts.
+    @property
+    def has_unseen_files(self) -> bool:
+        wanted = self.images | self.attached if self.facts.is_kept else self.images
+        return not wanted.isdisjoint(_UNSEEN)
 
-        `obstacle` is the result of the last attempt to complete the set.
-        """
-        if self.is_given_up and self.missing_attached:
+    def state(self) -> SetState | None:
+        """Return the set's state, or None if the set is left out of the counts."""
+        facts, found = self.facts, self.images | self.attached
+        if self.is_given_up and Holding.NOT_WANTED in self.attached:
             return None
-        if not self.facts.batch.header.public and not self.present and not self.lost:
+        if not facts.batch.header.public and found.isdisjoint(_SEEN):
             return None  # most private batches have no files on any node
-        return SetState.WHOLE if self._is_whole(obstacle) else self._why_not_whole(obstacle)
-
-    def _why_not_whole(self, obstacle: Obstacle) -> SetState:
-        facts = self.facts
-        if obstacle in {Obstacle.NO_ROOM, Obstacle.OVERSIZED}:
-            return SetState(obstacle)
-        if self.lost:
-            return SetState.LOST
-        if not facts.is_kept:
-            return SetState.DISPUTED if facts.is_mirrored else SetState.NOT_MIRRORED
-        if facts.is_pruned:
-            return SetState.PRUNED
-        if self.has_shards:
-            return SetState.NOT_UPLOADED
-        if obstacle is Obstacle.UNAVAILABLE and not self.present and not facts.has_portraits:
-            return SetState.NOT_UPLOADED
-        return SetState(obstacle)
-
-    def _is_whole(self, obstacle: Obstacle) -> bool:
-        if self.missing_attached or self.lost or self.facts.lacks_parts or self.facts.is_pruned:
-            return False
-        if not self.missing_images:
-            return True
-        if not self.facts.has_portraits:
-            return False
-        # Any node regenerates portraits. If their author has uploaded files, however, a mirror must have those.
-        was_never_uploaded = obstacle in {Obstacle.UNAVAILABLE, Obstacle.NO_PEER} and not self.present
-        return was_never_uploaded or not self.facts.is_kept
+        if facts.has_portraits:  # any node regenerates them
+            found = self.attached | (self.images - {Holding.NEVER_UPLOADED, Holding.NOT_WANTED})
+        is_short = facts.lacks_parts or not found.isdisjoint(_UNSEEN)
+        lacks_room = self.needs_attempt and self.obstacle in {Obstacle.NO_ROOM, Obstacle.OVERSIZED}
+        reasons = (
+            (lacks_room and (is_short or Holding.LOST in found), SetState(self.obstacle)),
+            (Holding.LOST in found or self.has_lost_attached, SetState.LOST),
+            (facts.is_pruned, SetState.PRUNED),
+            (facts.is_kept and (facts.lacks_parts or Holding.NOT_ARRIVED in found), SetState(self.obstacle)),
+            (Holding.HIDDEN in found, SetState.HIDDEN),
+            (Holding.NEVER_UPLOADED in found and (facts.is_kept or self.is_own), SetState.NOT_UPLOADED),
+            (is_short, SetState.DISPUTED if facts.is_mirrored else SetState.NOT_MIRRORED),
+        )
+        return next((state for applies, state in reasons if applies), SetState.WHOLE)
 
 
-def count_files(contents: SetContents, set_id: bytes) -> Iterator[FileCounts | None]:
-    """Compare a set with the disk in short steps, yielding None after each step.
+@dataclass(slots=True, kw_only=True)
+class SetCount:
+    """One count of all sets.
 
-    The last value is the result. It is None too if `SetContents.facts` no longer finds the set.
+    The chain does not say whether a set's files were uploaded. They count as never uploaded if this node has
+    never had one of them, and has no reason to wait for a peer. The file list is no sign of an upload, and neither
+    is a file that came with another set, such as a licence or an earlier version's image.
     """
-    if (facts := contents.facts(set_id)) is None:
-        yield None
-        return
-    counts, uploads = (
-        FileCounts(facts=facts, is_given_up=contents.is_given_up(set_id)),
-        contents.folders.uploaded,
-    )
-    has_losses = bool(uploads.listed.lost_count or uploads.damaged.digests)
-    has_losses |= uploads.listed.has_lost_attachments(set_id)
-    for group in contents.groups(facts.batch):
-        counts.lost += len(contents.lost_among(group))
-        counts.present += 0 if group.is_recorded else group.present
-        if group.batch == IMAGES:
-            cached = len(contents.folders.fetched.among([file.digest for file in group.missing]))
-            counts.cached += cached
-            counts.present += cached
-            counts.missing_images += len(group.missing) - cached
-        else:
-            counts.missing_attached += len(group.missing)
-        is_decided = counts.missing_attached or (counts.missing_images and not facts.has_portraits)
-        if is_decided and not facts.is_kept and not has_losses:
-            break
-        yield None
-    counts.has_shards = facts.is_kept and contents.has_shards(facts.batch)
-    yield counts
+
+    contents: SetContents
+    obstacle: Callable[[bytes], Obstacle]
+    unavailable: Container[bytes]
+    """The images that no peer had."""
+    has_peers: bool
+    sets: dict[bytes, FileCounts] = field(default_factory=dict)
+
+    def run(self, ids: Iterable[bytes]) -> Iterator[bool]:
+        """Fill `sets`, and save what backups and the next start must know. Yields True after each short step."""
+        contents, listed = self.contents, self.contents.folders.uploaded.listed
+        for set_id in ids:
+            yield from self._count(set_id)
+        mirrored = listed.mirrored_batches()
+        with contents.rule() as rule:
+            dropped = set(filter(rule.is_dropped, mirrored))
+        listed.replace_noted(SetNote.DROPPED, dropped)
+        submitted = self.sets.keys() & set(listed.attaching_batches()) - mirrored
+        uploaders = (self.sets[set_id].facts for set_id in submitted)
+        authors = contents.folders.own_keys() | {
+            facts.batch.author for facts in uploaders if not facts.is_mirrored
+        }
+        bare = yield from self._without_uploads()
+        denied = {set_id for set_id in bare if self.sets[set_id].is_at_no_peer}
+        denied |= bare & listed.noted(SetNote.AT_NO_PEER)
+        listed.replace_noted(SetNote.AT_NO_PEER, denied)
+        never = denied | (bare & submitted)
+        never |= {set_id for set_id in bare if not self._awaits_peers(self.sets[set_id], authors)}
+        changed, contents.never_uploaded = never ^ contents.never_uploaded, never
+        for set_id in changed & self.sets.keys():
+            yield from self._count(set_id)
+        for counts in self.sets.values():
+            counts.is_own = counts.facts.batch.author in authors
+
+    def _awaits_peers(self, counts: FileCounts, own_authors: set[bytes]) -> bool:
+        facts = counts.facts
+        is_own = facts.batch.author in own_authors
+        if self.contents.has_shards(facts.batch):
+            return False
+        if facts.is_kept:
+            return counts.obstacle is not Obstacle.NO_PEER or not (is_own or facts.has_portraits)
+        if is_own and not facts.batch.recorded:  # otherwise a restore may have lost its list or labels
+            return False
+        return self.has_peers
+
+    def _without_uploads(self) -> Generator[bool, None, set[bytes]]:
+        """Return the sets of which this node has seen no sign of an upload."""
+        shared: dict[bytes, set[frozenset[bytes]]] = {}
+        for set_id, counts in self.sets.items():
+            if not counts.has_unseen_files:
+                continue
+            shared[set_id] = set()
+            for owners in self._owners_of_seen_files(counts):
+                if frozenset((set_id,)) in owners:
+                    del shared[set_id]
+                    break
+                shared[set_id] |= owners
+                yield True
+        # If only such sets have a file, one of them was uploaded, and it may be any.
+        return {
+            set_id for set_id, owners in shared.items() if not any(some <= shared.keys() for some in owners)
+        }
+
+    def _owners_of_seen_files(self, counts: FileCounts) -> Iterator[set[frozenset[bytes]]]:
+        """For each file that is here or lost, find the sets that have it. Yield the results for a few files at a time."""
+        batch, listed = counts.facts.batch, self.contents.folders.uploaded.listed
+        if (counts.images | counts.attached).isdisjoint(_SEEN) or self.contents.has_shards(batch):
+            return
+        for group in self.contents.groups(counts.facts):
+            seen = group.having(*_SEEN)
+            if group.is_recorded:
+                seen = [digest for digest in seen if batch.kind_of(digest) is not AttachmentKind.FILE_LIST]
+            for start in range(0, len(seen) + 1, FILES_PER_STEP):
+                with self.contents.rule() as rule:
+                    find = (
+                        rule.sets_registering
+                        if group.batch == IMAGES
+                        else partial(listed.batches_attaching, with_lost=True)
+                    )
+                    owners = {
+                        frozenset((batch.id, *find(digest)))
+                        for digest in seen[start : start + FILES_PER_STEP]
+                    }
+                yield owners
+
+    def _count(self, set_id: bytes) -> Iterator[bool]:
+        yield True
+        if (facts := self.contents.facts(set_id)) is None:
+            return
+        counts = FileCounts(
+            facts=facts, obstacle=self.obstacle(set_id), is_given_up=self.contents.is_given_up(set_id)
+        )
+        counts.is_at_no_peer = facts.is_kept and counts.obstacle is Obstacle.UNAVAILABLE
+        self.sets[set_id], uploads = counts, self.contents.folders.uploaded
+        is_of_interest = (
+            facts.batch.header.public or facts.is_kept or uploads.listed.lost_count or uploads.damaged.digests
+        )
+        for group in self.contents.groups(facts):
+            counts.needs_attempt |= bool(group.sought(facts))
+            (counts.images if group.batch == IMAGES else counts.attached).update(group.states.values())
+            if group.is_recorded and not counts.is_given_up:
+                unseen = group.having(Holding.NOT_ARRIVED, Holding.NOT_WANTED)
+                counts.lacks_recorded = any(
+                    uploads.listed.is_attachment_lost(set_id, item) is None for item in unseen
+                )
+            if group.batch == IMAGES and facts.batch.header.public:
+                self._count_images(counts, group)
+            if counts.has_unseen_files and not is_of_interest:
+                return
+            yield True
+
+    def _count_images(self, counts: FileCounts, group: FileGroup) -> None:
+        missing = [digest for digest in group.having(Holding.LOST) if digest not in group.cached]
+        if not counts.facts.has_portraits:
+            missing += group.having(Holding.NOT_ARRIVED)
+            counts.sought[group.height] += len(group.having(Holding.NEVER_UPLOADED))
+        if not counts.facts.is_kept:
+            counts.is_at_no_peer |= any(digest in self.unavailable for digest in group.having(*_UNSEEN))
+        counts.sought[group.height] += len(missing)
+        missing = self.contents.first_published_by(counts.facts.batch, missing)
+        counts.missing += len(missing)
+        counts.unavailable += (digest for digest in missing if digest in self.unavailable)

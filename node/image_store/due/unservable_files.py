@@ -1,16 +1,20 @@
-"""Determines which files a node must not serve: those hidden by its operator or restricted by the chain."""
+"""Applies `FileRule` to the images that HTTP and the wire read from the storage."""
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
-from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.operator_hidden import HiddenImages
+from facechain.node.image_store.storage.uploaded import UploadedFiles
+from facechain.node.index.batch_groups import GroupIndex
 from facechain.node.keys.image_encryption import MAGIC, is_encrypted_image
 from facechain.node.proofs.file_serving_status import FileStates
+
+from .file_rule import FileRule
 
 
 class WithheldFiles(HiddenImages):
@@ -34,42 +38,40 @@ class WithheldFiles(HiddenImages):
         super().__init__(folder)
         self._chain = chain
         self._held = held
-        self._states = FileStates()
+        self._states, self._groups = FileStates(), GroupIndex()
+        self._uploads = UploadedFiles(Path()) if held is None else held.uploaded
 
     def __contains__(self, digest: bytes) -> bool:
-        return super().__contains__(digest) or bool(self._by_chain((digest,)))
+        return bool(self.among((digest,)))
 
     def is_hidden_by_operator(self, digest: bytes) -> bool:
         """Return whether the operator has hidden this file or its batch."""
-        return super().is_hidden_by_operator(digest) or bool(self._in_hidden_batches((digest,)))
+        return bool(self.by_operator((digest,)))
 
     def among(self, digests: Collection[bytes]) -> set[bytes]:
         """Return those of the file hashes `digests` whose files this node must not serve."""
-        return super().among(digests) | self._by_chain(digests)
+        with self._rule(digests) as rule:
+            return {digest for digest in digests if not rule.serves(digest)}
 
     def by_operator(self, digests: Collection[bytes]) -> set[bytes]:
         """Return those of the file hashes `digests` that the operator has hidden, singly or with their batch."""
-        return super().by_operator(digests) | self._in_hidden_batches(digests)
+        if not self.statements.ids():
+            return super().by_operator(digests)
+        with self._rule(digests) as rule:
+            return set(filter(rule.hides, digests))
 
-    def _in_hidden_batches(self, digests: Collection[bytes]) -> set[bytes]:
-        if not (hidden := self.statements.ids()):
-            return set()
+    @contextmanager
+    def _rule(self, digests: Collection[bytes]) -> Iterator[FileRule]:
         with self._chain.snapshot() as chain:
-            return {
-                digest
-                for digest in digests
-                if not hidden.isdisjoint(self._states.deciding_batches(chain, digest))
-            }
-
-    def _by_chain(self, digests: Collection[bytes]) -> set[bytes]:
-        with self._chain.snapshot() as chain:
-            states = [(digest, self._states.state(chain, digest)) for digest in digests]
-        return {
-            digest
-            for digest, state in states
-            if state is not None
-            and (state.is_withheld or (state is FileState.PRIVATE and self._is_plain(digest)))
-        }
+            yield FileRule(
+                chain=chain,
+                states=self._states,
+                groups=self._groups,
+                uploads=self._uploads,
+                hidden_ids=self.statements.ids(),
+                has_marker=super().by_operator(digests).__contains__,
+                is_plain=self._is_plain,
+            )
 
     def _is_plain(self, digest: bytes) -> bool:
         """Return whether this node has an unencrypted copy of the file with this hash.

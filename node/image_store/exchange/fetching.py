@@ -202,6 +202,10 @@ class ImageFetcher:
                 await asyncio.wait(self._keeping)
 
     @property
+    def has_peers(self) -> bool:
+        return self._fetch.has_peers
+
+    @property
     def _fills_cache(self) -> bool:
         return self._fetch.has_peers and self._folders.fetched.is_wanted
 

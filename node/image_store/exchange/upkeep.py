@@ -20,10 +20,8 @@ from typing import Final, TypeVar
 
 from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.chain.tip_change_types import ChainUpdate
-from facechain.node.image_store.due.catalogue import PublishedSet, SetCatalogue
-from facechain.node.image_store.due.find_missing_images import MissingImages
-from facechain.node.image_store.due.holdings import FileCounts, SetHoldings, SetState, count_files
-from facechain.node.image_store.due.missing_attachments import MissingAttachments
+from facechain.node.image_store.due.catalogue import SetCatalogue
+from facechain.node.image_store.due.holdings import FileCounts, SetCount, SetHoldings
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.rehashing import BYTES_PER_SECOND, STEP_BYTES, rehash
 from facechain.node.index.lazy_block import blocks_in_memory
@@ -94,9 +92,7 @@ class ImageUpkeep:
         self, runner: ChainWriter, folders: ImageFolders, fetcher: ImageFetcher, mirror: SetMirror
     ) -> None:
         self._folders, self._fetcher, self._mirror = folders, fetcher, mirror
-        self._catalogue, self._counting_sets = SetCatalogue(runner.chain), asyncio.Lock()
-        self._missing = MissingImages(runner.chain, folders)
-        self._attachments = MissingAttachments(runner.chain, folders)
+        self._catalogue, self._counting = SetCatalogue(runner.chain), asyncio.Lock()
         self._chain_changes = 0
         self._logged_unavailable = 0
         self._unavailable_since: dict[bytes, float] = {}
@@ -120,16 +116,14 @@ class ImageUpkeep:
             tasks.create_task(self._keep_rehashing(), name="rehash files")
             recoveries = _repeat(self.recover, lambda: (uploaded.listed.lost_count, on_demand.connected_at))
             tasks.create_task(recoveries, name="recover uploads")
-            sets = _repeat(self.count_sets, lambda: (self._changes(), self._mirror.changes))
-            tasks.create_task(sets, name="count sets")
-            await _repeat(self.count, lambda: (self._changes(), len(on_demand.unavailable)))
+            await _repeat(self.count, self._changes)
 
     async def _keep_rehashing(self) -> None:
         await asyncio.sleep(REHASH_DELAY_SECONDS)
         await _repeat(self.rehash, lambda: True, idle_factor=SURVEY_IDLE_FACTOR)
 
     def _changes(self) -> object:
-        """Return a value that changes whenever the chain's statements or the stored files change."""
+        """Return a value that changes whenever the count may have another result."""
         uploaded = self._folders.uploaded
         return (
             self._chain_changes,
@@ -140,6 +134,8 @@ class ImageUpkeep:
                 self._folders.fetched.count,
             ),
             (uploaded.attached.size_bytes, len(uploaded.damaged.digests)),
+            (self._mirror.changes, len(self._fetcher.on_demand.unavailable), self._fetcher.has_peers),
+            self._folders.hidden.changed_ns(),
         )
 
     async def survey(self) -> None:
@@ -154,26 +150,6 @@ class ImageUpkeep:
         while cost := await asyncio.to_thread(_spend, steps):  # noqa: ASYNC110 - it rests, and waits for nothing
             await asyncio.sleep(cost / BYTES_PER_SECOND)
 
-    async def count_sets(self) -> SetHoldings:
-        """Count the complete sets on this node, and ask the mirror to complete or repair the others."""
-        states: list[tuple[PublishedSet, SetState]] = []
-        async with self._counting_sets:
-            async for found in _with_rests(self._compared_sets()):
-                for item, counts in found:
-                    if counts.needs_attempt:
-                        self._mirror.want(item)
-                    if (state := counts.state(self._mirror.obstacle(item.id))) is not None:
-                        states.append((item, state))
-        self.data_sets = SetHoldings.of(states, mirror=self._folders.policy.is_mirror)
-        return self.data_sets
-
-    def _compared_sets(self) -> Iterator[list[tuple[PublishedSet, FileCounts]]]:
-        """Compare each set with the disk, newest first. Each step yields at most one result."""
-        yield from ([] for _ in self._catalogue.refresh())
-        for item in reversed(self._catalogue.sets.values()):
-            for counts in count_files(self._mirror.contents, item.id):
-                yield [] if counts is None else [(item, counts)]
-
     async def recover(self) -> None:
         """Try once to get each lost upload back. Unlike the search by blocks, this needs no room in the cache."""
 
@@ -182,7 +158,7 @@ class ImageUpkeep:
                 if (data := await self._fetcher.fetch(digest)) is not None:
                     await asyncio.to_thread(self._folders.repair, digest, data)
 
-        async for lost in _with_rests(self._missing.lost_uploads()):
+        async for lost in _with_rests(self._mirror.contents.lost_images()):
             if not await asyncio.to_thread(self._folders.uploaded.has_room):
                 return
             async with asyncio.TaskGroup() as tasks:
@@ -190,13 +166,36 @@ class ImageUpkeep:
                     tasks.create_task(fetch_each(lost[start::RECOVERED_AT_ONCE]))
 
     async def count(self) -> MissingFiles:
-        """Count the missing files. If the cache has room for them, have them searched for again."""
-        by_height, unavailable = Counter[int](), list[bytes]()
-        async for height, files in _with_rests(self._missing.lacking()):
-            by_height[height] += len(files)
-            unavailable += (digest for digest in files if digest in self._fetcher.on_demand.unavailable)
-        lost = sum([len(some) async for some in _with_rests(self._missing.lost_uploads())])
-        labels = [batch async for some in _with_rests(self._attachments.lost()) for batch in some]
+        """Count the whole sets and the missing files, and have the mirror or the cache fetch what is due."""
+        async with self._counting:
+            async for _ in _with_rests(self._catalogue.refresh()):
+                pass
+            found = SetCount(
+                contents=self._mirror.contents,
+                obstacle=self._mirror.obstacle,
+                unavailable=self._fetcher.on_demand.unavailable,
+                has_peers=self._fetcher.has_peers,
+            )
+            async for _ in _with_rests(found.run(reversed(self._catalogue.sets))):
+                pass
+            for set_id, counts in found.sets.items():
+                if counts.needs_attempt:
+                    self._mirror.want(self._catalogue.sets[set_id])
+            self.missing_files = await self._missing_files(list(found.sets.values()))
+            states = ((counts.facts, state) for counts in found.sets.values() if (state := counts.state()))
+            self.data_sets = SetHoldings.of(states, mirror=self._folders.policy.is_mirror)
+            return self.missing_files
+
+    async def _missing_files(self, sets: Sequence[FileCounts]) -> MissingFiles:
+        by_height, labels, elsewhere = Counter[int](), list[str](), list[str]()
+        for counts in sets:
+            by_height.update(counts.sought)
+            if counts.has_lost_attached:
+                labels.append(counts.facts.batch.id.hex())
+            elif counts.lacks_recorded and not counts.facts.is_mirrored:
+                elsewhere.append(counts.facts.batch.id.hex())
+        unavailable = [digest for counts in sets for digest in counts.unavailable]
+        lost = sum([len(some) async for some in _with_rests(self._mirror.contents.lost_images())])
         before = self.missing_files
         if lost > (0 if before is None else before.lost - before.lost_labels):
             _log.warning("this node has lost %d of its uploads, and asks its peers for them", lost)
@@ -204,21 +203,18 @@ class ImageUpkeep:
         if not is_full:
             self._fetcher.on_lacking(+by_height)
         self._log_unavailable(unavailable)
-        self.missing_files = MissingFiles(
-            count=by_height.total(),
+        return MissingFiles(
+            count=sum(counts.missing for counts in sets),
             unavailable=len(unavailable),
             examples=tuple(digest.hex() for digest in unavailable[:EXAMPLES_MAX]),
             damaged=len(self._folders.uploaded.damaged.digests),
             cache=("full" if is_full else "ok") if self._folders.fetched.is_wanted else "off",
             lost=lost + len(labels),
             lost_labels=len(labels),
-            lost_label_batches=tuple(batch.id.hex() for batch in labels[:EXAMPLES_MAX]),
-            labels_elsewhere=len(self._attachments.elsewhere),
-            labels_elsewhere_batches=tuple(
-                batch.hex() for batch in self._attachments.elsewhere[:EXAMPLES_MAX]
-            ),
+            lost_label_batches=tuple(labels[:EXAMPLES_MAX]),
+            labels_elsewhere=len(elsewhere),
+            labels_elsewhere_batches=tuple(elsewhere[:EXAMPLES_MAX]),
         )
-        return self.missing_files
 
     def _log_unavailable(self, digests: list[bytes]) -> None:
         """Warn when more files are unavailable for a while. At first they may only be waiting for their upload."""

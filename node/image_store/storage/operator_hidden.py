@@ -10,6 +10,7 @@ import os
 import re
 import time
 from collections.abc import Collection
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -72,9 +73,10 @@ class HiddenImages:
         A subclass that knows the chain adds the files of hidden batches. It may extend `digest in self`
         further, for example to erased files.
         """
-        return self._has_marker(digest)
+        return self.has_marker(digest)
 
-    def _has_marker(self, digest: bytes) -> bool:
+    def has_marker(self, digest: bytes) -> bool:
+        """Return whether the operator has hidden this very hash."""
         return self._folder is not None and os.path.exists(f"{self._folder}/{digest.hex()}")  # noqa: PTH110 - called for each image of a page
 
     def among(self, digests: Collection[bytes]) -> set[bytes]:
@@ -84,8 +86,16 @@ class HiddenImages:
     def by_operator(self, digests: Collection[bytes]) -> set[bytes]:
         """Return those of `digests` for which `is_hidden_by_operator` is true."""
         if len(digests) < LISTED_FROM:
-            return set(filter(self._has_marker, digests))
+            return set(filter(self.has_marker, digests))
         return set(self.all()).intersection(digests)
+
+    def changed_ns(self) -> list[int]:
+        """Return the times at which the folders of markers were last changed."""
+        found = []
+        for folder in () if self._folder is None else (self._folder, self._folder / STATEMENTS):
+            with suppress(OSError):
+                found.append(folder.stat().st_mtime_ns)
+        return found
 
     def all(self) -> list[bytes]:
         """Return the hashes of the files that the operator has hidden one by one."""

@@ -14,7 +14,7 @@ import sqlite3
 import threading
 import weakref
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from enum import IntEnum
+from enum import IntEnum, StrEnum
 from pathlib import Path
 from typing import Any, Final
 
@@ -55,6 +55,7 @@ INSERT OR REPLACE INTO attachments SELECT * FROM labels;
 DELETE FROM labels WHERE batch IS NOT NULL;
 CREATE TABLE IF NOT EXISTS rehashing_1 (id INTEGER PRIMARY KEY, section INTEGER NOT NULL);
 CREATE TABLE IF NOT EXISTS mirrored_1 (batch BLOB PRIMARY KEY) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS set_notes_1 (note TEXT, batch BLOB, PRIMARY KEY (note, batch)) WITHOUT ROWID;
 """
 """Creates the tables for attached files, and moves the rows of `labels` into `attachments`.
 
@@ -73,6 +74,15 @@ class Location(IntEnum):
     FOLDER = 0
     BUCKET = 1
     LOST = 2
+
+
+class SetNote(StrEnum):
+    """What a running node has found out about a set, for its next start and for backups."""
+
+    DROPPED = "dropped"
+    """The node has mirrored the set, and no longer does."""
+    AT_NO_PEER = "at-no-peer"
+    """The node never had a file of the set, and its peers have answered that they have none."""
 
 
 class UploadList:
@@ -101,6 +111,13 @@ class UploadList:
                 self._connect(self._path)
             except sqlite3.Error as error:
                 self._recover(error)
+
+    def open_copy(self, source: sqlite3.Connection) -> None:
+        """Work on a copy in memory of another list, which stays unchanged. Raises sqlite3.Error."""
+        self._connect(None)
+        if self._database is not None:
+            source.backup(self._database)
+            self._database.executescript(_ATTACHMENTS_SCHEMA)
 
     def close(self) -> None:
         with self._lock:
@@ -202,11 +219,29 @@ class UploadList:
         self._change("INSERT OR REPLACE INTO rehashing_1 VALUES (0, ?)", [(first,)])
 
     def note_mirrored(self, batch: bytes) -> None:
-        """Note that a batch's attached files came from a peer, so its author does not count as a client of this node."""
+        """Note that files of a batch came from a peer, so its author does not count as a client of this node."""
         self._change("INSERT OR IGNORE INTO mirrored_1 VALUES (?)", [(batch,)])
 
     def mirrored_batches(self) -> set[bytes]:
         return {row[0] for row in self._rows("SELECT batch FROM mirrored_1")}
+
+    def is_mirrored(self, batch: bytes) -> bool:
+        return bool(self._rows("SELECT 1 FROM mirrored_1 WHERE batch = ?", batch))
+
+    def noted(self, note: SetNote) -> set[bytes]:
+        """Return the ids of the sets that have a note."""
+        return {row[0] for row in self._rows("SELECT batch FROM set_notes_1 WHERE note = ?", note.value)}
+
+    def replace_noted(self, note: SetNote, batches: set[bytes]) -> None:
+        """Give a note to exactly these sets."""
+        before, name = self.noted(note), note.value
+        self._change(
+            "INSERT OR IGNORE INTO set_notes_1 VALUES (?, ?)", [(name, item) for item in batches - before]
+        )
+        self._change(
+            "DELETE FROM set_notes_1 WHERE note = ? AND batch = ?",
+            [(name, item) for item in before - batches],
+        )
 
     def attaching_batches(self) -> list[bytes]:
         """Return the ids of the batches that have attached files."""

@@ -186,6 +186,13 @@ class UploadedFiles(HashedFiles):
         lost = {digest for digest, location in listed.items() if location == Location.LOST}
         return lost | self.damaged.digests.intersection(digests)
 
+    def vanished(self, digests: Collection[bytes]) -> set[bytes]:
+        """Return those of `digests` that are in the list of uploads and are gone, even if no survey has noticed."""
+        if self.remote is not None and not self.remote.index.is_listed():
+            return self.awaited(digests) - self.damaged.digests
+        listed = self.listed.locations(digests)
+        return listed.keys() - self.among(listed)
+
     def has_lost(self, digest: bytes) -> bool:
         """Return whether a file was uploaded and is gone, even if no survey has noticed that yet."""
         return bool(self.listed.locations((digest,))) and digest not in self

@@ -10,19 +10,21 @@ from __future__ import annotations
 import re
 import sqlite3
 from collections.abc import Iterable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
+from functools import cache, cached_property
 from typing import Final, Self
 
-from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.media.dataset.attachments import AttachmentKind
-from facechain.media.dataset.given_up import given_up_marker
-from facechain.node.image_store.due.attachment_status import AttachingBatch
-from facechain.node.image_store.due.label_status import parts_of
+from facechain.media.errors import FileRejected
+from facechain.node.image_store.due.contents import is_named_as_image
+from facechain.node.image_store.due.file_rule import Bytes, FileRule, Holding
 from facechain.node.image_store.storage.attached_files import FOLDER as ATTACHED_FOLDER
 from facechain.node.image_store.storage.damaged_uploads import DamagedUploads
 from facechain.node.image_store.storage.operator_hidden import HiddenImages
-from facechain.node.image_store.storage.upload_list import REPLACEMENT_TABLE, Location
+from facechain.node.image_store.storage.stored_list import StoredList
+from facechain.node.image_store.storage.upload_list import REPLACEMENT_TABLE, Location, SetNote
+from facechain.node.image_store.storage.uploaded import UploadedFiles
 from facechain.node.index.batch_groups import GroupIndex
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.index.erasure_requests import ErasureIndex
@@ -124,15 +126,12 @@ def _tables(listed: sqlite3.Connection) -> set[str]:
 
 
 class UploadRules:
-    """Decides from a stored chain and the operator's markers whether the loss of an upload matters."""
+    """Applies `FileRule` to the uploads that a backup or a stopped node lacks."""
 
     def __init__(self, chain: ChainReader, layout: DataDir) -> None:
-        self._chain = chain
-        self._hidden = HiddenImages(layout.hidden_pictures)
-        self._hidden_batches = self._hidden.statements.ids()
-        self._states, self._groups = FileStates(), GroupIndex()
-        self._batches: dict[bytes, AttachingBatch | None] = {}
-        self._gone: dict[tuple[bytes, AttachmentKind], FileState | None] = {}
+        self._chain, self._layout = chain, layout
+        self._batch = cache(lambda part: self._rule.batch(part))  # noqa: PLW0108 - most backups need no rule
+        self._image_names = cache(self._named_as_images)
 
     @classmethod
     @contextmanager
@@ -144,58 +143,53 @@ class UploadRules:
         with ReadOnlyStore.open(layout.store) as store, store.read() as reader:
             yield cls(ChainReader(reader, erasures=erasures), layout)
 
-    def is_worth_keeping(self, upload: Upload) -> bool:
-        """Return whether an upload should be kept: it is not erased, and its loss has not been accepted.
-
-        A withdrawn file is kept, because it can be reinstated. An attached file is kept only if its batch is
-        on the chain.
-        """
-        if self._is_given_up(upload):
-            return False
-        if upload.batch is not None and self._batch(upload.batch) is None:
-            return False
-        return FileState.ERASED not in self._restrictions(upload)
-
-    def is_missed(self, upload: Upload) -> bool:
-        """Return whether the node would serve a file if it had it."""
-        if not self.is_worth_keeping(upload):
-            return False
-        if upload.batch is None and self._states.state(self._chain, upload.digest) is None:
-            return False
-        return not any(state.is_withheld for state in self._restrictions(upload))
-
-    def _is_given_up(self, upload: Upload) -> bool:
-        if upload.digest in self._hidden:
-            return True
+    def state(self, upload: Upload) -> Holding:
+        """Return the state of an upload that has vanished or is damaged."""
+        found = Bytes.DAMAGED if upload.is_in(self._layout) else Bytes.VANISHED
         if upload.batch is None:
-            return not self._hidden_batches.isdisjoint(
-                self._states.deciding_batches(self._chain, upload.digest)
-            )
-        if upload.batch in self._hidden_batches:
-            return True
-        return given_up_marker(upload.batch) in self._hidden
+            is_set_aside = upload.digest in self._rule.uploads.damaged.digests
+            return self._rule.state(upload.digest, None, Bytes.DAMAGED if is_set_aside else found)
+        if (batch := self._batch(upload.batch)) is None:
+            return Holding.NOT_WANTED
+        images = self._image_names(upload.batch)
+        is_image = images is None or upload.digest in images
+        is_recorded = any(file.digest == upload.digest for file in batch.recorded.values())
+        return self._rule.state(upload.digest, batch, found, is_image=is_image and not is_recorded)
 
-    def _restrictions(self, upload: Upload) -> set[FileState]:
-        """Return the states that may stop this node from keeping or serving an upload.
+    def is_worth_keeping(self, upload: Upload) -> bool:
+        """Return whether a backup should have an upload. It keeps a withdrawn file, which can be reinstated."""
+        return self.state(upload) in {Holding.LOST, Holding.WITHDRAWN}
 
-        One is the file's state as a registered image. For an attached file, the other is `ERASED` or
-        `WITHDRAWN` if that applies to its batch's attachments.
-        """
-        states = {self._states.state(self._chain, upload.digest)}
-        batch = None if upload.batch is None else self._batch(upload.batch)
-        if batch is not None:
-            kind = batch.kind_of(upload.digest)
-            if (batch.id, kind) not in self._gone:
-                self._gone[batch.id, kind] = batch.why_gone(self._chain, self._states, kind)
-            states.add(self._gone[batch.id, kind])
-        return {state for state in states if state is not None}
+    def list_of(self, batch: bytes | None) -> Upload | None:
+        """Return the file list of a batch, if it has one."""
+        found = None if batch is None else self._batch(batch)
+        listed = None if found is None else found.recorded.get(AttachmentKind.FILE_LIST)
+        return None if listed is None else Upload(digest=listed.digest, batch=batch)
 
-    def _batch(self, batch: bytes) -> AttachingBatch | None:
-        if batch not in self._batches:
-            self._batches[batch] = AttachingBatch.read(
-                self._chain, parts_of(self._chain, self._groups, batch)
-            )
-        return self._batches[batch]
+    def _named_as_images(self, batch: bytes) -> set[bytes] | None:
+        """Return the hashes of a batch's attachments that have an image's name, or None without its file list."""
+        if (listed := self.list_of(batch)) is not None:
+            with suppress(FileRejected, OSError):
+                lines = StoredList(path=self._layout.root / listed.path).attachments()
+                return {line.digest for line in lines if is_named_as_image(line.path)}
+        return None
+
+    @cached_property
+    def _rule(self) -> FileRule:
+        uploads, hidden = UploadedFiles(self._layout.objects), HiddenImages(self._layout.hidden_pictures)
+        uploads.damaged.load()
+        if self._layout.upload_list.exists():
+            with suppress(UnreadableListError), _open_list(self._layout) as listed:
+                uploads.listed.open_copy(listed)
+        return FileRule(
+            chain=self._chain,
+            states=FileStates(),
+            groups=GroupIndex(),
+            uploads=uploads,
+            hidden_ids=hidden.statements.ids(),
+            has_marker=hidden.has_marker,
+            is_dropped=uploads.listed.noted(SetNote.DROPPED).__contains__,
+        )
 
 
 def missing_uploads(layout: DataDir, damaged: Iterable[str]) -> list[str]:
@@ -212,4 +206,10 @@ def missed_among(layout: DataDir, paths: Iterable[str]) -> list[str]:
     if not uploads:
         return []
     with UploadRules.of(layout) as rules:
-        return sorted(upload.path for upload in uploads if rules.is_missed(upload))
+        return sorted(upload.path for upload in uploads if rules.state(upload) is Holding.LOST)
+
+
+def are_file_lists(layout: DataDir, paths: Iterable[str]) -> bool:
+    """Return whether each of these uploads is the file list of its batch."""
+    with UploadRules.of(layout) as rules:
+        return all(upload == rules.list_of(upload.batch) for upload in filter(None, map(Upload.at, paths)))

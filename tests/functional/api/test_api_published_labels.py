@@ -192,13 +192,16 @@ async def test_lost_labels_are_reported_until_they_are_back_or_withdrawn(tmp_pat
 
 @pytest.mark.parametrize("author", ["own key", "uploaded before", "stranger"])
 async def test_labels_that_are_newer_than_the_list_of_uploads_are_missed(tmp_path, author):
-    """After a restore, the batch comes back from a peer, and nothing on the node mentions its labels."""
+    """After a restore, the batch and its images come back from a peer, and nothing on the node mentions its labels."""
     authors = Authors()
     older, newer = (
         labelled(authors, SUBMITTER, [picture], data=picture.file_hash) for picture in PICTURES[:2]
     )
     async with live_node(tmp_path, authors.genesis) as node:
         await authors.mine(node, *older, *newer)
+        never_uploaded = await node.node.hub.images.upkeep.count()
+        assert (never_uploaded.lost_labels, never_uploaded.labels_elsewhere) == (0, 0)
+        node.node.peering.images.fetched.keep({item.file_hash: item.data for item in PICTURES[:2]}, 1)
         if author == "own key":
             Keystore(tmp_path / "keys").add("publisher", SUBMITTER, None)
         elif author == "uploaded before":

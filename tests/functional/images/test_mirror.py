@@ -227,7 +227,7 @@ async def test_mirror_fetches_nothing_hidden_and_catches_up_with_erasures(lab, a
     hide_statement(tmp_path / "mirror/hidden", hidden.id)
     hide(tmp_path / "mirror/hidden", PICTURES[2].file_hash)
     async with start(lab) as library:
-        await counted(library, 2)
+        await counted(library, 1, (first, "hidden"))
     assert [on_disk(tmp_path / "mirror/objects", item) for item in PICTURES[1:6]] == [
         True,
         False,
@@ -242,7 +242,7 @@ async def test_mirror_fetches_nothing_hidden_and_catches_up_with_erasures(lab, a
     async with start(lab) as library:
         await library.until(lambda: library.height == lab.height and not on_disk(folder_of(library), mask))
         await library.until(lambda: not any(folder_of(library).rglob(sha256(b"private").hex())))
-        await counted(library, 2)
+        await counted(library, 1, (first, "hidden"))
         assert erased.isdisjoint(kept(library).values())
         assert TABLE in kept(library).values()
 

@@ -112,7 +112,10 @@ async def test_only_published_files_count_as_missing_and_each_once(tmp_path, bui
     async with live_node(tmp_path, builder.genesis) as node:
         await register(node, builder, IMAGES[:2], upload=False, public=False)
         await register(node, builder, IMAGES[2:5], upload=False)
-        await register(node, builder, IMAGES[3:6], upload=False)
+        await register(node, builder, IMAGES[3:], upload=False)
+        assert (await count(node)).count == 0
+        for image in (IMAGES[2], IMAGES[7]):
+            assert (await ask(node, route(image), "PUT", image.data))[0] == 201
         await node.until(lambda: getattr(node.node.status().missing_files, "count", None) == 4)
 
 

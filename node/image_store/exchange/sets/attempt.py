@@ -11,6 +11,7 @@ from typing import Final, TypeVar
 
 from facechain.consensus.base.errors import DecodeError
 from facechain.node.image_store.due.contents import FileGroup, SetContents, SetFacts
+from facechain.node.image_store.due.file_rule import Holding
 from facechain.node.image_store.due.holdings import Obstacle
 from facechain.node.sync.actions import Action, PeerId, Punish
 from facechain.node.sync.image_fetch import BAD_FILE
@@ -97,16 +98,17 @@ class Attempt:
 
     async def _complete(self, facts: SetFacts) -> None:
         writer = SetWriter(self._contents, facts.batch, self._unfinished)
-        groups = enumerate(self._contents.groups(facts.batch))
+        groups = enumerate(self._contents.groups(facts))
         first, self._progress.first_group = self._progress.first_group, 0
         while (found := await self._search(lambda: next(groups, None))) is not None:
             number, group = found
-            if group.missing and number < first:
+            files = group.sought(facts)
+            if files and number < first:
                 self.left += 1
                 self._obstacles.add(Obstacle.WAITING)
-            elif group.missing:
+            elif files:
                 try:
-                    await self._complete_group(writer, group, only_lost=not facts.is_kept)
+                    await self._complete_group(writer, group, files)
                 except _InterruptedError:
                     # Slow peers must not keep the next attempt from the later files, which a fast one may have.
                     self._progress.first_group = number + (self._slow_peer is not None or bool(self._failed))
@@ -115,11 +117,8 @@ class Attempt:
             self.left += 1
             self._obstacles.add(Obstacle.WAITING)
 
-    async def _complete_group(self, writer: SetWriter, group: FileGroup, *, only_lost: bool) -> None:
-        lost = await self._search(partial(self._contents.lost_among, group))
-        if not (files := lost if only_lost else group.missing):
-            return
-        steps = writer.begin(group, files, {file.digest for file in lost})
+    async def _complete_group(self, writer: SetWriter, group: FileGroup, files: Sequence[SoughtFile]) -> None:
+        steps = writer.begin(group, files, set(group.having(Holding.LOST)))
         while await asyncio.to_thread(next, steps, False):  # noqa: FBT003 - the value when no step is left
             pass
         await self._download(writer, group, files)

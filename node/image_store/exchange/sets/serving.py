@@ -19,11 +19,12 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.media.dataset.attachments import AttachmentKind
 from facechain.node.bounded_dict import put_bounded
-from facechain.node.image_store.due.attachment_rule import AttachmentRule
 from facechain.node.image_store.due.attachment_status import AttachingBatch
 from facechain.node.image_store.due.contents import SetContents
+from facechain.node.image_store.due.file_rule import FileRule
 from facechain.node.settings.config import IMAGE_MIB_MAX
 from facechain.node.sized_cache import SizedCache
 from facechain.node.store.errors import StoreError
@@ -118,8 +119,8 @@ class _FileReader:
     def __init__(self, contents: SetContents) -> None:
         self._contents, self._folders = contents, contents.folders
         self._batches: dict[tuple[bytes, bytes], AttachingBatch | None] = {}
-        self._gone: dict[tuple[bytes, bytes, AttachmentKind], bool] = {}
-        """A cache for `AttachmentRule.gone`. Its keys include the tip, as do those of `_batches`.
+        self._gone: dict[tuple[bytes, bytes, AttachmentKind], FileState | None] = {}
+        """A cache for `FileRule.gone`. Its keys include the tip, as do those of `_batches`.
 
         Both caches exist because a large file takes thousands of requests, and these values are slow to read.
         """
@@ -156,7 +157,7 @@ class _FileReader:
         with self._contents.rule() as rule:
             return set(self._allowed(replace(rule, gone=self._gone), request.batch, here))
 
-    def _allowed(self, rule: AttachmentRule, batch_id: bytes, digests: Sequence[bytes]) -> list[bytes]:
+    def _allowed(self, rule: FileRule, batch_id: bytes, digests: Sequence[bytes]) -> list[bytes]:
         key = rule.chain.tip_hash(), batch_id
         if key not in self._batches:
             if len(self._batches) >= DECISIONS_MAX:
@@ -165,10 +166,7 @@ class _FileReader:
             self._batches[key] = rule.batch(batch_id)
         if (batch := self._batches[key]) is None:
             return []
-        kinds = {kind for kind in set(map(batch.kind_of, digests)) if rule.is_served(batch, kind)}
-        return [
-            item for item in digests if batch.kind_of(item) in kinds and not rule.is_withheld(batch.id, item)
-        ]
+        return [item for item in digests if rule.serves(item, batch)]
 
     def _path(self, batch: bytes, digest: bytes) -> Path:
         uploads = self._folders.uploaded

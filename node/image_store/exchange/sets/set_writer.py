@@ -93,7 +93,7 @@ class SetWriter:
         ):
             shared = [file.digest for file in some if self._share(sources[file.digest], file)]
             self._attached.acknowledge(self._batch.id, shared)
-            self._note_attached(shared)
+            self._note_stored(shared)
             yield True
 
     def _share(self, source: bytes, file: SoughtFile) -> bool:
@@ -101,7 +101,7 @@ class SetWriter:
             return False
         return self._attached.share(source, self._batch.id, file.digest)
 
-    def _note_attached(self, digests: Collection[bytes]) -> None:
+    def _note_stored(self, digests: Collection[bytes]) -> None:
         self.stored.update(digests)
         if not self._lost.issuperset(digests):
             self._folders.uploaded.listed.note_mirrored(self._batch.id)
@@ -144,24 +144,18 @@ class SetWriter:
             self._keep_images(whole)
         elif whole:
             self._attached.write(self._batch.id, whole)
-            self._note_attached(whole)
+            self._note_stored(whole)
         for piece in pieces:
             if not piece.is_whole:
                 self._store_piece(group.batch, piece, peer)
 
     def _allowed(self, group: FileGroup, pieces: Sequence[FilePiece]) -> set[bytes]:
-        digests = [piece.digest for piece in pieces]
-        if group.batch == IMAGES:
-            return set(self._contents.due_images(self._batch, digests))
-        with self._contents.rule() as rule:
-            kinds = {
-                kind for kind in set(map(self._batch.kind_of, digests)) if rule.is_served(self._batch, kind)
-            }
-            allowed = {
-                item for item in digests if self._batch.kind_of(item) in kinds and not rule.hides(item)
-            }
-            images = (piece.digest for piece in pieces if self._is_image(piece))
-            return allowed - {digest for digest in images if rule.withholds_if_image(self._batch, digest)}
+        with self._contents.rule(self._batch) as rule:
+            if group.batch == IMAGES:
+                return set(filter(rule.serves, {piece.digest for piece in pieces}))
+            images = {piece.digest for piece in pieces if self._is_image(piece)}
+            digests = {piece.digest for piece in pieces}
+            return {item for item in digests if rule.serves(item, self._batch, is_image=item in images)}
 
     def _is_image(self, piece: FilePiece) -> bool:
         if piece.offset:
@@ -178,7 +172,7 @@ class SetWriter:
         uploads.sync(images)
         self._folders.fetched.remove(images)
         self._attached.remove_unfinished_images(files)
-        self.stored.update(images)
+        self._note_stored(images)
         self.refused.update(files.keys() - images.keys())
 
     def _store_piece(self, batch: bytes, piece: FilePiece, peer: PeerId) -> None:
@@ -205,7 +199,7 @@ class SetWriter:
         else:
             file = RecordedFile(digest=piece.digest, size_bytes=piece.size_bytes)
             self._attached.add_piece(folder, file, piece.offset, piece.data, from_peer=True)
-            self._note_attached([piece.digest] if piece.is_last else ())
+            self._note_stored([piece.digest] if piece.is_last else ())
 
     def _check_room(self, files: Collection[tuple[bytes, bytes]], *, is_image: bool) -> None:
         """Raise NoRoomError unless `files`, given as `(hash, content)`, fit on the disk and in the quota."""

@@ -7,6 +7,7 @@ import pytest
 from facechain.consensus.payloads import Retract
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.image_store.due import find_missing_images
+from facechain.node.image_store.due.contents import SetContents
 from facechain.node.image_store.due.find_missing_images import MissingImages
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.operator_hidden import hide
@@ -118,4 +119,7 @@ def test_withdrawn_and_hidden_uploads_are_not_reported_as_lost(place):
         uploaded.write(name, b"x")
         Path(uploaded.path(name)).unlink()
     list(uploaded.survey())
-    assert (uploaded.listed.lost_count, list(place.missing.lost_uploads())) == (3, [files[2:]])
+    assert (uploaded.listed.lost_count, list(SetContents(place.chain, place.folders).lost_images())) == (
+        3,
+        [files[2:]],
+    )
