@@ -34,6 +34,11 @@ LOST_FINAL_BLOCKS: Final = (
     "`facechain db restore BACKUP --replace`; if neither has, give them up: add --abandon-final-blocks to that "
     "command, or without any backup, start the node once with FACECHAIN_NODE_MINING_CATCH_UP=false"
 )
+LOST_VOTES: Final = (
+    "if another node has that block, add it as a peer; if none has, stop the node, and release the key with "
+    "`facechain db backup --out NEW_FOLDER` and `facechain db restore NEW_FOLDER --abandon-final-blocks`, "
+    "which keep the chain as it is"
+)
 COPIED_NODE: Final = (
     "stop the copy, and remove `mine` and `witness_key` from its settings, because no key may mine or vote in two "
     "places; then remove its node-key.pem, and start it again"
@@ -47,6 +52,12 @@ def restore_uploads(backup: str = "BACKUP", data_dir: Path | None = None) -> str
     options = [] if data_dir is None else ["--data-dir", str(data_dir.absolute())]
     command = join_words(["facechain", "db", "restore", backup, "--uploads-only", *options])
     return f"stop the node, run `{command}`, and start it again"
+
+
+def restore_store(backup: str, data_dir: Path) -> str:
+    """Return the step for a backup that is known to have blocks which the store has lost."""
+    command = ["facechain", "db", "restore", backup, "--replace", "--data-dir", str(data_dir.absolute())]
+    return f"stop the node and run `{join_words(command)}`, unless a peer brings the blocks"
 
 
 def lost_files(data_dir: Path | None = None) -> str:
@@ -63,3 +74,18 @@ LOST_FILES: Final = lost_files()
 def copy_from_backup(path: Path, saved_as: str) -> str:
     """Return the advice for one damaged or lost file, whose path within a backup is `saved_as`."""
     return f"copy that one file from a backup: `{join_words(['cp', f'BACKUP/{saved_as}', str(path)])}`"
+
+
+def damaged_key(path: Path) -> str:
+    """Return the advice for a key file. Only the node's own key can be made anew."""
+    if path.name == "node-key.pem":
+        return (
+            f"{copy_from_backup(path, path.name)}; without one, rename it, and the node gets a new identity"
+        )
+    return copy_from_backup(path, f"keys/{path.name}")
+
+
+def damaged_vote(path: str, line: int) -> str:
+    """Return the advice for one line of a vote file. A backup's copy would lack all later votes."""
+    command = join_words(["sed", "-i.damaged", f"{line}d", path])
+    return f"remove only that line, with `{command}`; the witness learns its missing votes from the node"

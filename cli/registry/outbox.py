@@ -68,7 +68,7 @@ def receipt(*, batch: str, data_dir: DataDir, as_json: bool) -> None:
 @click.argument("batch", metavar="ID|LINK")
 @data_dir_option
 def drop(*, batch: str, data_dir: DataDir) -> None:
-    """Remove a batch or a withdrawn stage from the outbox.
+    """Remove a batch, a withdrawn stage or a lost decision from the outbox.
 
     After that, `submit --resume` no longer sends the batch. If a node already has it, it still goes onto the chain.
     Use `facechain retract` to withdraw it.
@@ -76,12 +76,19 @@ def drop(*, batch: str, data_dir: DataDir) -> None:
     Batches reuse the stages that you signed before, and are refused if their model or its data was withdrawn. Drop the
     stage that the refusal names only if the reason does not apply to new images. The next batch then registers it
     anew, and earlier images stay withdrawn.
+
+    `submit --resume` and `doctor` name each withdrawal, erasure, reinstatement and role change that the chain has
+    lost. Drop its ID if it should not be repeated.
     """
     from facechain.node.client.marking.manage_queued_images import forget_stage
     from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.sent_decisions import dismiss_decision
 
     if (stage := parse_hash(batch)) is not None and forget_stage(Outbox.of(data_dir), stage):
         say(f"dropped stage {stage.hex()}; the next batch that needs it registers it anew")
+        return
+    if len(batch) >= _DIGITS_SHOWN and (decision := dismiss_decision(Outbox.of(data_dir), batch.lower())):
+        say(f"dismissed {decision.hex()}, which is no longer named if the chain lacks it")
         return
     group = _find(data_dir, batch)
     state = _summary(group)["state"]

@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import asdict
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any
 
 from facechain.cli.common.final_wait import Wait, await_final
 from facechain.cli.common.key_files_and_passphrases import ledger_key_info
-from facechain.cli.common.output import emit, say, say_detail
+from facechain.cli.common.options import is_default
+from facechain.cli.common.output import emit, say, say_command, say_detail
 from facechain.cli.common.progress import bars
 from facechain.cli.common.submit_image_batch import SubmissionReporter, SubmissionTarget, open_author
-from facechain.cli.errors import CommandError, UsageError, describe
+from facechain.cli.errors import CommandError, UnreachableError, UsageError, describe
 from facechain.cli.output_formatting.submission import receipt_lines
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from facechain.consensus.base.signing import LedgerKey
+    from facechain.node.client.administering.lost_decisions import LostDecision
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.marking.manage_queued_images import Backlog
     from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
@@ -35,17 +38,25 @@ def resume_all(
     from facechain.node.client.marking.manage_queued_images import backlogs
     from facechain.node.client.submitting.outbox import Outbox
     from facechain.node.client.submitting.submitter import resume_batches
+    from facechain.node.keys.keystore import Keystore
 
     is_final, wait = wait is Wait.FINAL, int(wait)
     receipts: list[SubmissionReceipt] = []
     marked: list[dict[str, Any]] = []
     failures: list[CommandError] = []
+    lost: list[LostDecision] = []
     opened = cache(partial(open_author, target))
 
     async def run(client: NodeApi) -> None:
         outbox, signer = Outbox.of(target.data_dir), _public_key(target, key)
         async for batch in resume_batches(
-            client, outbox, lambda name: opened(key or name), reporter.options, wait=wait, signer=signer
+            client,
+            outbox,
+            lambda name: opened(key or name),
+            reporter.options,
+            wait=wait,
+            signer=signer,
+            key_names=Keystore(target.data_dir.keys).names_by_key(),
         ):
             if batch.error is not None:
                 failures.append(batch.error)
@@ -57,28 +68,66 @@ def resume_all(
                 marked.append(await _send_marked(client, target, backlog, key, opened, wait=wait))
             except CommandError as error:
                 failures.append(error)
+        lost.extend(await _lost_decisions(client, target))
 
     with bars() as progress:
         reporter = SubmissionReporter(target, progress, receipts.append)
         ask_node(target.api, target.data_dir, run)
     failures += reporter.failed_uploads
-    receipts.sort(key=lambda receipt: receipt.upload.transfer_error is None)
-    content = {
-        "receipts": [receipt.to_json() for receipt in receipts],
-        "marked": marked,
-        "failures": len(failures),
-    }
-    lines = [line for receipt in receipts for line in ("", *receipt_lines(receipt, verbose=verbose))][1:]
-    lines += [
-        f"The node has the {item['images']:,} marked images under key {item['key']}." for item in marked
-    ]
-    emit(content, as_json=as_json, lines=lines or ([] if failures else ["nothing to resume"]))
+    _report(receipts, marked, lost, failures=len(failures), as_json=as_json, verbose=verbose)
     for other in list(dict.fromkeys(failures))[1:]:  # one error may have stopped several batches
         say(f"error: {describe(other)}")
     if failures:
         raise failures[0]
     if is_final:  # marked images, and batches that an earlier run delivered, have no receipt here
         await_final(target, receipts, all_blocks=True)
+
+
+def _report(
+    receipts: list[SubmissionReceipt],
+    marked: list[dict[str, Any]],
+    lost: list[LostDecision],
+    *,
+    failures: int,
+    as_json: bool,
+    verbose: bool,
+) -> None:
+    receipts.sort(key=lambda receipt: receipt.upload.transfer_error is None)
+    content = {
+        "receipts": [receipt.to_json() for receipt in receipts],
+        "marked": marked,
+        "failures": failures,
+    }
+    if lost:
+        content["lost_decisions"] = [asdict(item) for item in lost]
+    lines = [line for receipt in receipts for line in ("", *receipt_lines(receipt, verbose=verbose))][1:]
+    lines += [
+        f"The node has the {item['images']:,} marked images under key {item['key']}." for item in marked
+    ]
+    emit(content, as_json=as_json, lines=lines or ([] if failures or lost else ["nothing to resume"]))
+    for found, advice in (item.describe() for item in lost):
+        say(f"warning: {found}")
+        say_command(advice)
+
+
+async def _lost_decisions(client: NodeApi, target: SubmissionTarget) -> list[LostDecision]:
+    from facechain.node.client.administering.lost_decisions import find_lost_decisions
+    from facechain.node.client.submitting.outbox import Outbox
+
+    if not Outbox.of(target.data_dir).root.exists():
+        return []
+    options = () if is_default("api") else ("--api", client.api)
+    try:
+        if blocks := (await client.status()).content.get("lost_final_blocks"):
+            say(
+                f"warning: the node has lost final blocks up to {blocks['height']}; `facechain doctor` there says what to do first"
+            )
+        return await find_lost_decisions(client, target.data_dir, api_options=options)
+    except UnreachableError:  # the batches report that, if there are any
+        return []
+    except CommandError as error:
+        say(f"warning: could not check for lost withdrawals and role changes: {describe(error)}")
+        return []
 
 
 async def _send_marked(

@@ -94,6 +94,8 @@ class ErasureIndex:
         self._requests: list[SignedErasure] = []
         self._seen: set[SignedErasure] = set()
         self._by_batch: dict[bytes, dict[int | None, SignedErasure]] = {}
+        self._repeated: dict[bytes, list[SignedErasure]] = {}
+        """By batch, the requests whose target an earlier request has."""
         self._searched: dict[bytes, None] = {}
         """Hashes of the blocks up to which the chain has been searched for erasure requests, newest last."""
         self._unsaved_blocks = 0
@@ -120,11 +122,16 @@ class ErasureIndex:
     def of_batch(self, chain: ErasureSource, batch: bytes) -> dict[int | None, SignedErasure]:
         """Return the requests to erase image files of the batch with this id.
 
-        Each is keyed by the image's index in the batch. The key None means all images of the batch.
+        Each is keyed by the image's index in the batch. The key None means all images of the batch. Of
+        several requests with one target, one that is on the chain is preferred, because only that can be proven.
         """
         with self._lock:
             self._catch_up(chain)
-            return dict(self._by_batch.get(batch, {}))
+            found = dict(self._by_batch.get(batch, {}))
+            for item in self._repeated.get(batch, ()):
+                if chain.reader.get(Table.STATEMENTS, found[item.erasure.record].statement) is None:
+                    found[item.erasure.record] = item
+            return found
 
     def since(self, chain: ErasureSource, known: int) -> list[SignedErasure]:
         """Return the chain's erasure requests in order of discovery, skipping the first `known` of them."""
@@ -155,7 +162,9 @@ class ErasureIndex:
         """
         if item not in self._seen:
             self._seen.add(item)
-            self._by_batch.setdefault(item.erasure.batch, {}).setdefault(item.erasure.record, item)
+            first = self._by_batch.setdefault(item.erasure.batch, {}).setdefault(item.erasure.record, item)
+            if first is not item:
+                self._repeated.setdefault(item.erasure.batch, []).append(item)
             self._requests.append(item)
 
     def _note_searched(self, block_hash: bytes) -> None:

@@ -14,6 +14,7 @@ key. It names the command that signs; see `external_signer_key`.
 
 import re
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
@@ -23,9 +24,10 @@ from typing import Final, TypeAlias, TypeVar
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from facechain.consensus.base.ed25519 import PUBLIC_KEY_BYTES
-from facechain.consensus.base.exit_codes import ErrorWithValues, ExitCode
+from facechain.consensus.base.exit_codes import ErrorWithValues, ExitCode, ReportedError
 from facechain.consensus.base.signing import LedgerKey, NodeKey
 from facechain.media.system.users import real_uid
+from facechain.node.repair_advice import damaged_key
 
 from . import pkcs8
 from .external_signer_key import CommandPrivateKey, parse_public_key
@@ -52,6 +54,7 @@ class KeyKind(StrEnum):
 
 
 _KINDS: Final = MappingProxyType({LedgerKey: KeyKind.LEDGER, NodeKey: KeyKind.NODE})
+_IMPORT_ADVICE: Final = "if another program made this key, import it with: facechain key import NAME FILE"
 _KIND_LINE: Final = re.compile(r"^Facechain-Key: (.*)$", re.MULTILINE)
 _SIGNER_LINE: Final = re.compile(r"^Facechain-Signer: (.*)$", re.MULTILINE)
 _PUBLIC_LINE: Final = re.compile(r"^Facechain-Public: (.*)$", re.MULTILINE)
@@ -147,7 +150,7 @@ def read_key_file(path: Path, key_type: type[AnyKey], ask: Ask) -> AnyKey:
     if key.public != info.public:
         raise KeyFileInvalid(
             f"{path} names public key {info.public.hex()}, but contains the private key of {key.public.hex()}",
-            advice="restore it from a backup",
+            advice=damaged_key(path),
         ).with_values(expected=f"the private key of {info.public.hex()}", got=f"that of {key.public.hex()}")
     return key
 
@@ -209,6 +212,15 @@ class Keystore:
         files = self.folder.glob(f"*{SUFFIX}")
         return tuple(sorted(file.stem for file in files if NAME.fullmatch(file.stem)))
 
+    def names_by_key(self) -> dict[bytes, str]:
+        """Return the name of each public key whose file can be read."""
+        found = {}
+        with suppress(OSError):
+            for name in self.names():
+                with suppress(ReportedError, OSError):
+                    found[self.info(name).public] = name
+        return found
+
     def info(self, name: str) -> KeyInfo:
         """Return a key's kind, public key and path, without needing its passphrase."""
         return inspect_key_file(self.path(name))
@@ -251,6 +263,12 @@ class Keystore:
         return self.add(name, key, None if passphrase is None else passphrase(name))
 
 
+def _if_damaged(path: Path) -> str:
+    """Return the advice for a key of a data directory, or nothing for any other file that the user has named."""
+    is_own = path.parent.name == "keys" or path.name == "node-key.pem"
+    return f"if the file is damaged, {damaged_key(path)}" if is_own else ""
+
+
 def _read(path: Path) -> str:
     try:
         content = read_private_file(path, max_bytes=MAX_FILE_BYTES)
@@ -260,11 +278,15 @@ def _read(path: Path) -> str:
             advice="list the keys with 'facechain key list'",
         ) from None
     if len(content) > MAX_FILE_BYTES:
-        raise KeyFileInvalid(f"{path} is not a key file: it is larger than {MAX_FILE_BYTES} bytes")
+        raise KeyFileInvalid(
+            f"{path} is not a key file: it is larger than {MAX_FILE_BYTES} bytes", advice=_if_damaged(path)
+        )
     try:
         return content.decode("utf-8")
     except UnicodeDecodeError:
-        raise KeyFileInvalid(f"{path} is not a key file: it contains binary data, not PEM text") from None
+        raise KeyFileInvalid(
+            f"{path} is not a key file: it contains binary data, not PEM text", advice=_if_damaged(path)
+        ) from None
 
 
 def _kind(path: Path, text: str) -> KeyKind | None:
@@ -274,7 +296,8 @@ def _kind(path: Path, text: str) -> KeyKind | None:
     known = KeyKind.__members__.values()
     if line[1].strip() not in known:
         raise KeyFileInvalid(
-            f"{path} says Facechain-Key: {line[1][:SHOWN_CHARACTERS]!r}, but the kind must be {' or '.join(known)}"
+            f"{path} says Facechain-Key: {line[1][:SHOWN_CHARACTERS]!r}, but the kind must be {' or '.join(known)}",
+            advice=_if_damaged(path),
         ).with_values(expected=f"Facechain-Key: {' or '.join(known)}", got=line[1][:SHOWN_CHARACTERS])
     return KeyKind(line[1].strip())
 
@@ -284,14 +307,14 @@ def _inspect(path: Path, text: str) -> KeyInfo:
     if kind is None or line is None:
         raise KeyFileInvalid(
             f"{path} lacks the lines Facechain-Key and Facechain-Public",
-            advice="if another program made this key, import it with: facechain key import NAME FILE",
+            advice="; ".join(filter(None, (_if_damaged(path), _IMPORT_ADVICE))),
         )
     external = kind is KeyKind.LEDGER and _SIGNER_LINE.search(text) is not None
     try:
         public, encrypted = _public(line[1].strip()), not external and pkcs8.is_encrypted(text)
     except (ValueError, pkcs8.NotPkcs8) as error:
         raise KeyFileInvalid(
-            f"{path} is not a complete key file: {error}", advice="restore it from a backup"
+            f"{path} is not a complete key file: {error}", advice=damaged_key(path)
         ) from None
     return KeyInfo(
         name=path.stem, path=path, kind=kind, public=public, encrypted=encrypted, external=external
@@ -333,10 +356,14 @@ def _decrypt(path: Path, text: str, ask: Ask) -> Ed25519PrivateKey:
         passphrase = ask(path.stem) if pkcs8.is_encrypted(text) else None
         return pkcs8.decode_pem(text, passphrase)
     except pkcs8.WrongPassphrase:
-        raise KeyRefused(f"wrong passphrase for key {path.stem!r}", advice="try again") from None
+        raise KeyRefused(
+            f"wrong passphrase for key {path.stem!r}",
+            advice="; ".join(filter(None, ("try again", _if_damaged(path)))),
+        ) from None
     except pkcs8.NotPkcs8 as error:
         raise KeyFileInvalid(
-            f"cannot read {path} as an Ed25519 private key in PEM form (PKCS#8): {error}"
+            f"cannot read {path} as an Ed25519 private key in PEM form (PKCS#8): {error}",
+            advice=_if_damaged(path),
         ) from None
 
 

@@ -1,7 +1,8 @@
 """Registers images with a node after they were marked as AI-generated. Until then, they wait in a queue on disk.
 
 About once per block, the waiting images with the same model, privacy level and dimensions become one batch. A
-batch is deleted from the queue once it has enough confirmations.
+batch leaves the queue once it has enough confirmations. Its signed statements then go to the outbox's archive, from
+which `submit --resume` brings them back after a restore.
 
 Every step can safely be repeated after a crash. The queue fixes a batch's images before anything is signed.
 The same images always get the same folder in the outbox, where batches are kept for signing and sending. A
@@ -14,6 +15,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
@@ -21,6 +23,7 @@ from facechain.consensus.base.exit_codes import ReportedError
 from facechain.consensus.withhold_or_erase_requests import Erasure, Publication
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import (
+    CheckFailedError,
     ClientError,
     NotFoundError,
     RefusedError,
@@ -29,7 +32,9 @@ from facechain.node.client.base.errors import (
 )
 from facechain.node.client.base.node_requests import NodeBusy, NodeRefused
 from facechain.node.client.submitting.key_rotation_lookup import NO_ROLE
-from facechain.node.client.submitting.outbox import Outbox
+from facechain.node.client.submitting.lost_batches import batch_height, reopen_lost
+from facechain.node.client.submitting.outbox import Outbox, shared_outbox
+from facechain.node.client.submitting.outbox_archive import archive_marked
 from facechain.node.client.submitting.pending_erasures import PendingErasures
 from facechain.node.client.submitting.pieces import image_in_pieces
 from facechain.node.client.submitting.statement_signing import check_network, status_if_held
@@ -358,7 +363,7 @@ class QueueSender:
                     _log.warning(
                         "Marked images are registered, but the node refused their files: %s", refusal
                     )
-                await in_thread(self._forget, batch)
+                await self._archive(batch)
         if busy is not None:
             raise busy
 
@@ -367,9 +372,15 @@ class QueueSender:
         found = [await status_if_held(self._api, statement) for statement in batch.statements]
         return min((status.confirmations for status in found if status), default=None) if all(found) else None
 
-    def _forget(self, batch: PendingBatch) -> None:
-        erased = self._erased(batch)
-        keep_in_outbox(self._queue, batch, self._key.public).drop()  # first, or a crash would leave it behind
+    async def _archive(self, batch: PendingBatch) -> None:
+        # The search for lost batches stops at the newest one that the node has, so this one must not hide them.
+        with suppress(RefusedError, CheckFailedError):  # a locked or damaged entry must not stop the queue
+            await reopen_lost(self._api, Outbox(shared_outbox(self._queue.folder)))
+        await in_thread(self._forget, batch, await batch_height(self._api, batch.statements) or None)
+
+    def _forget(self, batch: PendingBatch, height: int | None) -> None:
+        erased, group = self._erased(batch), keep_in_outbox(self._queue, batch, self._key.public)
+        archive_marked(group, height)  # first, or a crash would leave it behind
         self._queue.remove(batch)
         for digest, _ in erased:
             self._erasures.remove(digest)

@@ -19,6 +19,7 @@ from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import CheckFailedError
 from facechain.node.client.submitting.key_rotation_lookup import predecessors
 from facechain.node.client.submitting.outbox import HASH_BYTES, Outbox
+from facechain.node.client.submitting.outbox_archive import archive_marked
 from facechain.node.client.submitting.pending_erasures import PendingErasures
 
 from .queue import DATABASE, ImageQueue, delivery_lock, keys_with_backlog
@@ -113,7 +114,7 @@ def _move(old: ImageQueue, new: ImageQueue) -> int:
     """
     # Drop the old key's signed batches. Those that the node already has are found again by their records.
     for group in Outbox(old.folder).groups():
-        group.drop()
+        archive_marked(group, None)
     erased, moved = PendingErasures(old.folder), 0
     while images := _next_images(old):
         digests = {image[0]: image[7] for image in images}

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any, Final
 from facechain.consensus.base.errors import DecodeError
 from facechain.media.files.atomic_write import write_durably
 from facechain.media.files.synced import sync_files
+from facechain.media.system.command_lines import join_words
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
 from facechain.node.client.base.responses import Fields
@@ -80,9 +81,22 @@ async def reopen_lost(client: NodeApi, outbox: Outbox) -> bool:
         return False
     final, archived = await _lost_though_final(client, outbox, status.network_id)
     await in_thread(_unmark_final, [*archived, *final][::-1])
+    await in_thread(_mark_from_record, outbox, status.network_id, archived)
     for group in reversed(archived):  # the newest goes last, so that an interrupted run is continued
         await in_thread(OutboxArchive(outbox, status.network_id).take_back, group)
     return bool(final or archived)
+
+
+def _mark_from_record(outbox: Outbox, network: bytes, groups: Sequence[OutboxBatch]) -> None:
+    """Mark the withdrawals of marked images that were made before their batch had left the marking queue."""
+    from facechain.consensus.payloads import Retract
+
+    from .sent_decisions import SentDecisions
+
+    slots = {name: (group, slot) for group in groups for name, slot in statement_slots(group).items()}
+    for item in SentDecisions(outbox.root, network).oldest_first() if slots else ():
+        if isinstance(item.change, Retract) and item.change.target.hex() in slots:
+            _mark_withdrawn(*slots[item.change.target.hex()])
 
 
 async def describe_lost(client: NodeApi, outbox: Outbox) -> tuple[str, str] | None:
@@ -102,7 +116,8 @@ async def describe_lost(client: NodeApi, outbox: Outbox) -> tuple[str, str] | No
             name = (group.batch_id() or group.path.name)[:16]
             if not is_wholly_withdrawn(group):
                 names.append(f"{name} from {group.draft().source}")
-                withdrawn += [name] if any(group.path.glob("*.withdrawn")) else []
+                if group.draft().path and any(group.path.glob("*.withdrawn")):
+                    withdrawn.append(name)
     if not names:
         return None
     more = f", and {len(names) - NAMED_MAX:,} more" if len(names) > NAMED_MAX else ""
@@ -255,8 +270,18 @@ def check_not_withdrawn(group: OutboxBatch, slot: str) -> None:
     if any((group.path / f"{name}.withdrawn").exists() for name in (slot, "stages")):
         raise BatchWithdrawn(
             f"the batch from {group.draft().source} is not sent again, because that could undo a withdrawal or an erasure",
-            advice=f"run `facechain outbox drop {group.path.name}`, and submit only the images that should stay",
+            advice=_advice_for_withdrawn(group),
         )
+
+
+def _advice_for_withdrawn(group: OutboxBatch) -> str:
+    if group.draft().path:
+        return f"run `facechain outbox drop {group.path.name}`, and submit only the images that should stay"
+    markers = join_words(["rm", *sorted(map(str, group.path.glob("*.withdrawn")))])
+    return (
+        f"to register the other marked images, run `{markers}`, resume again, and repeat the withdrawals at once; "
+        f"to give all of them up, run `facechain outbox drop {group.path.name}`"
+    )
 
 
 async def lost_batches(

@@ -16,7 +16,8 @@ registers a slice of the images. A "slot" is the name of either within its batch
     outbox/groups/NAME/SLOT.withdrawn exists if that part, or with `stages` any stage, has a withdrawal;
                                       SLOT-whole.withdrawn exists too if the whole part was withdrawn
     outbox/groups/NAME/final          exists once a checkpoint covers the batch (see `lost_batches`)
-    outbox/archive/                   batches that a producer has deleted (see `outbox_archive`)
+    outbox/archive/                   batches that a producer has deleted, and marked images (see `outbox_archive`)
+    outbox/decisions/                 withdrawals, erasures and role changes (see `sent_decisions`)
     outbox/stages/DIGEST              the id of the statement that already registered this stage
     outbox/erasures/FILE_HASH         a file that was erased while it waited (see `PendingErasures`)
 """
@@ -214,7 +215,7 @@ class Draft:
     @property
     def source(self) -> str:
         """Where the images came from, for messages: their path, or "a program's list" if they were passed from Python."""
-        return "a program's list" if self.is_list else self.path
+        return "a program's list" if self.is_list else self.path or "a marking client"
 
     def to_json(self) -> dict[str, Any]:
         """Return this description of a batch as a JSON object, for saving in the outbox as `batch.json`."""
@@ -301,8 +302,14 @@ def _check_plain(name: str, value: object, kinds: tuple[type, ...]) -> None:
 
 def _damaged(what: str, got: str) -> CheckFailedError:
     return CheckFailedError(
-        f"{what} is damaged: {got[:120]}", advice="move the folder away and submit the batch again"
+        f"{what} is damaged: {got[:120]}",
+        advice="copy that one file from a backup, or move the folder away and submit the batch again",
     ).with_values(expected="what submit wrote", got=got[:120])
+
+
+def shared_outbox(outbox: Path) -> Path:
+    """Return the outbox of the data directory. A marking client's own outbox lies two folders below that."""
+    return next((path for path in (outbox, outbox.parent.parent) if path.name == FOLDER), outbox)
 
 
 class Outbox:

@@ -2,7 +2,7 @@
 
 A link names a signed statement, and restoring a backup can take even a final statement off the chain. An
 entry is moved here unchanged, and moved back if the node has lost its batch. A producer's round normally
-reads only the newest entry.
+reads only the newest entry. The confirmed batches of marking clients are kept here too.
 
     outbox/archive/v1/NETWORK/HEIGHT-BYTES-NAME/    the former outbox/groups/NAME/
 
@@ -18,8 +18,9 @@ from typing import Final
 
 from facechain.media.files.atomic_write import sync_folder
 from facechain.media.files.synced import make_folders
+from facechain.node.client.base.errors import RefusedError
 
-from .outbox import PRIVATE_MODE, Outbox, OutboxBatch
+from .outbox import PRIVATE_MODE, Outbox, OutboxBatch, shared_outbox
 
 FOLDER: Final = "archive/v1"
 ARCHIVE_BYTES_MAX: Final = 256 * 2**20
@@ -44,6 +45,9 @@ class OutboxArchive:
         make_folders(self._folder, mode=PRIVATE_MODE)
         _move(group, self._folder / f"{height:012d}-{blocks * DISK_BLOCK_BYTES}-{group.path.name}")
 
+    def newest_height(self) -> int:
+        return max((int(group.path.name.split("-")[0]) for group in self.newest_first()), default=0)
+
     def trim(self) -> None:
         """Delete the oldest batches until the archive fits into `ARCHIVE_BYTES_MAX`.
 
@@ -62,6 +66,20 @@ class OutboxArchive:
         make_folders(self._groups)
         with suppress(FileNotFoundError):  # another process has moved it
             _move(group, self._groups / group.path.name.split("-")[2])
+
+
+def archive_marked(group: OutboxBatch, height: int | None) -> None:
+    """Move a marking client's batch into its data directory's archive, or delete it if no node has had all of it.
+
+    Without a `height`, the batch counts as the newest.
+    """
+    if group.batch_id() is None:
+        group.drop()
+        return
+    archive = OutboxArchive(Outbox(shared_outbox(group.path.parents[1])), group.draft().network or b"")
+    archive.add(group, archive.newest_height() + 1 if height is None else height)
+    with suppress(FileNotFoundError, RefusedError):  # another process is trimming it
+        archive.trim()
 
 
 def with_archived(outbox: Outbox) -> list[OutboxBatch]:

@@ -17,7 +17,7 @@ from facechain.media.files.locks import file_lock
 from facechain.node.client.base.errors import NotFoundError
 from facechain.node.client.base.responses import Receipt
 
-from .outbox import FOLDER
+from .outbox import shared_outbox
 
 if TYPE_CHECKING:
     from facechain.consensus.statement import Statement
@@ -85,9 +85,7 @@ def _lock_path(outbox: Path, author: bytes) -> Path:
     The file is beside the outbox and not in it, because restoring a backup skips an outbox that already
     exists.
     """
-    # A marking client's outbox lies two folders below that of its data directory.
-    shared = next((path for path in (outbox, outbox.parent.parent) if path.name == FOLDER), outbox)
-    return shared.with_name(f"signing-{author.hex()[:16]}.lock")
+    return shared_outbox(outbox).with_name(f"signing-{author.hex()[:16]}.lock")
 
 
 def _try_lock(stack: ExitStack, path: Path) -> bool:

@@ -35,7 +35,7 @@ class Author:
     network_id: bytes | None
     """The id of the network that the node must be on. None accepts any network, and is used without a genesis file."""
     outbox: Path | None = None
-    """The outbox folder, through which programs that sign with this key take turns."""
+    """The outbox folder, through which programs that sign with this key take turns. It records withdrawals and the like."""
 
     async def greet(self, client: NodeApi) -> NodeStatus:
         """Fetch the node's status. Raise RefusedError if the node is not on the expected network."""
@@ -48,11 +48,15 @@ class Author:
 
         If `wait` is above 0, first wait until the statement has that many confirmations.
         """
+        from .sent_decisions import SentDecisions
+
         status = await self.greet(client)
         async with signing_lock(self.outbox, self.key.public):
             sequence = await next_sequence(client, self.key.public)
             statement = await sign_now(self.key, status.network_id, kind, payload, sequence=sequence)
             accepted = await client.submit(statement)
+            if self.outbox is not None:
+                await SentDecisions(self.outbox, status.network_id).record(client, statement)
         if wait == 0:
             return accepted
         return await client.wait(statement.id, confirmations=wait, timeout_seconds=timeout)

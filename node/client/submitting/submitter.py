@@ -7,7 +7,7 @@ client classes all call `submit_batch` and `resume_batches`.
 from __future__ import annotations
 
 import logging
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -257,6 +257,7 @@ async def resume_batches(
     wait: int,
     author: bytes | None = None,
     signer: bytes | None = None,
+    key_names: Mapping[bytes, str] | None = None,
 ) -> AsyncIterator[ResumedBatch]:
     """Finish each batch in `outbox` that is incomplete or that the node has lost, and yield its result.
 
@@ -264,7 +265,7 @@ async def resume_batches(
     statements.
 
     `open_key` returns the signing key for the key name saved with a batch. That name is empty if a program
-    submitted the batch. If `open_key` always returns the same key, pass its public key as `signer`. That key
+    submitted the batch, unless `key_names` has its author. If `open_key` always returns the same key, pass its public key as `signer`. That key
     then also signs the batches of earlier keys that were rotated to it. `author` has the same effect as
     `signer`, and also skips the batches of all other keys.
     """
@@ -286,7 +287,11 @@ async def resume_batches(
     due.update(group.path for group in lost)
     sending = partial(Submitter, client=client, outbox=outbox, lineage=lineage, **delivery)
     queue = [
-        (group, draft, sending(open_key=partial(open_key, draft.key)))
+        (
+            group,
+            draft,
+            sending(open_key=partial(open_key, draft.key or (key_names or {}).get(draft.author, ""))),
+        )
         for group, draft in in_signed_order([(group, draft) for group, draft in batches if group.path in due])
     ]
     failures = await _keep_links(client, queue, warn)

@@ -92,7 +92,9 @@ class UnattendedSubmitter:
                 options: DraftOptions = {**self.options, "author": self.key.public, "wait": wait}
                 receipt = await submitter.submit(folder, **options)
         except ModelWithdrawnError as error:
-            error.advice = f"{error.advice}. Before you start the producer with another model, delete {path}"
+            error.advice = (
+                f"{error.advice}. Before you start the producer with another model, move {path} away"
+            )
             raise
         upload = receipt.upload
         if upload.failed:

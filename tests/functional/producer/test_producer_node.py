@@ -281,7 +281,7 @@ def test_batch_that_was_made_before_its_model_was_withdrawn_waits(produce, image
     stage = withdraw_model(image_node, first["receipt"])
     made, log = produce("--batches", "2", "--model", "other")
     assert (made, len(registered(image_node))) == ([], 4)
-    assert "another model, delete out/batch-000002" in log
+    assert "another model, move out/batch-000002" in log
     shutil.rmtree("out/batch-000002")
     assert "with another --model-statement" in produce("--batches", "2", "--model-statement", stage)[1]
     assert len(produce("--batches", "2", "--model", "other")[0]) == 1

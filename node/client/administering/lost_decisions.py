@@ -1,0 +1,254 @@
+"""Names the recorded decisions that a node's chain has lost, each with the command that repeats it.
+
+They are never sent again unasked, because a rollback may have dropped them on purpose. A lost decision counts as
+repeated if a later one from this data directory says the same, or if the chain shows its effect. One about a batch
+that is itself lost is named once that batch is back.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Hashable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+from facechain.consensus.enums_and_permissions import Role, RoleAction
+from facechain.consensus.payloads import ImageBatch, KeyRotate, Retract, RoleApproval, RoleProposal
+from facechain.consensus.reinstatement import Target, split_targets
+from facechain.consensus.statement import Statement
+from facechain.consensus.withhold_or_erase_requests import KEEP_ATTACHED_TAG, Erasure
+from facechain.media.dataset.attachments import ATTACHMENTS_RECORD
+from facechain.media.system.command_lines import join_words
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import NotFoundError
+from facechain.node.client.base.responses import Fields
+from facechain.node.client.submitting.key_rotation_lookup import successors
+from facechain.node.client.submitting.outbox import Outbox
+from facechain.node.client.submitting.sent_decisions import Change, SentDecision, SentDecisions
+from facechain.node.client.submitting.statement_signing import status_if_held
+from facechain.node.keys.keystore import Keystore
+
+from .role_checks import equal_open_proposal
+
+if TYPE_CHECKING:
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.settings.data_dir import DataDir
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LostDecision:
+    """A decision that the node had accepted, and no longer has."""
+
+    id: str
+    what: str
+    repeat: str
+    """The command that repeats it."""
+    dismiss: str
+
+    def describe(self) -> tuple[str, str]:
+        """Return the finding and its advice."""
+        return (
+            f"the chain has lost {self.what}",
+            f"repeat it with `{self.repeat}`, or dismiss it with `{self.dismiss}`",
+        )
+
+
+async def find_lost_decisions(
+    client: NodeApi, data_dir: DataDir, *, api_options: Sequence[str] = ()
+) -> list[LostDecision]:
+    """Return the lost decisions in the order in which they were made. None is lost while the node catches up."""
+    status = await client.status()
+    if status.syncing:
+        return []
+    sent = await in_thread(SentDecisions(Outbox.of(data_dir).root, status.network_id).oldest_first)
+    lost, waiting = [], set[Hashable]()
+    for item in await _not_repeated(client, sent):
+        # Repeating an earlier decision on the same subject would undo the effect that the chain shows now.
+        if waiting & _subjects(item.change) or not await _is_needless(client, item):
+            waiting |= _subjects(item.change)
+            lost.append(item)
+    names, place = Keystore(data_dir.keys).names_by_key(), ["--data-dir", str(data_dir.root)]
+    signers = {key: (key, *await successors(client, key))[-1] for key in {item.author for item in lost}}
+    found = []
+    for item in lost:
+        what, words = await _command(client, item, names)
+        key = ["--key", names.get(signers[item.author], "KEY"), "--wait", "1"]
+        repeat = join_words(["facechain", *words, *key, *api_options, *place])
+        dismiss = join_words(["facechain", "outbox", "drop", item.id.hex()[:16], *place])
+        found.append(LostDecision(id=item.id.hex(), what=what, repeat=repeat, dismiss=dismiss))
+    return found
+
+
+async def _not_repeated(client: NodeApi, sent: Sequence[SentDecision]) -> list[SentDecision]:
+    """Return the decisions that the node lacks. Each later one that it has stands for the oldest that says the same."""
+    lost: dict[bytes, SentDecision] = {}
+    by_meaning: dict[Hashable, list[bytes]] = defaultdict(list)
+    latest: dict[Hashable, Hashable] = {}
+    for item in sent:
+        meaning, subjects = _meaning(item), _subjects(item.change)
+        same = by_meaning[meaning]
+        if await status_if_held(client, item.id):
+            if same:
+                del lost[same.pop(0)]
+        else:
+            if same and all(
+                latest[subject] == meaning for subject in subjects
+            ):  # its repetition was lost too
+                del lost[same.pop()]
+            if not item.is_dismissed:
+                lost[item.id] = item
+                same.append(item.id)
+        latest |= dict.fromkeys(subjects, meaning)
+    return list(lost.values())
+
+
+def _meaning(item: SentDecision) -> Hashable:
+    """Return what a decision and its repetition have in common. Each administrator's vote counts by itself."""
+    match item.change:
+        case Retract(target=target, record=record, reason=reason):
+            return target, record, reason.endswith(KEEP_ATTACHED_TAG)
+        case RoleProposal() as proposal:
+            return item.author, replace(proposal, note="")
+        case Erasure():
+            return item.change
+    return item.author, item.change
+
+
+def _subjects(change: Change) -> set[Hashable]:
+    """Return the things whose state a change sets, so that a later change can reverse it."""
+    match change:
+        case Retract():
+            return {Target(statement=change.target, record=change.record)}
+        case RoleProposal(targets=bytes(targets)):
+            return set(split_targets(targets))
+        case RoleProposal():
+            return {(change.role, change.subject)}
+        case KeyRotate():
+            return {(role, change.new_key) for role in Role}
+    return set()
+
+
+async def _is_needless(client: NodeApi, item: SentDecision) -> bool:
+    """Return whether the chain shows the effect of a decision, or lacks the batch that it is about."""
+    match change := item.change:
+        case Retract():
+            return await _is_withdrawn_or_absent(client, change, is_only_marked=item.is_only_marked)
+        case Erasure():
+            return await status_if_held(client, change.batch) is None
+        case KeyRotate():
+            return change.new_key in await successors(client, item.author)
+        case RoleProposal():
+            return await _is_in_force(client, change)
+    return False
+
+
+async def _withdrawals(client: NodeApi, target: Target) -> Fields | None:
+    query = None if target.record is None else {"record": str(target.record)}
+    with suppress(NotFoundError):
+        return Fields.of(
+            "withdrawals", await client.get(f"/v1/statements/{target.statement.hex()}/withdrawals", query)
+        )
+    return None
+
+
+async def _is_withdrawn_or_absent(client: NodeApi, lost: Retract, *, is_only_marked: bool) -> bool:
+    found = await _withdrawals(client, Target(statement=lost.target, record=lost.record))
+    if found is None:
+        return is_only_marked or await status_if_held(client, lost.target) is None
+    if is_only_marked:
+        return bool(found.items("withdrawals") or found.optional_number("reinstated_height"))
+    for other in found.objects("withdrawals"):
+        reason = Retract.decode(await _payload(client, other.hash("id"))).reason
+        if lost.reason.endswith(KEEP_ATTACHED_TAG) or not reason.endswith(KEEP_ATTACHED_TAG):
+            return True
+    return False
+
+
+async def _payload(client: NodeApi, statement: bytes) -> bytes:
+    return Statement.decode(await client.statement_bytes(statement)).payload
+
+
+async def _is_in_force(client: NodeApi, proposal: RoleProposal) -> bool:
+    if proposal.targets is not None:
+        answers = [await _withdrawals(client, target) for target in split_targets(proposal.targets)]
+        return not any(answer.items("withdrawals") for answer in answers if answer)
+    if proposal.quorum is not None:
+        return (await client.proposals()).quorum == proposal.quorum
+    wanted = proposal.role.label, proposal.subject
+    entry = next((item for item in (await client.roles()).entries if (item.role, item.key) == wanted), None)
+    if proposal.action is RoleAction.GRANT:
+        return entry is not None and entry.held
+    if entry is None or entry.held:
+        return entry is None
+    return proposal.suspect_since is None or entry.suspect_since is not None
+
+
+async def _command(client: NodeApi, item: SentDecision, names: dict[bytes, str]) -> tuple[str, list[str]]:
+    """Return what a decision did, and the arguments of the command that repeats it."""
+    match change := item.change:
+        case Retract():
+            reason = change.reason.removesuffix(KEEP_ATTACHED_TAG)
+            words = ["retract", change.target.hex(), *_option("--record", change.record), "--reason", reason]
+            image = "" if change.record is None else f"image {change.record} of "
+            kept = [] if reason == change.reason else ["--keep-attached"]
+            return f"the withdrawal of {image}{change.target.hex()}", [*words, *kept]
+        case Erasure():
+            return await _erasure_command(client, change)
+        case KeyRotate():
+            return f"the rotation of key {item.author.hex()}", [
+                "key",
+                "rotate",
+                names.get(change.new_key, "NEW"),
+            ]
+        case RoleApproval():
+            return f"the approval of proposal {change.proposal.hex()}", [
+                "role",
+                "approve",
+                change.proposal.hex(),
+            ]
+    what, words = _proposal_command(change)
+    listed = await client.proposals()
+    proposals = [other for other in (*listed.entries, *listed.pending) if item.author not in other.approvals]
+    if equal := equal_open_proposal(proposals, change):
+        return f"the approval of {what}", ["role", "approve", equal.id.hex()]
+    if item.is_approval and change.targets is None:
+        return f"the approval of {what}, whose proposal must be open first", [
+            "role",
+            "approve",
+            "PROPOSAL_ID",
+        ]
+    return what, [*words, *_option("--note", change.note or None)]
+
+
+async def _erasure_command(client: NodeApi, erasure: Erasure) -> tuple[str, list[str]]:
+    batch = erasure.batch.hex()
+    if erasure.record is None:
+        return f"the erasure of {batch}", ["erase", batch]
+    if erasure.record == ATTACHMENTS_RECORD:
+        return f"the erasure of the attachments of {batch}", ["erase", batch, "--attachments"]
+    image = "IMAGE"
+    with suppress(NotFoundError):  # the node has pruned the batch
+        image = (
+            ImageBatch.decode(await _payload(client, erasure.batch)).records[erasure.record].file_hash.hex()
+        )
+    return f"the erasure of image {erasure.record} of {batch}", ["erase", image]
+
+
+def _proposal_command(proposal: RoleProposal) -> tuple[str, list[str]]:
+    if proposal.targets is not None:
+        first, *others = map(str, split_targets(proposal.targets))
+        more = f" and {len(others):,} more" if others else ""
+        return f"the reinstatement of {first}{more}", ["reinstate", first, *others]
+    if proposal.quorum is not None:
+        return f"the change of the quorum to {proposal.quorum}", ["role", "quorum", str(proposal.quorum)]
+    role, key = proposal.role.label, proposal.subject.hex()
+    words = ["role", "propose", role, key, f"--{proposal.action.label}"]
+    words += _option("--suspect-since", proposal.suspect_since)
+    words += _option("--encryption-key", proposal.encryption_key and proposal.encryption_key.hex())
+    action = "grant" if proposal.action is RoleAction.GRANT else "revocation"
+    return f"the {action} of the role {role} for key {key}", words
+
+
+def _option(name: str, value: object) -> list[str]:
+    return [] if value is None else [name, str(value)]

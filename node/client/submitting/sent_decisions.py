@@ -1,0 +1,138 @@
+"""Records in the outbox the withdrawals, erasures, reinstatements and role changes that a node has accepted.
+
+A restore or a reorganisation can take such a *decision* off the chain. `administering.lost_decisions` then names it.
+
+    outbox/decisions/v1/NETWORK/TIME-ID.json    one decision; TIME is in Unix nanoseconds
+    outbox/decisions/v1/NETWORK/ID.dismissed    exists once `outbox drop` has dismissed it
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, Self
+
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.payloads import KeyRotate, Retract, RoleApproval, RoleProposal
+from facechain.consensus.statement import Statement
+from facechain.consensus.withhold_or_erase_requests import Erasure
+from facechain.media.files.atomic_write import write_durably
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import CheckFailedError, ClientError
+
+from .outbox import Outbox, shared_outbox
+from .outbox_archive import with_archived
+
+if TYPE_CHECKING:
+    from facechain.node.client.base.low_level_client import NodeApi
+
+FOLDER: Final = "decisions/v1"
+Change = Retract | Erasure | RoleProposal | RoleApproval | KeyRotate
+_DAMAGED: Final = (DecodeError, CheckFailedError, ValueError, LookupError, TypeError)
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SentDecision:
+    """One statement that changes what is valid, served or allowed."""
+
+    id: bytes
+    author: bytes
+    change: Change
+    """For an approval, this is what its proposal asks for, if the node could tell."""
+    is_approval: bool = False
+    is_dismissed: bool = False
+    is_only_marked: bool = False
+    """Whether only a batch's marker is known, as releases up to 0.10.0 left it. The id is then no statement's."""
+
+    @classmethod
+    def of(cls, statement: Statement, proposal: Statement | None = None) -> Self | None:
+        """Return the decision in a statement, or None if it is of another kind."""
+        payload = (proposal or statement).decode_payload()
+        change = Erasure.read(payload) or payload
+        if not isinstance(change, Change):
+            return None
+        return cls(id=statement.id, author=statement.author, change=change, is_approval=proposal is not None)
+
+
+class SentDecisions:
+    """The decisions that were sent to one network from one data directory."""
+
+    def __init__(self, outbox: Path, network: bytes) -> None:
+        self._outbox, self._network = Outbox(shared_outbox(outbox)), network
+        self._folder = self._outbox.root / FOLDER / network.hex()
+
+    async def record(self, client: NodeApi, statement: Statement) -> None:
+        """Record an accepted statement if it is a decision. A failure is only logged, because the decision stands."""
+        if (decision := SentDecision.of(statement)) is None:
+            return
+        content = {"statement": statement.encode().hex()}
+        if isinstance(decision.change, RoleApproval):  # its proposal may be lost with it
+            with suppress(ClientError):
+                content["proposal"] = (await client.statement_bytes(decision.change.proposal)).hex()
+        path = self._folder / f"{time.time_ns():020d}-{statement.id.hex()}.json"
+        try:
+            await in_thread(write_durably, path, json.dumps(content).encode() + b"\n")
+        except OSError as error:
+            _log.warning(
+                "statement %s was sent, but the outbox cannot record it: %s", statement.id.hex(), error
+            )
+
+    def oldest_first(self) -> list[SentDecision]:
+        """Return all decisions, also the dismissed ones."""
+        recorded = list(filter(None, map(_read, sorted(self._folder.glob("[0-9]*.json")))))
+        changes = (item.change for item in recorded)
+        known = {item.target for item in changes if isinstance(item, Retract) and item.record is None}
+        dismissed = {path.stem for path in self._folder.glob("*.dismissed")}
+        found = (*self._only_marked(known), *recorded)
+        return [replace(item, is_dismissed=item.id.hex() in dismissed) for item in found]
+
+    def _only_marked(self, known: set[bytes]) -> Iterator[SentDecision]:
+        for group in with_archived(self._outbox):
+            for marker in sorted(group.path.glob("part-*-whole.withdrawn")):
+                with suppress(*_DAMAGED):
+                    part = bytes.fromhex(
+                        (group.receipt() or {})["parts"][int(marker.name.split("-")[1])]["id"]
+                    )
+                    if part not in known and group.draft().network == self._network:
+                        change = Retract(target=part, record=None, reason="withdrawn before")
+                        yield SentDecision(
+                            id=sha256(part), author=group.draft().author, change=change, is_only_marked=True
+                        )
+
+    def dismiss(self, decision: bytes) -> None:
+        write_durably(self._folder / f"{decision.hex()}.dismissed", b"")
+
+
+def _read(path: Path) -> SentDecision | None:
+    try:
+        content = json.loads(path.read_bytes())
+        statement = Statement.decode(bytes.fromhex(content["statement"]))
+        proposal = Statement.decode(bytes.fromhex(content["proposal"])) if "proposal" in content else None
+        return SentDecision.of(statement, proposal)
+    except _DAMAGED:
+        _log.warning("%s is damaged, so its statement is not checked; copy that one file from a backup", path)
+        return None
+
+
+def dismiss_decision(outbox: Outbox, start: str) -> bytes | None:
+    """Dismiss the only decision whose id begins with the digits `start`, and return that id. Otherwise return None."""
+    networks = {bytes.fromhex(path.name) for path in (outbox.root / FOLDER).glob("[0-9a-f]" * 64)}
+    for group in with_archived(outbox):
+        with suppress(*_DAMAGED):
+            if any(group.path.glob("*.withdrawn")) and (network := group.draft().network):
+                networks.add(network)
+    logs = [SentDecisions(outbox.root, network) for network in networks]
+    found = {item.id: log for log in logs for item in log.oldest_first() if item.id.hex().startswith(start)}
+    if len(found) != 1:
+        return None
+    decision, log = found.popitem()
+    log.dismiss(decision)
+    return decision
