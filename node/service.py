@@ -35,6 +35,7 @@ from .api.handlers.server_config_and_context import ApiConfig
 from .chain.active_chain import ActiveChain, ChainPolicy
 from .chain.block_template import Template
 from .chain.chain_writer import ChainWriter
+from .chain.final_block import FinalBlock, FinalBlockRecord, FinalBlockWatch
 from .chain.protocol_version_watch import VersionWatch
 from .chain.reorg_watch import ReorgWatch
 from .chain.tip_change_types import ChainUpdate
@@ -148,6 +149,7 @@ class Node:
         self.miner = self._build_miner()
         self._recent_peers = RecentPeers(config.data_dir)
         self._start_height = chain.tree.tip.height
+        self._final_blocks: FinalBlockWatch | None = None
         self._catch_up = self._build_catch_up()
         self._registered_height = 0
         """The height of the last block with a registration or a removal that was connected since the start."""
@@ -212,7 +214,15 @@ class Node:
             chain = ActiveChain.open(store, genesis, policy, versions=versions)
             node = cls(config, keys, store, chain, register=register, marking=marking)
             node._witness = witness  # the constructor of a subclass may not take it
+            record = FinalBlockRecord(config.layout, chain.network_id)
+            node._final_blocks = FinalBlockWatch(record, store, gives_up=not config.mining_catch_up)
+            node._catch_up = node._build_catch_up()
             yield node
+            node._final_blocks.update()
+
+    @property
+    def _lost_final_block(self) -> FinalBlock | None:
+        return None if self._final_blocks is None else self._final_blocks.lost
 
     def _build_catch_up(self) -> CatchUp:
         return CatchUp(
@@ -220,6 +230,7 @@ class Node:
             self._peer_progress,
             has_blocks=self.chain.tree.tip.height > 0,
             holds_miner=self.miner is not None and self.config.mining_catch_up,
+            has_lost_blocks=self._lost_final_block is not None,
         )
 
     def _build_miner(self) -> MinerController | None:
@@ -272,6 +283,8 @@ class Node:
                     tasks.create_task(self.peering.run(self._local(port)), name="peers"),
                     tasks.create_task(self.version_watch.run(), name="version watch"),
                 ]
+                if self._final_blocks is not None:
+                    running.append(tasks.create_task(self._final_blocks.run(), name="final blocks"))
                 if self.miner is not None:
                     running.append(tasks.create_task(self._mine(self.miner), name="miner"))
                     remembering = self._catch_up.remember_peers(self._recent_peers, self._peer_keys)
@@ -350,6 +363,7 @@ class Node:
             has_peers=has_named or bool(recent),
             is_answered=bool(heights),
             is_behind=max(heights, default=0) > self.chain.tree.tip.height or sync.is_behind(),
+            lacks_final_block=self._lost_final_block is not None,
             absent=len(recent.difference(self._peer_keys())),
             is_sufficient=has_named or self.chain.tree.tip.height > self._start_height,
         )
@@ -387,6 +401,8 @@ class Node:
         else:
             _log.info("tip %d %s (%d statements)", tip.height, tip.hash.hex()[:16], statements)
         self.version_watch.on_tip()
+        if self._final_blocks is not None:
+            self._final_blocks.on_tip()
         if self.miner is not None:
             self.miner.on_new_tip(tip.hash)
 
@@ -504,17 +520,18 @@ class Node:
     def status(self) -> RuntimeStatus:
         """Return the node's runtime status: version, uptime, synchronisation progress and mining."""
         sync, now = self.hub.sync, time.monotonic()
-        behind = sync.behind()
+        behind, lost = sync.behind(), self._lost_final_block
         return RuntimeStatus(
             version=find_version(),
             node_key=self._keys.identity.public,
             uptime_seconds=now - self._started,
             best_known_height=behind.height,
-            syncing=sync.is_behind() or bool(self.chain.clock_watch.ahead_ms(clock_ms())),
+            lost_final_block=lost,
+            syncing=lost is not None or sync.is_behind() or bool(self.chain.clock_watch.ahead_ms(clock_ms())),
             progress=behind.progress,
             blocks_per_second=self._rate.per_second(now),
             eta_seconds=self._rate.eta_seconds(behind.blocks, now),
-            behind_by=behind.blocks,
+            behind_by=max(behind.blocks, lost.height - self.chain.tree.tip.height if lost else 0),
             bodies_missing=behind.bodies,
             headers_checked=behind.checked_height,
             relay=sync.counts,

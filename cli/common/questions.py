@@ -27,6 +27,15 @@ def confirm(question: str) -> bool:
 yes_option = click.option("--yes", "-y", is_flag=True, help="Ask no question, and go on after the warnings.")
 
 
+def confirm_loss(question: str, *, is_waived: bool) -> None:
+    """Ask before data is dropped, after a warning has been printed. Raises RefusedError if the answer is no.
+
+    A command whose output goes to a file or a pipe is part of a script, and is not asked.
+    """
+    if not is_waived and can_ask() and sys.stdout.isatty() and not confirm(question):
+        raise RefusedError("nothing was changed, because you answered no")
+
+
 def confirm_signing(question: str, *, is_waived: bool) -> None:
     """Ask the user to confirm signing, after a warning has been printed.
 

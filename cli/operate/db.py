@@ -6,6 +6,9 @@ run while a node uses it, and name that node's process.
 
 from __future__ import annotations
 
+import os
+from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -20,10 +23,15 @@ from facechain.cli.common.options import (
 )
 from facechain.cli.common.output import columns, emit, facts, say
 from facechain.cli.common.progress import bars
+from facechain.cli.common.questions import confirm_loss, yes_option
 from facechain.cli.errors import CheckFailedError, UsageError
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from facechain.node.maintenance.backups.backup import Backup
+    from facechain.node.maintenance.lost_blocks import BeforeDrop, DroppedBlocks
+    from facechain.node.maintenance.progress import Progress
     from facechain.node.maintenance.verify_report import Check, VerifyReport
     from facechain.node.settings.data_dir import DataDir
 
@@ -180,7 +188,8 @@ def backup(*, out: Path, data_dir: DataDir, as_json: bool, with_keys: bool = Fal
     unfinished backup is recognised and replaced.
 
     Uploads that the node has lost are copied from a backup named `latest` or `previous` next to --out, unless
-    they were erased or given up.
+    they were erased or given up. If that backup has final blocks that the node has lost, the command fails, so that
+    the timer keeps it.
     """
     from facechain.node.maintenance.backups.backup import back_up
     from facechain.node.maintenance.unique_reader_pid import take_free_id
@@ -224,7 +233,11 @@ def _emit_copy(content: dict[str, object], done: Backup, *, others: str, as_json
     )
 )
 @click.argument("backup", type=click.Path(path_type=Path, exists=True, file_okay=False))
-@click.option("--replace", is_flag=True, help="Replace an existing store. Its contents are lost.")
+@click.option(
+    "--replace",
+    is_flag=True,
+    help="Replace an existing store. If it has other blocks, it is kept in store/former.",
+)
 @click.option(
     "--uploads-only",
     is_flag=True,
@@ -239,6 +252,7 @@ def _emit_copy(content: dict[str, object], done: Backup, *, others: str, as_json
     help="Give up the final blocks that the backup lacks, so that your keys can vote again. Use it only if no "
     "other node has them. Without --replace, an earlier restore of BACKUP is kept.",
 )
+@yes_option
 @maintained_data_dir_option
 @json_option
 def restore(
@@ -250,6 +264,7 @@ def restore(
     as_json: bool,
     abandon_final_blocks: bool = False,
     uploads_only: bool = False,
+    yes: bool = False,
 ) -> None:
     """Restore BACKUP, a folder from `db backup`, into the data directory. The node must be stopped.
 
@@ -261,7 +276,8 @@ def restore(
     If the backup is unfinished, or one of its files is missing or changed, the command changes nothing and
     exits with 2.
 
-    After a restore, a miner that had peers waits until it has caught up with them.
+    Before final blocks are dropped, the command counts them, and asks at a terminal. The node then waits for
+    them, unless you give --abandon-final-blocks. A miner that had peers also waits until it has caught up.
     """
     import dataclasses
 
@@ -280,13 +296,14 @@ def restore(
             done = restore_only_uploads(backup, data_dir, allow_damaged=allow_damaged, progress=progress)
         _emit_restored(backup, done, as_json=as_json)
         return
-    with bars() as progress:
+    with _bars_until_drop("restore", is_waived=yes or abandon_final_blocks) as (progress, before_drop):
         done = put_back(
             backup,
             data_dir,
             replace=replace,
             allow_damaged=allow_damaged,
             abandons=abandon_final_blocks,
+            before_drop=before_drop,
             progress=progress,
         )
     with stored_chain(data_dir) as chain:
@@ -296,8 +313,23 @@ def restore(
     _emit_restored(backup, dataclasses.replace(done, warnings=(*done.warnings, *notes)), as_json=as_json)
 
 
+@contextmanager
+def _bars_until_drop(action: str, *, is_waived: bool) -> Iterator[tuple[Progress, BeforeDrop]]:
+    """Yield progress bars, and a callback that ends them to warn and ask before final blocks are dropped."""
+    with ExitStack() as stack:
+
+        def before_drop(dropped: DroppedBlocks) -> None:
+            stack.close()
+            say(f"warning: this {action} drops {dropped}")
+            confirm_loss("Drop these blocks?", is_waived=is_waived)
+
+        yield stack.enter_context(bars()), before_drop
+
+
 def _emit_restored(backup: Path, done: Backup, *, as_json: bool) -> None:
     content = {"from": str(backup), "height": done.height, "tip": done.tip.hex(), "bytes": done.size_bytes}
+    if done.former_store is not None:
+        content["former_store"] = str(done.former_store)
     _emit_copy(content, done, others="kept", as_json=as_json)
 
 
@@ -314,7 +346,11 @@ def _emit_restored(backup: Path, done: Backup, *, as_json: bool) -> None:
     metavar="ID",
     help="Drop this statement instead of keeping it in the mempool. Repeatable.",
 )
-@click.option("--force", is_flag=True, help="Allow going back below an accepted checkpoint.")
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Allow going back below an accepted checkpoint, and give up the final blocks above the new tip.",
+)
 @maintained_data_dir_option
 @json_option
 def rollback(
@@ -328,11 +364,15 @@ def rollback(
     Peers that have the refused block are not banned, and switch to this node's chain when it has more work.
     """
     from facechain.cli.common.hexadecimal import read_hash
+    from facechain.node.maintenance.lost_blocks import give_up_lost_blocks
     from facechain.node.maintenance.rollback import roll_back
 
     ids = [read_hash("--drop", text) for text in drop]
     with bars() as progress:
         done = roll_back(data_dir.store, to, refuse=refuse, force=force, drop=ids, progress=progress)
+    if force:
+        give_up_lost_blocks(data_dir)
+        _warn_of_votes(data_dir)
     content = _fields(done, "height", "tip", "blocks", "statements")
     dropped = [item.hex() for item in done.dropped]
     lines = [*facts(content.items()), *(f"dropped: {item}" for item in dropped)]
@@ -343,6 +383,16 @@ def rollback(
         _say_what_follows_a_refusal(done.height)
     elif refuse:
         say(f"note: block {done.height} was already the tip, so no block was refused")
+
+
+def _warn_of_votes(data_dir: DataDir) -> None:
+    """Say how to release the keys that have voted for blocks which were just given up."""
+    from facechain.node.client.witnessing.lost_votes import stored_refusals
+    from facechain.node.maintenance.stored_chain import stored_chain
+
+    with stored_chain(data_dir) as chain:
+        for found, advice in stored_refusals(data_dir, chain):
+            say(f"warning: {found}; {advice}")
 
 
 def _say_what_follows_a_refusal(height: int) -> None:
@@ -359,20 +409,33 @@ def _say_what_follows_a_refusal(height: int) -> None:
 
 
 @db.command(epilog=examples("facechain db reindex"))
+@click.option("--force", is_flag=True, help="Give up the final blocks that cannot be rebuilt.")
+@yes_option
 @maintained_data_dir_option
 @json_option
-def reindex(*, data_dir: DataDir, as_json: bool) -> None:
+def reindex(*, data_dir: DataDir, as_json: bool, force: bool = False, yes: bool = False) -> None:
     """Rebuild the state and indexes from the stored blocks.
 
     This needs as much free disk space as the store takes. Blocks that cannot be read are left out and listed.
     If the command is interrupted, the store stays as it was. If the store has blocks of a protocol version that
     this release does not know, the command changes nothing and exits with 6.
-    """
-    from facechain.node.maintenance.reindex import reindex as rebuild
 
-    with bars() as progress:
-        done = rebuild(data_dir.store, progress)
+    If blocks are left out, the former store is kept in store/former. A node without configured peers drops final
+    blocks only with --force. The command counts them first, and asks at a terminal.
+    """
+    from facechain.node.configured_peers import has_configured_peers
+    from facechain.node.maintenance.lost_blocks import describe_former_store
+    from facechain.node.maintenance.reindex import reindex_node
+
+    has_peers = partial(has_configured_peers, data_dir, os.environ)
+    with _bars_until_drop("reindex", is_waived=yes) as (progress, before_drop):
+        done = reindex_node(data_dir, progress, force=force, has_peers=has_peers, before_drop=before_drop)
     content = _fields(done, "height", "tip", "side_blocks", "left_out")
+    if done.former_store is not None:
+        content["former_store"] = str(done.former_store)
+        say(f"warning: {describe_former_store(done.former_store)}")
+    if force:
+        _warn_of_votes(data_dir)
     lines = [*facts(content.items()), *(f"left out: {item}" for item in done.named)]
     emit({**content, "named": done.named}, as_json=as_json, lines=lines)
 
@@ -388,21 +451,27 @@ def reindex(*, data_dir: DataDir, as_json: bool) -> None:
 @click.option(
     "--compact", is_flag=True, help="Also rewrite the store, so that the freed space returns to the disk."
 )
+@yes_option
 @maintained_data_dir_option
 @json_option
-def prune(*, keep: int, compact: bool, data_dir: DataDir, as_json: bool) -> None:
+def prune(*, keep: int, compact: bool, data_dir: DataDir, as_json: bool, yes: bool = False) -> None:
     """Delete the per-image records of old batches to save disk space.
 
     Headers, state, indexes and signed statements stay. The node can no longer serve the pruned blocks, make
-    proofs from them, or switch to a branch that would replace them.
+    proofs from them, or switch to a branch that would replace them. The command first counts the data sets in
+    them. On a node without configured peers, it asks at a terminal.
     """
-    from facechain.node.maintenance.prune import check_not_a_mirror
+    from facechain.node.configured_peers import has_configured_peers
+    from facechain.node.maintenance.prune import check_not_a_mirror, describe_pruning
     from facechain.node.maintenance.prune import prune as drop
     from facechain.node.settings.config import NodeConfig
 
     check_not_a_mirror(data_dir)
     if keep < NodeConfig().max_reorg:
         say(f"note: the node can then follow reorganisations of at most {keep} blocks")
+    if loss := describe_pruning(data_dir.store, keep):
+        say(f"warning: {loss}")
+        confirm_loss("Prune these blocks?", is_waived=yes or has_configured_peers(data_dir, os.environ))
     with bars() as progress:
         done = drop(data_dir.store, keep, shrink=compact, progress=progress)
     content = _fields(done, "height", "pruned_below", "blocks", "dropped_bytes", "file_bytes")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from contextlib import suppress
 from dataclasses import asdict, replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -65,10 +66,13 @@ def _examine(settings: NodeConfig) -> list[DoctorFinding]:
         examine_start,
     )
     from facechain.node.maintenance.doctor_image_checks import examine_image_files
+    from facechain.node.maintenance.doctor_start_checks import examine_store
     from facechain.node.maintenance.find_and_stop_node import process_using_store
 
     try:
         findings = [*examine_opencv(), *examine_onnx_runtime(), *examine_files(settings)]
+        damaged = _examine_secrets(settings)
+        findings = [item for item in findings if all(item.name != other.name for other in damaged)] + damaged
         findings += examine_image_files(settings.layout)
         findings += _examine_batch_folders(settings.layout)
         user = process_using_store(settings.layout.store)
@@ -77,9 +81,23 @@ def _examine(settings: NodeConfig) -> list[DoctorFinding]:
             return findings
         raise
     if user is None:
+        findings += examine_store(settings)
         findings += examine_start(settings, now_ms=time.time_ns() // 1_000_000)
         return [*findings, *_examine_stored_votes(settings.layout)]
     return [*findings, *_examine_running_node(settings, user)]
+
+
+def _examine_secrets(settings: NodeConfig) -> list[DoctorFinding]:
+    from facechain.cli.common.key_files_and_passphrases import PASSPHRASE
+    from facechain.node.api.auth.token_file import load_or_create_token
+    from facechain.node.maintenance.doctor_start_checks import examine_reading, examine_secrets
+
+    if settings.layout.open_secrets():  # that has a finding of its own
+        return []
+    findings = list(examine_secrets(settings, os.fsencode(os.environ.get(PASSPHRASE, ""))))
+    for path in filter(Path.exists, (settings.token_file, settings.admin_token_file)):
+        findings += examine_reading("token", partial(load_or_create_token, path))
+    return findings
 
 
 def _examine_stored_votes(layout: DataDir) -> list[DoctorFinding]:
@@ -185,19 +203,24 @@ def _examine_batch_folders(layout: DataDir) -> list[DoctorFinding]:
 
 
 async def _examine_outbox(client: NodeApi, layout: DataDir) -> list[DoctorFinding]:
+    from facechain.node.client.administering.lost_decisions import find_lost_decisions
     from facechain.node.client.submitting.lost_batches import describe_lost
     from facechain.node.client.submitting.outbox import Outbox
     from facechain.node.maintenance.doctor_checks import warning
 
     try:
         lost = await describe_lost(client, Outbox.of(layout))
+        decisions = await find_lost_decisions(client, layout)
     except (CommandError, OSError) as error:
         return [
             warning(
                 "outbox", f"it could not be compared with the chain: {error}", "see: facechain outbox list"
             )
         ]
-    return [] if lost is None else [warning("lost batches", *lost)]
+    findings = [] if lost is None else [warning("lost batches", *lost)]
+    return findings + [
+        warning(f"lost decision {number}", *item.describe()) for number, item in enumerate(decisions, start=1)
+    ]
 
 
 async def _examine_finality(client: NodeApi, layout: DataDir) -> list[DoctorFinding]:

@@ -121,7 +121,9 @@ def _status_rows(content: dict[str, Any]) -> list[tuple[str, object]]:
 
     sync, pool = content["sync"], content["mempool"]
     behind = f"{sync['behind_by']} blocks behind" if sync["syncing"] else "up to date"
-    if why_cut_off(content) == NO_PEERS:
+    if lost := content.get("lost_final_blocks"):
+        behind = f"behind its final block {lost['height']}"
+    elif why_cut_off(content) == NO_PEERS:
         behind = "but without a peer it cannot know of newer blocks"
     elif content.get("stale_tip") and not sync["syncing"]:
         behind = "stalled"

@@ -35,7 +35,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has damaged or lost uploads, and no peer has a good copy"
-          action: "check the disk, then restore a backup or run: facechain submit --batch COPY --upload-only"
+          action: "a running node asks its peers; if none has the files, stop the node, run `facechain db restore BACKUP --uploads-only`, and start it again; if no backup has them, put a copy back with `facechain submit --batch COPY --upload-only`"
+      - alert: FacechainFinalBlocksLost
+        expr: facechain_final_blocks_lost == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "the store of {{ $labels.instance }} has lost final blocks, and no peer has brought them back"
+          action: "facechain doctor says what to do"
       - alert: FacechainDataSetsIncomplete
         expr: facechain_data_sets_incomplete > 0
         for: 24h

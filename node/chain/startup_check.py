@@ -22,6 +22,7 @@ from facechain.consensus.params import Genesis
 from facechain.consensus.state import StateView, state_root, sub_roots
 from facechain.node.index.chain_index import BODY_DECODE_BYTES_MAX, TIP_KEY, ChainReader
 from facechain.node.index.pruned_body import PrunedBody
+from facechain.node.repair_advice import DAMAGED_STORE
 from facechain.node.store.errors import INTACT, StoreError, describe_damage
 from facechain.node.store.interface import Reader
 from facechain.node.store.schema import Table
@@ -45,10 +46,7 @@ class StoreUnsound(StoreError):
     exit_code = ExitCode.FAILED
 
     def __init__(self, place: str, *, expected: object, got: object) -> None:
-        super().__init__(
-            f"{describe_damage(place, expected, got)}; run 'facechain db verify' to see the extent, then "
-            "'facechain db reindex', restore a backup, or 'facechain db snapshot import' into a new --data-dir"
-        )
+        super().__init__(f"{describe_damage(place, expected, got)}; {DAMAGED_STORE}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -18,8 +18,8 @@ from facechain.node.keys.node_key import open_node_key
 from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.data_dir import DataDir, default_data_dir, known_network
 from facechain.node.settings.genesis_file import (
-    MISSING_GENESIS_ADVICE,
     GenesisDocument,
+    missing_genesis_advice,
     read_genesis,
     write_document,
 )
@@ -61,7 +61,7 @@ def obtain_genesis(config: NodeConfig, *, approves: Callable[[Genesis], bool] = 
         raise UsageError(
             f"the genesis file {config.genesis_file} does not exist"
             + ("" if config.genesis else ", and neither --peers nor --genesis URL --network-id ID is given"),
-            advice=MISSING_GENESIS_ADVICE,
+            advice=missing_genesis_advice(config.genesis_file),
         )
     if config.network_id and genesis.network_id.hex() != config.network_id:
         raise CheckFailedError(

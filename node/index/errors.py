@@ -6,6 +6,7 @@ A missing row must raise instead of giving an empty result, or an audit could ov
 from __future__ import annotations
 
 from facechain.consensus.base.exit_codes import ExitCode
+from facechain.node.repair_advice import DAMAGED_STORE
 from facechain.node.store.errors import StoreError
 
 
@@ -19,7 +20,7 @@ class StoreDamaged(StoreError):
         """`what` names the damaged part of the block, and `got` describes what was read instead."""
         super().__init__(
             f"cannot read the {what} of block {block_hash.hex()} from the store (found {got}); "
-            "restore a backup, or remove the data directory's store and sync again"
+            f"{DAMAGED_STORE}"
         )
 
 
@@ -31,6 +32,4 @@ class RowDamaged(StoreError):
 
     def __init__(self, what: str, got: str = "nothing") -> None:
         """`what` names the damaged row, and `got` describes what was read instead."""
-        super().__init__(
-            f"{what} is missing or damaged (found {got}); restore a backup, or run 'facechain db verify'"
-        )
+        super().__init__(f"{what} is missing or damaged (found {got}); {DAMAGED_STORE}")

@@ -35,8 +35,9 @@ from facechain.node.clock_health import future_tip_advice
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.keys.keystore import SUFFIX, Keystore
 from facechain.node.open_file_limit import RESERVED_DESCRIPTORS, raise_limit
+from facechain.node.repair_advice import copy_from_backup, damaged_key
 from facechain.node.settings.config import NodeConfig
-from facechain.node.settings.genesis_file import MISSING_GENESIS_ADVICE, read_genesis
+from facechain.node.settings.genesis_file import missing_genesis_advice, read_genesis
 from facechain.node.settings.network_filesystem_warning import SHARE_ADVICE, share_type
 from facechain.node.settings.run_as_data_dir_owner import owner_of, places_to_give, unusable_by
 from facechain.node.settings.shipped_units import SERVICE_DATA_DIR
@@ -281,9 +282,13 @@ def _genesis(config: NodeConfig) -> DoctorFinding:
     try:
         genesis = read_genesis(path)
     except FileNotFoundError:
-        return problem("genesis", f"{path} does not exist", MISSING_GENESIS_ADVICE)
+        return problem("genesis", f"{path} does not exist", missing_genesis_advice(path))
     except (OSError, ConsensusError) as error:
-        return problem("genesis", f"{path}: {error}", "get the file again from the network's creator")
+        return problem(
+            "genesis",
+            f"{path}: {error}",
+            f"{copy_from_backup(path, 'genesis.json')}, or get it from another node",
+        )
     return good("genesis", f"network {genesis.name} {genesis.network_id.hex()[:16]}…")
 
 
@@ -306,9 +311,7 @@ def _inodes(config: NodeConfig) -> Iterator[DoctorFinding]:
     if not counts:
         return
     free, place = min(counts)
-    cure = (
-        f"delete files on the disk of {place}, or move to a file system with more inodes; `df -i` counts them"
-    )
+    cure = f"delete other programs' files on the disk of {place}, or move to a file system with more inodes; `df -i` counts them"
     if free >= FREE_INODES_MIN:
         yield good("inodes", f"{free:,} free")
     elif free:
@@ -336,7 +339,11 @@ def _mining_key(config: NodeConfig) -> DoctorFinding:
     is_path = "/" in config.mining_key or config.mining_key.endswith(SUFFIX)
     path = Path(config.mining_key) if is_path else Keystore(config.layout.keys).path(config.mining_key)
     if not path.is_file():
-        return problem("mining key", f"{path} does not exist", "list the keys with: facechain key list")
+        return problem(
+            "mining key",
+            f"{path} does not exist",
+            f"if it is lost, {damaged_key(path)}; list the keys with: facechain key list",
+        )
     return good("mining key", str(path))
 
 
@@ -380,8 +387,10 @@ def _clock(config: NodeConfig, now_ms: int) -> DoctorFinding:
                 behind = timedelta(seconds=(tip.header.time_ms - now_ms) // 1_000)
                 cure = future_tip_advice((tip.header.height, partial(_time_ms_at, chain)), now_ms)
                 return problem("clock", f"the newest block is {behind} ahead of this machine's clock", cure)
-    except (MaintenanceRefused, StoreError):
+    except MaintenanceRefused:
         return good("clock", "no block yet to compare it with")
+    except (StoreError, ConsensusError):
+        return good("clock", "not compared with the newest block, which cannot be read")
     return good("clock", "not behind the newest block")
 
 

@@ -15,7 +15,9 @@ RESTORE_ADVICE: Final = f"restore a backup, or {PUT_BACK}"
 
 def examine_status(status: Mapping[str, Any]) -> Iterator[DoctorFinding]:
     """Check the answer of `GET /v1/status`. Nodes up to release 0.5.0 lack the fields that are read here."""
-    if waits := status.get("mining_waits"):
+    if blocks := status.get("lost_final_blocks"):
+        yield warning("final blocks", blocks["reason"], blocks["cure"])
+    elif waits := status.get("mining_waits"):
         yield warning("mining", waits["reason"], waits["cure"])
     elif stale := status.get("stale_tip"):
         yield warning("chain", stale["reason"], stale["cure"])

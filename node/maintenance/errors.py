@@ -10,12 +10,13 @@ from typing import ClassVar
 from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.base.exit_codes import CodedError, ExitCode
 from facechain.consensus.base.kv import MissingNode
+from facechain.node.repair_advice import DAMAGED_STORE
 from facechain.node.store.errors import INTACT, describe_damage
 
 VALUE_HEX_MAX = 80
 """Maximum number of hex digits of a value that an error message shows."""
 
-ADVICE = "restore a backup, try 'facechain db reindex', or remove the store's folder and sync again"
+ADVICE = DAMAGED_STORE
 
 
 class StoreDamage(CodedError):

@@ -15,7 +15,7 @@ from typing import Final
 from facechain.consensus.block import Body, SealedHeader
 from facechain.node.chain.active_chain import GROUP_BLOCKS_MAX
 from facechain.node.index.block_store import delete_blocks
-from facechain.node.index.chain_index import BODY_DECODE_BYTES_MAX, payload_rows
+from facechain.node.index.chain_index import BODY_DECODE_BYTES_MAX, ChainReader, payload_rows
 from facechain.node.index.errors import StoreDamaged
 from facechain.node.index.pruned_body import PRUNED_ROWS_KEY, PrunedBody, RowSum
 from facechain.node.settings.config import load_config
@@ -27,6 +27,7 @@ from facechain.node.store.meta_keys import PRUNED_KEY, stored_number
 from facechain.node.store.schema import Table, height_key
 
 from .errors import MaintenanceRefused, damage_at
+from .lost_blocks import reading_store
 from .open_store import exclusive_access, require_store
 from .progress import Progress, silent
 from .protocol_versions import check_known_versions
@@ -56,6 +57,29 @@ def check_not_a_mirror(data_dir: DataDir) -> None:
             f"this node is a mirror, and needs the records of old batches to hand them out; to prune it anyway, "
             f"remove `mirror` from {named}"
         )
+
+
+def describe_pruning(folder: Path, keep: int) -> str | None:
+    """Return what a node can no longer do once only `keep` blocks are complete, or None if nothing would change."""
+    with exclusive_access(folder), reading_store(folder) as reader:
+        heights = range(
+            max(stored_number(reader, PRUNED_KEY), 1), reader.count(Table.ACTIVE) - max(keep, KEEP_MIN)
+        )
+        if not heights:
+            return None
+        check_known_versions(reader, "the store", below=heights.stop)
+        count = len(sets_in(reader, heights))
+    return (
+        f"after pruning, this node can no longer hand out or prove {count:,} {'data set' if count == 1 else 'data sets'}, "
+        f"nor give a new node the blocks below {heights.stop}; unless another node has the whole chain, their links stop working"
+    )
+
+
+def sets_in(reader: Reader, heights: range) -> list[bytes]:
+    """Return the ids of the batches that begin in the blocks at `heights`, pruned or not."""
+    chain = ChainReader(reader)
+    headers = (chain.header_at(place) for place in chain.batch_places() if place.height in heights)
+    return [first for first, header in headers if header.batch is not None and not header.batch.part_index]
 
 
 def prune(folder: Path, keep: int, *, shrink: bool = False, progress: Progress = silent) -> Pruning:

@@ -1,11 +1,14 @@
 """Implements `db reindex`, which rebuilds the state, undo data and indexes from the stored headers and bodies.
 
 Every block is validated again into a new data file, which then replaces the old one atomically. Blocks that
-are unreadable or invalid are left out and reported, and the node downloads them again from its peers.
+are unreadable or invalid are left out and reported, and the node downloads them again from its peers. The old file
+is then kept, because a single server has no peer to ask.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -23,11 +26,12 @@ from facechain.node.index.chain_index import (
     HEADER_FLAG_INVALID,
     TIP_KEY,
 )
-from facechain.node.settings.data_dir import CATALOGUE_FILE
+from facechain.node.repair_advice import UNUSABLE_STORE
+from facechain.node.settings.data_dir import CATALOGUE_FILE, DataDir
 from facechain.node.sqlite_files import delete_database
-from facechain.node.store.errors import INTACT, StoreCorrupt
+from facechain.node.store.errors import StoreCorrupt
 from facechain.node.store.interface import Reader, Writer
-from facechain.node.store.lmdb_file_check import DATA_NAME, check_file, find_damage
+from facechain.node.store.lmdb_file_check import DATA_NAME, check_pages
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.meta_keys import (
     CHECKPOINT_KEY,
@@ -36,10 +40,20 @@ from facechain.node.store.meta_keys import (
     PRUNED_KEY,
     stored_number,
 )
-from facechain.node.store.schema import OLDEST_SCHEMA, Table, height_key
+from facechain.node.store.schema import Table, height_key
 
-from .errors import MaintenanceRefused, damage_at
-from .open_store import ReadOnlyStore, exclusive_access
+from .errors import MaintenanceRefused
+from .lost_blocks import (
+    UNREADABLE,
+    BeforeDrop,
+    DroppedBlocks,
+    count_dropped,
+    give_up_lost_blocks,
+    keep_former_store,
+    reading_store,
+    record_of,
+)
+from .open_store import exclusive_access
 from .progress import STEP_ROWS, Progress, silent
 from .protocol_versions import check_known_versions
 from .replace_data_file import new_file
@@ -58,6 +72,8 @@ class Reindexed:
     left_out: int = 0
     named: list[str] = field(default_factory=list)
     """For the first few items that could not be copied to the new store, a line that says which and why."""
+    former_store: Path | None = None
+    """Where the old store is kept, if anything was left out."""
 
     def leave_out(self, what: str, error: object) -> None:
         """Record that an item was not copied to the new store, and why."""
@@ -78,35 +94,69 @@ class _OldHeaders:
     refused: list[SealedHeader]
 
 
-def reindex(folder: Path, progress: Progress = silent) -> Reindexed:
+def reindex_node(
+    layout: DataDir,
+    progress: Progress,
+    *,
+    force: bool,
+    has_peers: Callable[[], bool],
+    before_drop: BeforeDrop,
+) -> Reindexed:
+    """Rebuild a node's store. Final blocks are dropped only if a peer can bring them back, or with `force`.
+
+    `force` gives them up, so that the node does not wait for them. The errors are those of `reindex`.
+    """
+
+    def check(dropped: DroppedBlocks) -> None:
+        if not force and not has_peers():
+            raise MaintenanceRefused(
+                f"nothing was changed, because this node has no configured peer, and a reindex would drop {dropped}; "
+                f"{UNUSABLE_STORE}; only if no backup reaches block {dropped.heights[0]}, add --force to give the blocks up"
+            )
+        before_drop(dropped)
+        with suppress(*UNREADABLE), reading_store(layout.store) as old:
+            record_of(layout, old).advance(old)  # an earlier release has left no record
+
+    done = reindex(layout.store, progress, before_drop=check)
+    if force:
+        give_up_lost_blocks(layout)
+    return done
+
+
+def reindex(
+    folder: Path, progress: Progress = silent, *, before_drop: BeforeDrop = lambda _: None
+) -> Reindexed:
     """Rebuild the store in `folder`.
 
     Raises StoreLocked, StoreCorrupt (unreadable pages), MaintenanceRefused (no store, pruned, no disk space),
     NewerReleaseNeeded or StoreError. The old file is then unchanged.
     """
     with exclusive_access(folder):
-        check_file(folder)
-        if problem := find_damage(folder):
-            raise StoreCorrupt(folder / DATA_NAME, expected=INTACT, got=problem)
-        with ReadOnlyStore.open(folder, oldest=OLDEST_SCHEMA) as source, source.read() as reader:
+        check_pages(folder)
+        with reading_store(folder) as reader:
             check_known_versions(reader, folder)
-        delete_database(folder / CATALOGUE_FILE)
-        with (
-            new_file(folder) as work,
-            ReadOnlyStore.open(folder, oldest=OLDEST_SCHEMA) as source,
-            source.read() as reader,
-            LmdbStore.open(work) as target,
-        ):
-            return _rebuild(reader, target, progress)
+        with new_file(folder) as work:
+            with reading_store(folder) as reader, LmdbStore.open(work) as target:
+                done = _rebuild(folder, reader, target, progress)
+                with target.read() as rebuilt:
+                    dropped = count_dropped(reader, rebuilt)
+            if dropped and dropped.final:
+                before_drop(dropped)
+            delete_database(folder / CATALOGUE_FILE)
+            if dropped or done.left_out:
+                done.former_store = keep_former_store(folder)
+        return done
 
 
-def _rebuild(reader: Reader, target: LmdbStore, progress: Progress) -> Reindexed:
+def _rebuild(folder: Path, reader: Reader, target: LmdbStore, progress: Progress) -> Reindexed:
     if reader.get(Table.META, PRUNED_KEY):
         raise MaintenanceRefused(
-            "a pruned store cannot be reindexed, because block bodies are missing; remove it and sync again"
+            f"a pruned store cannot be reindexed, because block bodies are missing; {UNUSABLE_STORE}"
         )
-    with damage_at("the store's entry 'genesis'"):
+    try:
         genesis = Genesis.decode(reader.get(Table.META, GENESIS_KEY) or b"")
+    except ConsensusError as error:
+        raise StoreCorrupt(folder / DATA_NAME, expected="a genesis", got=str(error)) from error
     done = Reindexed()
     stored = _read_headers(reader, done)
     chain = ActiveChain.open(target, genesis)

@@ -30,6 +30,7 @@ from facechain.node.index.block_store import (
     write_operator_refusal,
 )
 from facechain.node.index.chain_index import HEADER_FLAG_INVALID, ChainReader
+from facechain.node.repair_advice import DAMAGED_STORE, UNUSABLE_STORE
 from facechain.node.store.interface import Reader, Store, Writer
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.meta_keys import (
@@ -190,8 +191,8 @@ def _check_height(reader: Reader, height: int, top: int, *, force: bool) -> None
     lowest = max(stored_number(reader, PRUNED_KEY) - 1, stored_number(reader, BASE_KEY))
     if height < lowest:
         raise MaintenanceRefused(
-            f"cannot roll back to {height}: this store has no undo data below height {lowest}; remove the "
-            "store and sync again"
+            f"cannot roll back to {height}: this store has no undo data below height {lowest}; "
+            f"{UNUSABLE_STORE if stored_number(reader, PRUNED_KEY) else DAMAGED_STORE}"
         )
     checkpoint = stored_number(reader, CHECKPOINT_KEY)
     if height < checkpoint and not force:

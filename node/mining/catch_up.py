@@ -7,7 +7,8 @@ need to catch up, so that it survives a restart.
 The miner waits for one configured peer. Without any, it waits for the nodes that were connected before
 (`recent_peers`): for all of them, or for one that has newer blocks. Any one would not do, because it may be a
 stranger's that is no further than the backup. If the miner knows of no peer, it waits a few seconds, in case a node
-dials it that joined after the backup was made.
+dials it that joined after the backup was made. While the store lacks a final block (`chain.final_block`), it waits
+in any case.
 """
 
 from __future__ import annotations
@@ -53,6 +54,7 @@ class PeerProgress:
     """How many of the recent peers have not reported their height."""
     is_sufficient: bool = True
     """Whether an answer is enough without the absent peers: it is a configured peer's, or it has brought blocks."""
+    lacks_final_block: bool = False
 
 
 class CatchUp:
@@ -65,13 +67,14 @@ class CatchUp:
         *,
         has_blocks: bool,
         holds_miner: bool = False,
+        has_lost_blocks: bool = False,
     ) -> None:
         """`marker` is the file that exists while the node may have forgotten blocks.
 
-        `holds_miner` says that `before_mining` will be called and enabled.
+        `holds_miner` says that `before_mining` will be called and enabled. `has_lost_blocks` counts like the marker.
         """
         self._marker, self._progress, self._has_blocks = marker, progress, has_blocks
-        self._has_forgotten = marker.exists()
+        self._has_forgotten = has_lost_blocks or marker.exists()
         self.is_waiting = holds_miner and self._has_forgotten
         """Whether a miner is being held back. It is set before the API opens, because witnesses wait too."""
 
@@ -88,9 +91,9 @@ class CatchUp:
 
     async def _after_forgetting(self) -> None:
         self.is_waiting, start = True, time.monotonic()
-        if self._progress().has_peers:
+        if (found := self._progress()).has_peers:
             _log.warning("%s; %s", WAITING, OVERRIDE)
-        else:
+        elif not found.lacks_final_block:
             _log.info("mining waits %g s, in case a node with newer blocks connects", REDIAL_SECONDS)
         while True:
             found = self._progress()
@@ -99,7 +102,7 @@ class CatchUp:
                 return
             if found.has_peers and _is_level(found) and found.is_sufficient and could_redial:
                 return
-            if not found.has_peers and not found.is_behind and could_redial:
+            if not found.has_peers and not found.is_behind and not found.lacks_final_block and could_redial:
                 return
             await asyncio.sleep(POLL_SECONDS)
 
@@ -135,4 +138,4 @@ class CatchUp:
 
 
 def _is_level(found: PeerProgress) -> bool:
-    return found.is_answered and not found.is_behind
+    return found.is_answered and not found.is_behind and not found.lacks_final_block

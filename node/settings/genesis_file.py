@@ -33,6 +33,7 @@ from facechain.consensus.params import (
 from facechain.media.files.atomic_write import write_file
 from facechain.media.files.text_decoding import json_advice
 from facechain.media.system.trial_advice import QUICK_WAY
+from facechain.node.repair_advice import copy_from_backup
 
 from .text_files import decode_text, unreadable_byte
 
@@ -214,6 +215,13 @@ def check_unsigned(genesis: Genesis) -> None:
             expected=f"at most {len(genesis.administrators)}, the number of administrators",
             got=str(genesis.params.quorum),
         )
+
+
+def missing_genesis_advice(path: Path) -> str:
+    """Return what to do without the genesis file `path`. A node that has a chain must not create another network."""
+    if (path.parent / "store" / "data.mdb").exists():
+        return f"{copy_from_backup(path, 'genesis.json')}, or pass the network's file with --genesis"
+    return MISSING_GENESIS_ADVICE
 
 
 def read_document(path: Path) -> GenesisDocument:

@@ -22,14 +22,20 @@ if TYPE_CHECKING:
 VERSION: Final = 1
 
 
-def note_start(layout: DataDir, api: str | None) -> None:
-    """Save the HOST:PORT on which the node has opened its API.
+def note_start(layout: DataDir, api: str | None, *, has_peers: bool = False) -> None:
+    """Save the HOST:PORT on which the node has opened its API, and whether it was given peers.
 
     Pass None during the first start, before any port is open.
     """
     from facechain.media.files.atomic_write import write_file  # noqa: PLC0415 - most commands only read
 
-    write_file(layout.last_start_file, f"{json.dumps({'version': VERSION, 'api': api})}\n".encode())
+    content = {"version": VERSION, "api": api} | ({"has_peers": True} if has_peers else {})
+    write_file(layout.last_start_file, f"{json.dumps(content)}\n".encode())
+
+
+def had_peers(layout: DataDir) -> bool:
+    """Return whether the node's last start had the setting `peers`, also as an option."""
+    return _read(layout.last_start_file).get("has_peers") is True
 
 
 def has_node(layout: DataDir) -> bool:

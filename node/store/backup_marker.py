@@ -84,9 +84,14 @@ def release_backup(store: Path) -> None:
 
     Raises BackupUnusable if that backup is unfinished.
     """
+    marker = check_finished(store)
+    if marker is not None and marker.state is not BackupState.IN_USE:
+        write_marker(store, replace(marker, state=BackupState.IN_USE, contents_sha256=None))
+
+
+def check_finished(store: Path) -> BackupMarker | None:
+    """Return the marker of a store. Raises BackupUnusable if the store belongs to an unfinished backup."""
     marker = read_marker(store)
-    if marker is None or marker.state is BackupState.IN_USE:
-        return
-    if marker.state is BackupState.UNFINISHED:
+    if marker is not None and marker.state is BackupState.UNFINISHED:
         raise BackupUnusable(f"{store.parent} is a backup that was never finished; use another backup")
-    write_marker(store, replace(marker, state=BackupState.IN_USE, contents_sha256=None))
+    return marker

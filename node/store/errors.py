@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.exit_codes import CodedError, ExitCode
+from facechain.node.repair_advice import UNUSABLE_STORE
 
 INTACT: Final = "intact data"
 """The value to pass as `expected` to an error about damaged data, if no particular content was expected.
@@ -57,9 +58,7 @@ class StoreCorrupt(StoreError):
     exit_code = ExitCode.FAILED
 
     def __init__(self, path: Path, *, expected: str, got: str) -> None:
-        super().__init__(
-            f"{describe_damage(str(path), expected, got)}; restore a backup, or remove the folder and sync again"
-        )
+        super().__init__(f"{describe_damage(str(path), expected, got)}; {UNUSABLE_STORE}")
 
 
 class StoreLocked(StoreError):
@@ -82,7 +81,7 @@ class StoreSchema(StoreError):
         elif got is not None and got >= oldest:
             remedy = "start the node: it migrates the store"
         else:
-            remedy = "remove the folder and sync again"
+            remedy = UNUSABLE_STORE
         super().__init__(
             f"{path} has store schema {'none' if got is None else got}, but {expected} is needed; {remedy}"
         )

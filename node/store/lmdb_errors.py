@@ -13,6 +13,7 @@ from typing import Final
 import lmdb
 
 from facechain.media.system.resources import file_bytes_max
+from facechain.node.repair_advice import FULL_STORE
 
 from .errors import INTACT, StoreBusy, StoreCorrupt, StoreError, StoreFull
 from .lmdb_file_check import DATA_NAME
@@ -52,7 +53,7 @@ def store_error(error: lmdb.Error, folder: Path) -> StoreError:
             "try again when it has ended"
         )
     if isinstance(error, lmdb.MapFullError):
-        return StoreFull(f"{folder}: the store has reached its largest size; prune it")
+        return StoreFull(f"{folder}: the store has reached its largest size; {FULL_STORE}")
     if isinstance(error, lmdb.PanicError):
         return StoreError(f"{folder}: an earlier write failed half way ({_text(error)}); restart the node")
     if error.code in _FULL or (error.code == errno.EIO and not _has_room(folder)):

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from .errors import StoreCorrupt
+from .errors import INTACT, StoreCorrupt
 
 DATA_NAME: Final = "data.mdb"
 
@@ -54,6 +54,13 @@ def check_file(folder: Path) -> None:
     needed = (newest.last_page + 1) * newest.page_bytes
     if size < needed and (problem := find_damage(folder)):
         raise StoreCorrupt(path, expected=f"a file of {needed} bytes", got=f"{size} bytes ({problem})")
+
+
+def check_pages(folder: Path) -> None:
+    """Raise StoreCorrupt if any page of the data file is damaged. LMDB itself may crash on such a page."""
+    check_file(folder)
+    if problem := find_damage(folder):
+        raise StoreCorrupt(folder / DATA_NAME, expected=INTACT, got=problem)
 
 
 def find_damage(folder: Path) -> str | None:

@@ -20,6 +20,7 @@ import lmdb
 from facechain.media.files.atomic_write import staged
 from facechain.media.files.synced import make_folders
 from facechain.media.system.new_file_owner import creating_files
+from facechain.node.repair_advice import FULL_STORE
 
 from .backup_marker import release_backup
 from .errors import StoreError, StoreFull, StoreSchema
@@ -176,7 +177,7 @@ class LmdbStore(Store):
         """Enlarge the memory map, after waiting for this process's open reads to end."""
         now = self.map_bytes
         if now >= MAP_BYTES_MAX:
-            raise StoreFull(f"{self._folder} has reached its limit of {MAP_BYTES_MAX} bytes; prune it")
+            raise StoreFull(f"{self._folder} has reached its limit of {MAP_BYTES_MAX} bytes; {FULL_STORE}")
         step = max(min(now, MAP_STEP_BYTES_MAX), written_bytes)
         with self._gate.alone(), translated_errors(self._folder):
             self._environment.set_mapsize(min(_round_up(now + step), MAP_BYTES_MAX))

@@ -17,6 +17,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
+from facechain.consensus.base.exit_codes import ReportedError
 from facechain.consensus.base.hashing import sha256
 from facechain.media.files.atomic_write import write_file
 from facechain.media.files.permissions import describe_open, make_private
@@ -30,7 +31,7 @@ _NOT_BEFORE: Final = dt.datetime(2020, 1, 1, tzinfo=dt.UTC)
 _NOT_AFTER: Final = dt.datetime(9999, 12, 31, 23, 59, 59, tzinfo=dt.UTC)
 
 
-class TlsError(Exception):
+class TlsError(ReportedError):
     """The node's TLS certificate file cannot be used. The message says what to do."""
 
 

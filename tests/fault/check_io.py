@@ -82,12 +82,16 @@ no; a file that is no longer needed is removed by the next run."""
 LOOK: Final = 'data.mdb", O_RDONLY) = '
 """How py-lmdb opens a file to look which version of LMDB wrote it; it leaves that to LMDB when it cannot."""
 
+LISTING: Final = "O_RDONLY|O_NONBLOCK|O_CLOEXEC|O_DIRECTORY"
+"""How `remove_abandoned` opens the folder to list the temporary files of killed processes. They only take space, and
+the next process that writes there removes them. A folder that is opened for a sync lacks O_NONBLOCK."""
+
 
 def is_harmless(call: str, trace: list[str], injected: int) -> bool:
     """Tell whether the store does not depend on the outcome of the call at a line of the trace."""
     opened = [line for line in trace[: injected + 1] if " openat(" in line]
     is_look = call in {"openat", "read"} and LOOK in opened[-1]
-    return call in HARMLESS or is_look
+    return call in HARMLESS or is_look or (call == "openat" and LISTING in trace[injected])
 
 
 def strace_path() -> str | None:

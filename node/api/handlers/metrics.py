@@ -88,6 +88,8 @@ class _NodeCollector:
             "1 while this machine's clock, or that of a producer, seems wrong; the status says more",
             status["clock"]["state"] != "ok",
         )
+        is_lost = status["lost_final_blocks"] is not None
+        yield gauge("final_blocks_lost", "1 while the store lacks blocks that were final here", is_lost)
         upgrade = status["upgrade"]
         yield gauge(
             "upgrade_height",

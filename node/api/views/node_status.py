@@ -9,9 +9,11 @@ from facechain.consensus.params import Genesis
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.base.node_interface import NodePort, PeerInfo, RuntimeStatus, StoreTrouble
+from facechain.node.chain.final_block import FinalBlock
 from facechain.node.chain.reorg_watch import ReorgAlarm, ReorgWatch
 from facechain.node.clock_health import ClockTrouble
 from facechain.node.mining.catch_up import OVERRIDE, WAITING
+from facechain.node.repair_advice import LOST_FINAL_BLOCKS
 from facechain.node.settings.genesis_file import GenesisDocument
 
 from .blocks import JsonObject
@@ -67,6 +69,7 @@ def live_status(node: NodePort) -> JsonObject:
         "witness": status.witness,
         "hash_rate": status.hash_rate,
         "mining_waits": {"reason": WAITING, "cure": OVERRIDE} if status.mining_waits else None,
+        "lost_final_blocks": lost_blocks_view(status.lost_final_block),
         "mining_failure": status.mining_failure,
         "uptime_seconds": round(status.uptime_seconds, 3),
         "height": tree.tip.height,
@@ -80,6 +83,13 @@ def live_status(node: NodePort) -> JsonObject:
         "reorganisations": reorg_view(node.reorgs),
         "equivocations": counts_view(node.equivocations),
     }
+
+
+def lost_blocks_view(lost: FinalBlock | None) -> JsonObject | None:
+    """Return the JSON for the newest final block that the store has lost, with the remedy, or None."""
+    if lost is None:
+        return None
+    return {"height": lost.height, "reason": lost.describe_loss(), "cure": LOST_FINAL_BLOCKS}
 
 
 def images_view(objects: ImageFileStore | None) -> JsonObject | None:

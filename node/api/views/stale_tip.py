@@ -7,6 +7,7 @@ from typing import Final
 from facechain.consensus.proof_of_work import block_work
 from facechain.node.api.base.node_interface import NodePort, RuntimeStatus
 from facechain.node.mining.catch_up import OVERRIDE
+from facechain.node.repair_advice import LOST_FINAL_BLOCKS
 
 from .blocks import JsonObject
 
@@ -36,6 +37,8 @@ def _own_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str] | None:
         return "this node cannot store blocks", "free some disk space"
     if (clock := node.clock_trouble()) is not None:
         return "a clock seems wrong", clock.cure
+    if status.lost_final_block is not None:
+        return "this node has lost final blocks", LOST_FINAL_BLOCKS
     if status.syncing:
         return "this node is still catching up", "if its height does not rise, add an archive node as a peer"
     if not status.mining and any(peer.split for peer in node.peers()):

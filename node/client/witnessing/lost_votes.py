@@ -6,13 +6,14 @@ node has it. Otherwise the operator must abandon it, and with it the promise tha
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from facechain.media.files.synced import sync_files
 from facechain.node.client.auditing.trust.trust_store import TrustStore
 from facechain.node.client.base.errors import CheckFailedError
 from facechain.node.client.submitting.lost_batches import forget_finality
 from facechain.node.client.submitting.outbox import Outbox
+from facechain.node.repair_advice import LOST_VOTES
 
 from .vote_file import VoteFile
 
@@ -24,11 +25,6 @@ if TYPE_CHECKING:
 
     from .vote_file import Vote
 
-_RESTORE_ADVICE: Final = (
-    "if another node has that block, add it as a peer; "
-    "if none has, stop the node and run `facechain db restore BACKUP --abandon-final-blocks`"
-)
-
 
 def describe_lost_vote(vote: Vote, here: bytes | None, *, tip: int, is_alone: bool) -> tuple[str, str]:
     """Return what a key did, as a clause without its subject, and the advice. `here` is the chain's block instead.
@@ -38,10 +34,10 @@ def describe_lost_vote(vote: Vote, here: bytes | None, *, tip: int, is_alone: bo
     instead = f"ends at height {tip}" if here is None else f"has {here.hex()} there"
     found = f"signed block {vote.height} {vote.hash.hex()} as a checkpoint, but the node's chain {instead}"
     if is_alone:
-        return f"{found}: votes/ is newer than the store, as after restoring an older backup", _RESTORE_ADVICE
+        return f"{found}: votes/ is newer than the store, as after restoring an older backup", LOST_VOTES
     return found, (
         f"after a partition, ask the other administrators to run `facechain checkpoint create {vote.height}`; "
-        f"after restoring an older backup, votes/ is newer than the store: {_RESTORE_ADVICE}"
+        f"after restoring an older backup, votes/ is newer than the store: {LOST_VOTES}"
     )
 
 
@@ -146,7 +142,7 @@ def _abandon(data_dir: DataDir, chain: Chain, lost: list[tuple[VoteFile, list[Vo
         return [*notes, "votes/ has no vote for a block that the chain lacks, so none was abandoned"]
     notes.append(
         "start the node and run `facechain submit --resume` before you publish anything else, so that lost batches "
-        "keep their links; then repeat the withdrawals, erasures and role changes that were lost"
+        "keep their links; it also names the lost withdrawals, erasures and role changes"
     )
     return notes
 

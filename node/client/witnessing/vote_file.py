@@ -12,7 +12,7 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final, Self
@@ -23,6 +23,7 @@ from facechain.media.system.file_access import sync_descriptor
 from facechain.media.system.file_locks import lock
 from facechain.node.client.base.errors import CheckFailedError
 from facechain.node.client.base.responses import AnswerError, Fields
+from facechain.node.repair_advice import damaged_vote
 
 if TYPE_CHECKING:
     from facechain.node.settings.data_dir import DataDir
@@ -67,10 +68,17 @@ class Vote:
                 time_ms=fields.number("time_ms"),
             )
         except (ValueError, RecursionError, AnswerError) as error:
+            number = _line_number(Path(what), line)
             raise CheckFailedError(
                 f"{what} is damaged: one of its lines is not a vote",
-                advice="restore the file; without it the key may contradict itself",
+                advice=None if number is None else damaged_vote(what, number),
             ).with_values(expected="votes, one a line", got="another line") from error
+
+
+def _line_number(path: Path, line: bytes) -> int | None:
+    with suppress(OSError), path.open("rb") as lines:
+        return next((number for number, found in enumerate(lines, start=1) if found == line), None)
+    return None
 
 
 class VoteLog:

@@ -107,7 +107,7 @@ class Witness:
         """Sign and submit a checkpoint vote for each scheduled block that is now deep enough, and report the status."""
         status, key = await self._author.greet(self._client), self._author.key.public
         checkpoint_status = await self._client.checkpoints()
-        if status.syncing:
+        if status.syncing and not status.content.get("mining_waits"):
             return self._report("waiting", "the node is still syncing")
         if status.content.get("mining_waits"):
             return self._report("waiting", "the node was restored, and has not caught up with a peer yet")

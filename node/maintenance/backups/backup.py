@@ -24,19 +24,27 @@ from facechain.media.files.synced import make_folders
 from facechain.media.files.temporary import is_temporary
 from facechain.node.index.chain_index import TIP_KEY
 from facechain.node.maintenance.errors import MaintenanceRefused, StoreDamage
+from facechain.node.maintenance.lost_blocks import (
+    UNREADABLE,
+    heights_missing,
+    lost_final_block,
+    reading_store,
+)
 from facechain.node.maintenance.open_store import ReadOnlyStore, require_store
 from facechain.node.maintenance.progress import Progress, silent
 from facechain.node.maintenance.replace_data_file import require_disk_space, sync_file
+from facechain.node.repair_advice import LOST_FINAL_BLOCKS, restore_store
 from facechain.node.settings.data_dir import PRIVATE_MODE, DataDir
 from facechain.node.settings.run_as_data_dir_owner import Access, access_to, current_access
 from facechain.node.store.backup_marker import BackupMarker, BackupState, read_marker, write_marker
 from facechain.node.store.errors import INTACT
 from facechain.node.store.instance_lock import LOCK_NAME, InstanceLock
 from facechain.node.store.lmdb_file_check import DATA_NAME, find_damage
+from facechain.node.store.meta_keys import NETWORK_KEY
 from facechain.node.store.schema import Table, height_key
 
 from .contents import SAVED_NAMES, SECRET_NAMES, finish_backup, inspect_backup
-from .earlier_backups import EarlierBackups
+from .earlier_backups import NAMES, EarlierBackups
 from .lost_uploads import LostUploads
 from .named_files import files_named_elsewhere
 from .non_store_files import (
@@ -82,6 +90,8 @@ class Backup:
 
     This is set only when a backup is restored to a new server.
     """
+    former_store: Path | None = None
+    """Where a restore has kept the store that it replaced, if that had other blocks or was unreadable."""
 
     @property
     def has_old_votes(self) -> bool:
@@ -95,13 +105,14 @@ def back_up(layout: DataDir, out: Path, progress: Progress = silent, *, with_key
 
     `out` must be new or empty, or contain only an unfinished backup, which is replaced.
 
-    Raises MaintenanceRefused (no store, a missing image folder, `out` is not empty, no room), StoreError or
-    StoreDamage.
+    Raises MaintenanceRefused (no store, a missing image folder, `out` is not empty, no room, an earlier backup
+    has blocks that the store has lost), StoreError or StoreDamage.
     """
     size = require_store(layout.store).stat().st_size
     marker = read_marker(layout.store)
     if marker is not None and marker.state is not BackupState.IN_USE:
         inspect_backup(layout.root).require_whole()  # else a backup of this backup would hide its damage
+    lost_blocks = _check_lost_blocks(layout, out)
     broken_links = check_links(layout.root, with_keys=with_keys)
     # `reading` switches back to the user with whose rights the data directory is read.
     needed, reading = size + size_of_files(layout.root, with_keys=with_keys), current_access()
@@ -132,7 +143,32 @@ def back_up(layout: DataDir, out: Path, progress: Progress = silent, *, with_key
         notes.append(
             f"these links in {layout.root} have no target, and were not copied: {join_names(broken_links)}"
         )
-    return replace(done, warnings=(*done.warnings, *notes))
+    return replace(done, warnings=(*done.warnings, *lost_blocks, *notes))
+
+
+def _check_lost_blocks(layout: DataDir, out: Path) -> list[str]:
+    """Return a warning if the store has lost final blocks.
+
+    Raises MaintenanceRefused if a backup beside `out` has any of the lost blocks, because the timer would replace it.
+    """
+    if (lost := lost_final_block(layout)) is None:
+        return []
+    with reading_store(layout.store) as own:
+        for folder in (out.absolute().parent / name for name in NAMES):
+            has_them = False
+            with (
+                access_to(folder)(),
+                suppress(*UNREADABLE),
+                reading_store(DataDir(root=folder).store) as saved,
+            ):
+                is_ours = saved.get(Table.META, NETWORK_KEY) == own.get(Table.META, NETWORK_KEY)
+                has_them = is_ours and bool(heights_missing(saved, own))
+            if has_them:
+                raise MaintenanceRefused(
+                    f"no backup was made, because {folder} has blocks that the store has lost, and must not be "
+                    f"replaced; {restore_store(str(folder), layout.root)}"
+                )
+    return [f"{lost.describe_loss()}; {LOST_FINAL_BLOCKS}"]
 
 
 def _other_names(copy: DataDir) -> tuple[str, ...]:

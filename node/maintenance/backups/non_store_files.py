@@ -112,6 +112,7 @@ OF_THE_VOLUME: Final = frozenset(
 
 _NOT_LISTED: Final = OF_THE_VOLUME | {
     "store",
+    "final-block.json",
     "genesis.json",
     "last-start.json",
     "links",

@@ -10,26 +10,40 @@ from __future__ import annotations
 import dataclasses
 import filecmp
 import shutil
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
 
 from facechain.media.files.atomic_write import sync_folder, write_file
 from facechain.node.maintenance.errors import MaintenanceRefused
+from facechain.node.maintenance.lost_blocks import (
+    UNREADABLE,
+    BeforeDrop,
+    DroppedBlocks,
+    count_dropped,
+    describe_former_store,
+    give_up_lost_blocks,
+    keep_former_store,
+    lost_final_block,
+    reading_store,
+    record_of,
+)
 from facechain.node.maintenance.open_store import require_store
 from facechain.node.maintenance.progress import Progress, silent
 from facechain.node.maintenance.replace_data_file import new_file
 from facechain.node.maintenance.stored_chain import stored_chain
 from facechain.node.mining.catch_up import OVERRIDE
 from facechain.node.mining.recent_peers import RecentPeers
+from facechain.node.repair_advice import LOST_FINAL_BLOCKS
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.genesis_file import read_genesis
 from facechain.node.settings.run_as_data_dir_owner import Access, access_to
 from facechain.node.sqlite_files import delete_database
 from facechain.node.store.catch_up_marker import CATCH_UP_NAME, mark_behind
 from facechain.node.store.instance_lock import InstanceLock
-from facechain.node.store.lmdb_file_check import DATA_NAME
+from facechain.node.store.lmdb_file_check import DATA_NAME, check_pages
 
 from .backup import Backup, check_copy
 from .contents import BackupDamage, Inspection, has_keys, inspect_backup
@@ -51,11 +65,12 @@ def restore(
     allow_damaged: bool = False,
     abandons: bool = False,
     progress: Progress = silent,
+    before_drop: BeforeDrop = lambda _: None,
 ) -> Backup:
     """Restore a backup into a data directory. An existing store is overwritten only with `replace`.
 
     With `allow_damaged`, an unfinished or damaged backup is restored too, without its damaged files. Its store
-    must still be intact. No key is ever overwritten.
+    must still be intact. No key is ever overwritten, and a store with other blocks is kept (see `lost_blocks`).
 
     `abandons` is the operator's word that no other node has newer blocks, so the miner will not wait for its former
     peers. A store that has the backup's last block, as after an earlier restore, is then kept without `replace`.
@@ -83,23 +98,73 @@ def restore(
     was_interrupted = (layout.store / RESTORING_NAME).exists()
     if (layout.store / DATA_NAME).exists() and not replace:
         if abandons and not (was_interrupted and is_new_server) and _continues(layout, saved):
-            _forget_peers(layout)
+            _abandon(layout)
             return dataclasses.replace(check_copy(layout), left_out=(layout.store.name,))
         if not _has_store_of(source, layout, reading):
-            raise MaintenanceRefused(
-                f"{layout.store} already contains a store; add --replace to overwrite it"
-            )
-    done = _put_back(found, layout, reading, genesis if is_new_server else None, with_keys=with_keys)
+            raise _store_exists(source, layout, reading)
+    genesis = genesis if is_new_server else None
+    done = _put_back(found, layout, reading, genesis, with_keys=with_keys, before_drop=before_drop)
     if was_interrupted:
         done = dataclasses.replace(
             done, restored_earlier=(*done.left_out, *(item.name for item in done.files))
         )
     if abandons:
-        _forget_peers(layout)
-    if not RecentPeers(layout.root).keys:
-        return done
-    warning = f"this node had peers, so it mines only once they have connected again; {OVERRIDE}"
-    return dataclasses.replace(done, warnings=(*done.warnings, warning))
+        _abandon(layout)
+    return dataclasses.replace(done, warnings=(*done.warnings, *_consequences(layout, done)))
+
+
+def _consequences(layout: DataDir, done: Backup) -> Iterator[str]:
+    """Yield what the operator must know before starting the restored node."""
+    restored = {item.name for item in done.files if item.files}.union(done.restored_earlier)
+    names = sorted(path.stem for path in layout.tokens.glob("*.json"))
+    if names and layout.tokens.name in restored:
+        yield (
+            f"these API tokens are back from the backup, and work even if you have dropped them since: {', '.join(names)}; "
+            "to drop one again, run `facechain node token drop NAME`"
+        )
+    if files := sorted(restored & {layout.api_token_file.name, layout.admin_token_file.name}):
+        yield (
+            f"these token files are back from the backup: {', '.join(files)}; "
+            "if you have replaced one since, remove it, and the next start makes a new token"
+        )
+    if lost := lost_final_block(layout):
+        yield f"{lost.describe_loss()}; {LOST_FINAL_BLOCKS}"
+    elif RecentPeers(layout.root).keys:
+        yield f"this node had peers, so it mines only once they have connected again; {OVERRIDE}"
+
+
+def _store_exists(source: DataDir, layout: DataDir, reading: Access) -> MaintenanceRefused:
+    loss = ""
+    with suppress(*UNREADABLE):
+        if dropped := _dropped_by(source, layout, reading):
+            loss = f", which drops {dropped}"
+    return MaintenanceRefused(
+        f"{layout.store} already contains a store; add --uploads-only to put back only lost files, or copy a single "
+        f"damaged file from the backup; only if the store itself is damaged, add --replace{loss}"
+    )
+
+
+def _dropped_by(source: DataDir, layout: DataDir, reading: Access) -> DroppedBlocks | None:
+    """Count the blocks that a backup lacks. Raises one of `UNREADABLE` if the present store is damaged."""
+    check_pages(layout.store)
+    with reading_store(layout.store) as old, reading(), reading_store(source.store) as new:
+        return count_dropped(old, new)
+
+
+def _prepare_drop(source: DataDir, layout: DataDir, reading: Access, before_drop: BeforeDrop) -> bool:
+    """Announce the final blocks that a restore will drop, and return whether the present store must be kept."""
+    try:
+        require_store(layout.store)
+        dropped = _dropped_by(source, layout, reading)
+    except MaintenanceRefused:  # there is no chain to keep
+        return False
+    except UNREADABLE:
+        return True
+    if dropped and dropped.final:
+        before_drop(dropped)
+        with suppress(*UNREADABLE), reading_store(layout.store) as old:
+            record_of(layout, old).advance(old)  # an earlier release has left no record
+    return dropped is not None
 
 
 def restore_only_uploads(
@@ -130,7 +195,13 @@ def restore_only_uploads(
 
 
 def _put_back(
-    found: Inspection, layout: DataDir, reading: Access, genesis: bytes | None, *, with_keys: bool
+    found: Inspection,
+    layout: DataDir,
+    reading: Access,
+    genesis: bytes | None,
+    *,
+    with_keys: bool,
+    before_drop: BeforeDrop,
 ) -> Backup:
     """Copy the intact files of an inspected backup, then its store, and then `genesis` if that is given."""
     source, skip = DataDir(root=found.root), {found.root / name for name in found.faults}
@@ -139,6 +210,7 @@ def _put_back(
     with reading():
         data = (source.store / DATA_NAME).open("rb")
     with data, InstanceLock.acquire(layout.store):
+        must_keep = _prepare_drop(source, layout, reading, before_drop)
         with new_file(layout.store) as work:
             if genesis is not None:
                 write_file(layout.store / RESTORING_NAME, b"", mode=0o600)
@@ -150,6 +222,7 @@ def _put_back(
                 shutil.copyfileobj(data, copy)
             delete_database(layout.catalogue)
             mark_behind(layout.store)  # this also syncs that deletion
+            former = keep_former_store(layout.store) if must_keep else None
         if genesis is not None:
             write_file(layout.genesis_file, genesis)
         (layout.store / RESTORING_NAME).unlink(missing_ok=True)
@@ -159,7 +232,11 @@ def _put_back(
         warnings.insert(0, f"only a part was restored, because {found.describe_faults()}")
     if with_keys:
         warnings += _other_keys(source, layout, reading) + _added_keys(layout, own_keys)
-    return dataclasses.replace(check_copy(layout), files=files, left_out=kept, warnings=tuple(warnings))
+    if former is not None:
+        warnings.append(describe_former_store(former))
+    return dataclasses.replace(
+        check_copy(layout), files=files, left_out=kept, warnings=tuple(warnings), former_store=former
+    )
 
 
 def _adapt_settings(layout: DataDir, origins: Sequence[str], copy: Path) -> None:
@@ -176,7 +253,8 @@ def _has_store_of(source: DataDir, layout: DataDir, reading: Access) -> bool:
         return filecmp.cmp(source.store / DATA_NAME, layout.store / DATA_NAME, shallow=False)
 
 
-def _forget_peers(layout: DataDir) -> None:
+def _abandon(layout: DataDir) -> None:
+    give_up_lost_blocks(layout)
     RecentPeers(layout.root).forget()
     sync_folder(layout.root)
 
@@ -204,7 +282,8 @@ def _added_keys(layout: DataDir, before: set[str]) -> list[str]:
     """Return a warning for each restored key if the data directory had keys `before`, since it may have left on purpose."""
     added = (path for path in sorted(layout.keys.glob("*.pem")) if before and path.name not in before)
     return [
-        f"{path} is back from the backup; if that key has moved elsewhere, delete this file" for path in added
+        f"{path} is back from the backup; if that key now works elsewhere and has a backup there, delete this file"
+        for path in added
     ]
 
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections import deque
 
+from facechain.node.repair_advice import COPIED_NODE
+
 CROSSING_SECONDS = 5.0
 """Two connections that nodes open to each other within this time count as simultaneous.
 
@@ -59,6 +61,5 @@ class CloneWatch:
         self._warned_at = now
         return (
             f"peer {peer.hex()[:16]} closed {times} of this node's connections as duplicates: another node seems to have "
-            "this node's key, as after a copy of its data directory; stop one of them, remove its node-key.pem, and "
-            "start it again"
+            f"this node's key, as after a copy of its data directory; {COPIED_NODE}"
         )

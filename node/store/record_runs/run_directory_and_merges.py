@@ -16,6 +16,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from facechain.consensus import pixel_hash_index as rules
+from facechain.node.repair_advice import DAMAGED_STORE
 from facechain.node.store.errors import StoreError, describe_damage
 from facechain.node.store.interface import Reader, Writer
 from facechain.node.store.schema import Table, height_key, prefix_stop
@@ -42,9 +43,7 @@ class RunsDamaged(StoreError):
     code = "store-damaged"
 
     def __init__(self, place: str, *, expected: str, got: str) -> None:
-        super().__init__(
-            f"{describe_damage(place, expected, got)}; restore a backup, or run 'facechain db reindex'"
-        )
+        super().__init__(f"{describe_damage(place, expected, got)}; {DAMAGED_STORE}")
 
 
 class DirectoryRun(rules.Run):

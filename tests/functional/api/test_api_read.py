@@ -387,7 +387,7 @@ async def test_a_damaged_store_is_an_error_and_no_unknown_image(table: Table) ->
         )
         for route in ("images", "evidence"):
             error = (await served.get(f"/v1/{route}/{digest}", status=503))["error"]
-            assert (error["code"], "restore a backup" in error["message"]) == ("store-unavailable", True)
+            assert (error["code"], "db reindex" in error["message"]) == ("store-unavailable", True)
 
 
 async def test_a_client_is_told_when_it_has_the_answer_already() -> None:

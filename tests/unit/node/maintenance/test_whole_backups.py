@@ -110,7 +110,8 @@ def test_a_killed_backup_is_refused_and_can_be_made_again(data, tmp_path, capsys
         back_up(data, out)
     (out / "notes.txt").unlink()
     back_up(data, out)
-    assert restore(capsys, out)["warnings"] == []
+    (tokens,) = restore(capsys, out)["warnings"]
+    assert "work even if you have dropped them since: a;" in tokens
     assert all((tmp_path / "new" / name).exists() for name in (*IMAGES, "config.toml"))
 
 

@@ -275,7 +275,7 @@ def test_damaged_file_is_one_clear_line(tmp_path: Path, damage: Callable[[Path],
         LmdbStore.open(tmp_path)
     line = caught.value.diagnostics()
     assert line.startswith(f"store-corrupt: {path} is damaged: ")
-    assert "restore a backup" in line
+    assert "db restore BACKUP" in line
     assert "\n" not in line
 
 

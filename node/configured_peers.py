@@ -1,0 +1,30 @@
+"""Tells whether a stopped node has a configured peer, from which it could fetch blocks again after a repair."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+
+from facechain.consensus.base.exit_codes import ReportedError
+
+from .maintenance.lost_blocks import UNREADABLE, reading_store
+from .peers.rules.address_entry import AddressEntry
+from .settings.config import load_config
+from .settings.data_dir import DataDir
+from .settings.last_start import had_peers
+from .store.schema import Table
+
+
+def has_configured_peers(layout: DataDir, environment: Mapping[str, str]) -> bool:
+    """Return whether the last start, the settings or `peers add` have named a peer."""
+    if had_peers(layout):
+        return True
+    with suppress(ReportedError, OSError):
+        if load_config(overrides={"data_dir": layout.root}, environment=environment).peers:
+            return True
+    with suppress(*UNREADABLE), reading_store(layout.store) as reader:
+        for _, row in reader.scan(Table.PEERS):
+            with suppress(*UNREADABLE):  # the table has other rows too
+                if AddressEntry.decode(row).manual:
+                    return True
+    return False

@@ -1,0 +1,162 @@
+"""Finds the final blocks that a store has lost, and counts and keeps the blocks that a repair is about to drop."""
+
+from __future__ import annotations
+
+import shutil
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from itertools import count
+from pathlib import Path
+from typing import Final
+
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.base.kv import MissingNode
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.media.files.atomic_write import sync_folder
+from facechain.media.files.synced import make_folders
+from facechain.media.system.command_lines import join_words
+from facechain.node.chain.final_block import FinalBlock, FinalBlockRecord
+from facechain.node.index.chain_index import TIP_KEY, ChainReader
+from facechain.node.settings.data_dir import PRIVATE_MODE, DataDir
+from facechain.node.store.errors import StoreError
+from facechain.node.store.interface import Reader
+from facechain.node.store.lmdb_file_check import DATA_NAME
+from facechain.node.store.meta_keys import CHECKPOINT_KEY, NETWORK_KEY, stored_number
+from facechain.node.store.schema import OLDEST_SCHEMA, Table, height_key
+
+from .errors import MaintenanceRefused
+from .open_store import ReadOnlyStore
+
+FORMER_FOLDER: Final = "former"
+"""The folder for replaced stores. It is inside `store/`, which is private, on the same disk, and in no backup."""
+UNREADABLE: Final = (
+    MaintenanceRefused,
+    StoreError,
+    ConsensusError,
+    MissingNode,
+    ValueError,
+    OverflowError,
+    OSError,
+)
+"""What reading a damaged store can raise."""
+
+
+@contextmanager
+def reading_store(folder: Path) -> Iterator[Reader]:
+    """Yield a snapshot of a store of any release, also while its node runs."""
+    with ReadOnlyStore.open(folder, oldest=OLDEST_SCHEMA) as store, store.read() as reader:
+        yield reader
+
+
+def record_of(layout: DataDir, reader: Reader) -> FinalBlockRecord:
+    """Return a data directory's record for the network of a store."""
+    return FinalBlockRecord(layout, reader.get(Table.META, NETWORK_KEY) or b"")
+
+
+def lost_final_block(layout: DataDir) -> FinalBlock | None:
+    """Return the newest final block of a data directory, if its store lacks it."""
+    with reading_store(layout.store) as reader:
+        return record_of(layout, reader).lost_in(reader)
+
+
+def give_up_lost_blocks(layout: DataDir) -> None:
+    """Let a stopped node go on without the final blocks that its store lacks. Its votes still bind their keys."""
+    with reading_store(layout.store) as reader:
+        record = record_of(layout, reader)
+        if record.lost_in(reader) is not None:
+            record.reset(reader)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DroppedBlocks:
+    """The blocks of a store that its replacement lacks."""
+
+    heights: range
+    final: int
+    sets: int
+    withdrawals: int
+    unreadable: int
+
+    def __str__(self) -> str:
+        unknown = f"; unreadable blocks, whose contents are not counted: {self.unreadable:,}"
+        return (
+            f"the chain from height {self.heights[0]} on (blocks: {len(self.heights):,}, final blocks: {self.final:,}, "
+            f"data sets: {self.sets:,}, withdrawals: {self.withdrawals:,}{unknown if self.unreadable else ''})"
+        )
+
+
+BeforeDrop = Callable[[DroppedBlocks], object]
+"""Called before a repair drops final blocks. If it raises, nothing is changed."""
+
+
+def heights_missing(old: Reader, new: Reader) -> range:
+    """Return the heights of the active blocks of `old` that `new` lacks. Single rows of `old` may be damaged."""
+    top = old.count(Table.ACTIVE) - 1
+    with suppress(ConsensusError):
+        tip_hash = old.get(Table.META, TIP_KEY)
+        tip = ChainReader(old).sealed_header(tip_hash) if tip_hash else None
+        if tip is not None and tip.hash == tip_hash:
+            if new.get(Table.ACTIVE, height_key(tip.height)) == tip.hash:
+                return range(0)
+            top = tip.height
+    shared = min(top, new.count(Table.ACTIVE) - 1)
+    while shared > 0 and old.get(Table.ACTIVE, height_key(shared)) != new.get(
+        Table.ACTIVE, height_key(shared)
+    ):
+        shared -= 1
+    return range(shared + 1, top + 1)
+
+
+def count_dropped(old: Reader, new: Reader) -> DroppedBlocks | None:
+    """Count what replacing the store `old` with `new` would drop. Return None if that is no block."""
+    if not (heights := heights_missing(old, new)):
+        return None
+    chain, found = ChainReader(old), Counter[str]()
+    for height in heights:
+        try:
+            found["sets"] += sum(not batch.part_index for _, batch, _ in chain.batches_at(height))
+            found["withdrawals"] += sum(
+                item.kind is Kind.RETRACT for item in chain.statements_at(height) if item
+            )
+        except UNREADABLE:
+            found["unreadable"] += 1
+    final = min(stored_number(old, CHECKPOINT_KEY), heights[-1])
+    return DroppedBlocks(
+        heights=heights,
+        final=len(range(heights[0], final + 1)),
+        sets=found["sets"],
+        withdrawals=found["withdrawals"],
+        unreadable=found["unreadable"],
+    )
+
+
+def keep_former_store(folder: Path) -> Path:
+    """Keep the data file of the store in `folder`, which is about to be replaced. This needs no free space.
+
+    Return a folder that `db restore` takes like a backup. The caller must hold the store's lock.
+    """
+    data, parent = folder / DATA_NAME, folder / FORMER_FOLDER
+    for earlier in list(parent.glob(f"*/store/{DATA_NAME}")):
+        if earlier.samefile(data):  # that repair was interrupted before it replaced the file
+            shutil.rmtree(earlier.parents[1])
+    names = (parent / f"{time.strftime('%Y-%m-%d')}-{number}" for number in count(1))
+    former = DataDir(root=next(path for path in names if not path.exists()))
+    make_folders(former.store, mode=PRIVATE_MODE)
+    try:
+        (former.store / DATA_NAME).hardlink_to(data)
+    except OSError:  # the file system has no hard links
+        data.rename(former.store / DATA_NAME)
+    sync_folder(former.store)
+    return former.root
+
+
+def describe_former_store(former: Path) -> str:
+    """Return the sentence that says where a replaced store is, and how to have it back."""
+    command = ["facechain", "db", "restore", str(former), "--replace", "--data-dir", str(former.parents[2])]
+    return (
+        f"the former store is kept in {former} until you delete it, and is in no backup; "
+        f"if it is readable, `{join_words(command)}` puts it back"
+    )

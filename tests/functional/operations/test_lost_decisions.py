@@ -1,0 +1,165 @@
+"""After a restore, marked images come back, and lost withdrawals, erasures and role changes are named."""
+
+import shlex
+import shutil
+from functools import partial
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from facechain.cli.main import run
+from facechain.cli.operate.doctor import _examine_outbox
+from facechain.node.client import MarkingClient
+from facechain.node.client.base.api_tokens import ask_node
+from facechain.node.client.submitting import outbox_archive
+from facechain.node.keys.keystore import Keystore
+from support.chain import ADMIN, PRODUCER, STRANGER, keys, make_genesis
+from support.lab import GENESIS, Lab, follow
+from support.marking import signer_files
+from support.submitting import PAST_MS, images
+
+BOB, CAROL, NEXT = keys(3, start=70)
+THREE = make_genesis(administrators=(ADMIN, BOB, CAROL), quorum=2, heartbeat_ms=0, time_ms=PAST_MS, version=3)
+GRANT = f"role propose submitter {STRANGER.public.hex()} --grant --name Museum --key admin"
+
+
+@pytest.fixture
+def lab(request, tmp_path, capsys, monkeypatch):
+    """A stopped server whose backup has one set of three images."""
+    monkeypatch.chdir(tmp_path)
+    lab = Lab(capsys, monkeypatch, getattr(request, "param", GENESIS))
+    for name, key in (("bob", BOB), ("next", NEXT), ("museum", STRANGER)):
+        Keystore(lab.layout.keys).add(name, key, None)
+    images(Path("set"))
+    with lab.running():
+        (lab.batch,) = lab.publish("set")
+    lab.json("db backup --out backup")
+    return lab
+
+
+def lose(lab, *lines):
+    with lab.running():
+        for line in lines:
+            lab.json("", *shlex.split(line), "--wait", "1")
+    lab.restore("--replace", "--abandon-final-blocks")
+
+
+def named(lab):
+    """Return what `submit --resume` names, after checking that `doctor` agrees."""
+    lost = lab.json("submit --resume").get("lost_decisions", [])
+    rows = ask_node(lab.node.url, lab.layout, partial(_examine_outbox, layout=lab.layout))
+    assert [row.found for row in rows] == [f"the chain has lost {item['what']}" for item in lost]
+    return lost
+
+
+def typed(lab, command):
+    code, said = run(shlex.split(command)[1:]), lab.capsys.readouterr().err
+    assert code == 0, said
+
+
+def test_each_lost_decision_is_named_in_order_until_its_command_has_run(lab):
+    retract = 'retract set/00000000.png --reason "it\'s a $PERSON" --key publisher'
+    revoke = f"role propose submitter {NEXT.public.hex()} --revoke --suspect-since 2 --key admin"
+    undo, erase = "reinstate set/00000000.png --key admin", "erase set/00000001.png --key publisher"
+    lose(lab, retract, undo, retract, erase, GRANT, "key rotate next --key museum", revoke)
+    with lab.running():
+        lost = named(lab)
+        kinds = "withdrawal reinstatement withdrawal erasure grant rotation revocation"
+        assert " ".join(item["what"].split()[1] for item in lost) == kinds
+        assert lab.result("audit set/00000000.png", "reader") == "verified", "nothing is sent unasked"
+        while lost:
+            typed(lab, lost.pop(0)["repeat"])
+            assert named(lab) == lost
+        assert lab.result("audit set/00000000.png", "reader") == "withdrawn"
+
+
+@pytest.mark.parametrize("end", ["dismissed", "repeated elsewhere"])
+@pytest.mark.parametrize("has_record", [True, False])
+def test_a_withdrawal_that_was_lost_twice_is_named_once(lab, end, has_record):
+    retract = f"retract {lab.batch} --reason consent --key lab/keys/publisher.pem"
+    lose(lab, retract)
+    lose(lab, retract)
+    if not has_record:  # as in an outbox of release 0.10.0
+        shutil.rmtree("lab/outbox/decisions")
+    with lab.running():
+        (lost,) = named(lab)
+        typed(
+            lab, lost["dismiss"] if end == "dismissed" else f"facechain {retract} --wait 1 --data-dir other"
+        )
+        assert named(lab) == []
+
+
+@pytest.mark.parametrize("lab", [THREE], indirect=True)
+def test_a_lost_approval_is_repeated_for_the_new_proposal(lab):
+    with lab.running():
+        proposal = lab.json(f"{GRANT} --wait 1")["id"]
+    lose(lab, f"role approve {proposal} --key bob")
+    with lab.running():
+        for left in (2, 1):
+            lost = named(lab)
+            assert len(lost) == left
+            typed(lab, lost[0]["repeat"])
+        assert named(lab) == []
+        assert STRANGER.public.hex() in [
+            row["key"] for row in lab.json("role list")["entries"] if row["held"]
+        ]
+
+
+def test_a_repeated_erasure_is_the_one_that_proofs_use(lab):
+    for _ in range(2):
+        with lab.running():
+            lab.node.node.chain.erasures.keep_in(lab.layout.erasures)
+            lab.json("erase set/00000001.png --key publisher --wait 1")
+            with lab.node.node.chain.snapshot() as chain:
+                assert chain.statement(chain.erasures_of(bytes.fromhex(lab.batch))[1].statement) is not None
+        lose(lab)
+
+
+def mark(lab, *numbers, withdraws=False):
+    """Register marked images as one batch, and let it leave the queue."""
+    with MarkingClient(key=PRODUCER, data_dir=lab.layout.root, **signer_files(Path.cwd())) as client:
+        for number in numbers:
+            noise = np.random.default_rng(number).integers(0, 256, (16, 16, 3), np.uint8)
+            Path(f"{number}.png").write_bytes(client.mark(noise, "m", watermark=False).data)
+        client.flush(wait=1)
+        if withdraws:
+            lab.json(f"retract {numbers[0]}.png --reason consent --key publisher --wait 1")
+        lab.node.seal(6)
+        client.flush(wait=6)
+
+
+@pytest.mark.parametrize("marks_first", [False, True])
+def test_marked_images_come_back(lab, marks_first):
+    with lab.running():
+        mark(lab, 1)
+        between = lab.publish("bb")
+        mark(lab, 2)
+    lose(lab)
+    with lab.running():
+        if marks_first:
+            lab.node.seal(20)
+            mark(lab, 3)
+        receipts = lab.json("submit --resume --wait 1")["receipts"]
+        assert marks_first or receipts[1]["batches"] == between
+        assert [lab.result(f"audit {number}.png", "reader") for number in (1, 2)] == ["verified"] * 2
+        assert named(lab) == []
+
+
+def test_a_withdrawn_marked_image_comes_back_only_on_request(lab, capsys):
+    with lab.running():
+        mark(lab, 1, 2, withdraws=True)
+    lose(lab)
+    with lab.running():
+        assert run(["submit", "--resume"]) == 5
+        assert follow(capsys.readouterr().err, "rm") == 0
+        typed(lab, named(lab)[0]["repeat"])
+        assert [lab.result(f"audit {number}.png", "reader") for number in (1, 2)] == ["withdrawn", "verified"]
+
+
+def test_marked_batches_count_towards_the_size_of_the_archive(lab, monkeypatch):
+    monkeypatch.setattr(outbox_archive, "ARCHIVE_BYTES_MAX", 40_000)
+    with lab.running():
+        mark(lab, 1)
+        mark(lab, 2)
+    assert len(list(Path("lab/outbox/archive/v1").glob("*/*"))) == 1

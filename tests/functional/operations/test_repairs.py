@@ -1,0 +1,302 @@
+"""The only copy of a chain is damaged, and its operator runs the printed command. Nothing else may be lost."""
+
+import asyncio
+import os
+import shutil
+import sys
+from pathlib import Path
+
+import click
+import pytest
+
+from facechain.cli.main import run
+from facechain.node import repair_advice
+from facechain.node.api.auth.token_file import load_or_create_token
+from facechain.node.api.views.node_status import live_status
+from facechain.node.client.witnessing.vote_file import Vote
+from facechain.node.keys.node_key import open_node_key
+from facechain.node.maintenance.doctor_status_checks import examine_status
+from facechain.node.maintenance.lost_blocks import lost_final_block
+from facechain.node.mining import catch_up
+from facechain.node.settings.last_start import note_start
+from facechain.node.store.lmdb_store import LmdbStore
+from facechain.node.store.schema import Table, height_key
+from support.chain import ADMIN, PRODUCER, keys, make_genesis
+from support.commands import failure, output
+from support.lab import GENESIS, Lab, follow
+from support.live import live_node
+from support.submitting import PAST_MS
+
+TIP, FINAL = 7, 6
+COUNTED = "blocks: 5, final blocks: 4, data sets: 2, withdrawals: 1"
+SETTINGS = 'listen = "127.0.0.1:0"\napi = "127.0.0.1:0"\nmine = true\nmining_key = "publisher"\nwitness_key = "admin"\n'
+
+
+@pytest.fixture(scope="module")
+def template(tmp_path_factory):
+    """The folder in which the first test leaves a copy of the undamaged server."""
+    return tmp_path_factory.mktemp("server") / "copy"
+
+
+@pytest.fixture
+def lab(template, tmp_path, capsys, monkeypatch):
+    """A stopped server without a record of its final block. Its backup ends at block 2, before two more sets."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(catch_up, "REDIAL_SECONDS", 0)
+    lab = Lab(capsys, monkeypatch)
+    lab.data = lab.layout.store / "data.mdb"
+    if template.exists():
+        shutil.copytree(template, tmp_path, dirs_exist_ok=True)
+        return lab
+    lab.layout.config_file.write_text(SETTINGS)
+    open_node_key(lab.layout.root)
+    with lab.running():
+        lab.publish("a")
+    lab.json("db backup --out backup --with-keys")
+    with lab.running():
+        lab.json(f"retract {lab.publish('bb')[0]} --reason mistake --key publisher --wait 1")
+        lab.publish("ccc")
+    shutil.copytree(tmp_path, template)
+    return lab
+
+
+def height(lab):
+    return lab.json("db stats")["height"]
+
+
+def findings(lab, code=0):
+    """Return the findings of `doctor` that are not good, apart from those about this machine."""
+    (lab.layout.store / "instance.lock").unlink(missing_ok=True)  # it names this process, which still runs
+    rows = output(lab.capsys, "doctor", code=code)
+    rows = [
+        row for row in rows if row["name"] not in {"disk", "inodes", "open files", "OpenCV", "ONNX Runtime"}
+    ]
+    return {row["name"]: f"{row['found']}; {row['cure']}" for row in rows if row["state"] != "good"}
+
+
+def repair(lab, advice, start, **words):
+    code, said = follow(advice, start, **words), lab.capsys.readouterr().err
+    assert code == 0, said
+    return said
+
+
+def damage(lab, table, at):
+    with LmdbStore.open(lab.layout.store) as store:
+        store.transact(lambda writer: writer.put(table, writer.get(Table.ACTIVE, height_key(at)), b"\xc1"))
+
+
+def start_once(lab, **settings):
+    async def status():
+        async with live_node(lab.layout.root, GENESIS, **settings) as server:
+            return live_status(server.node)
+
+    return asyncio.run(status())
+
+
+@pytest.mark.parametrize("source", ["record", "votes"])
+def test_an_emptied_store_waits_until_a_peer_brings_its_final_blocks(lab, caplog, source):
+    if source == "record":
+        start_once(lab)
+        lab.votes.path.unlink()
+    shutil.copytree(lab.layout.store, "second/store")
+    lab.data.write_bytes(b"")
+    assert f"lost final blocks up to {FINAL}" in findings(lab)["final blocks"]
+
+    async def recover():
+        async with (
+            live_node(lab.layout.root, GENESIS, mining=PRODUCER) as server,
+            live_node(Path("second").absolute(), GENESIS) as second,
+        ):
+            status = live_status(server.node)
+            assert (status["syncing"], status["sync"]["behind_by"], status["height"]) == (True, FINAL, 0)
+            assert status["mining_waits"]
+            assert next(examine_status(status)).cure == repair_advice.LOST_FINAL_BLOCKS
+            await server.node.peer_control.add("127.0.0.1", second.addresses.peer.port)
+            await server.until(lambda: not server.node.status().mining_waits)
+            assert server.node.status().lost_final_block is None
+            assert server.node.chain.tree.active[TIP].hash == second.node.chain.tree.active[TIP].hash
+
+    asyncio.run(recover())
+    assert repair_advice.LOST_FINAL_BLOCKS in caplog.text
+
+
+def test_abandoned_votes_prove_no_loss_even_if_a_backup_brings_them_back(lab):
+    votes = lab.votes.path.read_bytes()
+    lab.restore("--replace", "--abandon-final-blocks")
+    (lab.layout.root / "final-block.json").write_text("{")
+    lab.votes.path.write_bytes(votes)
+    assert lost_final_block(lab.layout) is None
+
+
+@pytest.mark.parametrize("quorum", [1, 2])
+def test_a_vote_proves_a_loss_only_if_it_is_a_quorum(tmp_path, capsys, monkeypatch, quorum):
+    monkeypatch.chdir(tmp_path)
+    admins = (ADMIN, *keys(quorum - 1, start=70))
+    lab = Lab(capsys, monkeypatch, make_genesis(administrators=admins, quorum=quorum, time_ms=PAST_MS))
+    with lab.running(), lab.votes.held() as votes:
+        votes.keep(Vote(height=9, hash=bytes(32), sequence=0, time_ms=0))
+    assert (lost_final_block(lab.layout) is not None) is (quorum == 1)
+
+
+@pytest.mark.parametrize("way", ["db rollback --to 0 --force", "db reindex --force", "setting"])
+def test_a_server_without_a_backup_can_give_its_blocks_up_and_vote_again(lab, way):
+    start_once(lab)
+    shutil.rmtree(lab.layout.store)
+    assert start_once(lab)["lost_final_blocks"]["height"] == FINAL
+    if way == "setting":
+        start_once(lab, mining_catch_up=False)
+    else:
+        lab.json(way)
+    assert start_once(lab)["lost_final_blocks"] is None
+    advice = findings(lab)["votes"]
+    for command in ("facechain db backup", "facechain db restore"):
+        repair(lab, advice, command, NEW_FOLDER="new")
+    assert findings(lab) == {}
+
+
+def test_no_backup_is_made_beside_one_that_has_some_of_the_lost_blocks(lab, capsys):
+    Path("backup").rename("latest")
+    lab.data.write_bytes(b"")
+    start_once(lab)
+    code, advice = failure(capsys, "db", "backup", "--out", "new")
+    assert (code, Path("new").exists()) == (5, False)
+    assert "lost final blocks" in lab.json("db backup --out elsewhere/new")["warnings"][0]
+    repair(lab, advice, "facechain db restore")
+    assert lab.json("db backup --out new")["height"] == 2
+
+
+@pytest.mark.parametrize("has_links", [True, False])
+def test_a_restore_counts_what_it_drops_and_can_be_undone(lab, capsys, monkeypatch, has_links):
+    if not has_links:
+        monkeypatch.setattr(Path, "hardlink_to", lambda *_: os.link("/", "/"))
+    lab.votes.path.unlink()
+    refusal = failure(capsys, "db", "restore", "backup")[1]
+    assert refusal.index("--uploads-only") < refusal.index("--replace") < refusal.index(COUNTED)
+    assert run(["db", "restore", "backup", "--replace"]) == 0
+    said = capsys.readouterr().err
+    assert (COUNTED in said, height(lab), lost_final_block(lab.layout).height) == (True, 2, FINAL)
+    lab.json("db backup --out new")
+    assert len(list(Path("new").rglob("data.mdb"))) == 1
+    assert "former store" not in repair(lab, said, "facechain db restore /")
+    assert (height(lab), findings(lab)) == (TIP, {})
+
+
+@pytest.mark.parametrize(
+    "line,piped,is_asked",
+    [
+        ("restore backup --replace", None, True),
+        ("restore backup --replace", "stdout", False),
+        ("restore backup --replace", "stdin", False),
+        ("restore backup --replace --yes", None, False),
+        ("restore backup --replace --abandon-final-blocks", None, False),
+        ("reindex --force", None, True),
+        ("prune --keep 2", None, True),
+        ("prune --keep 2 --yes", None, False),
+    ],
+)
+def test_only_a_person_at_a_terminal_is_asked(lab, capsys, monkeypatch, *, line, piped, is_asked):
+    if "reindex" in line:
+        damage(lab, Table.BODIES, 3)
+    for name in ("stdin", "stdout", "stderr"):
+        monkeypatch.setattr(getattr(sys, name), "isatty", lambda name=name: name != piped)
+    monkeypatch.setattr(click, "confirm", lambda *_, **__: False)
+    before = lab.data.read_bytes()
+    assert run(["db", *line.split()]) == (5 if is_asked else 0)
+    assert ("warning" in capsys.readouterr().err, lab.data.read_bytes() == before) == (True, is_asked)
+
+
+@pytest.mark.parametrize("way", ["force", "setting", "option"])
+def test_reindex_cuts_below_the_checkpoint_only_with_force_or_a_peer(lab, capsys, way):
+    damage(lab, Table.BODIES, 3)
+    before = lab.data.read_bytes()
+    assert follow(failure(capsys, "db", "verify")[1], "facechain db") == 5
+    assert ("final blocks: 4" in capsys.readouterr().err, lab.data.read_bytes()) == (True, before)
+    if way == "setting":
+        lab.layout.config_file.write_text('peers = ["127.0.0.1:1"]')
+    elif way == "option":
+        note_start(lab.layout, None, has_peers=True)
+    done = lab.json("db reindex --force" if way == "force" else "db reindex")
+    assert (done["height"], Path(done["former_store"], "store/data.mdb").read_bytes()) == (2, before)
+    assert (lost_final_block(lab.layout) is None) is (way == "force")
+
+
+def test_reindex_leaves_out_a_block_above_the_checkpoint_and_keeps_the_former_store(lab):
+    damage(lab, Table.BODIES, TIP)
+    done = lab.json("db reindex")
+    assert (done["height"], Path(done["former_store"]).is_dir()) == (FINAL, True)
+
+
+def test_damaged_undo_data_are_rebuilt(lab):
+    damage(lab, Table.UNDO, 3)
+    assert "former store" not in repair(lab, findings(lab, 2)["store"], "facechain db")
+    assert (height(lab), findings(lab)) == (TIP, {})
+
+
+def test_an_unreadable_store_is_replaced_and_kept(lab):
+    lab.json("db backup --out newer")
+    os.truncate(lab.data, 20_000)
+    repair(lab, findings(lab, 2)["store"], "facechain db", BACKUP="newer")
+    (former,) = lab.layout.store.glob("former/*/store/data.mdb")
+    assert (height(lab), findings(lab), former.stat().st_size) == (TIP, {}, 20_000)
+
+
+@pytest.mark.parametrize("name", ["keys/publisher.pem", "keys/admin.pem", "node-key.pem", "genesis.json"])
+def test_one_damaged_file_is_copied_from_the_backup(lab, name):
+    path = lab.layout.root / name
+    whole = path.read_bytes()
+    flipped = whole.replace(b"MC4C", b"MC5C").replace(b"{", b"[")
+    for content in (b"", whole[:112], b"\xff" + whole[1:], flipped):
+        path.write_bytes(content)
+        (advice,) = findings(lab, 2).values()
+        repair(lab, advice, "cp")
+        assert ("db restore" in advice, path.read_bytes()) == (False, whole)
+    assert (height(lab), findings(lab)) == (TIP, {})
+
+
+@pytest.mark.parametrize("name", ["p2p-tls.pem", "api-token"])
+def test_doctor_names_a_damaged_file_that_the_node_can_make_again(lab, name):
+    start_once(lab)
+    load_or_create_token(lab.layout.api_token_file)
+    os.truncate(lab.layout.root / name, 9)
+    (advice,) = findings(lab, 2).values()
+    assert name in advice
+    (lab.layout.root / name).unlink()
+    assert (start_once(lab)["height"], findings(lab)) == (TIP, {})
+
+
+def test_a_damaged_vote_costs_no_other_vote(lab):
+    first, second, third = lab.votes.read()
+    lab.votes.path.write_bytes(first.encode() + b"\0" + second.encode() + third.encode())
+    repair(lab, findings(lab)["votes"], "sed")
+    assert (lab.votes.read(), findings(lab)) == ([first, third], {})
+
+
+def test_a_lost_upload_comes_back_and_the_chain_stays(lab):
+    (saved,) = Path("backup/objects").glob("??/*")
+    lost = lab.layout.root / saved.relative_to("backup")
+    lost.unlink()
+    alerts = (Path(__file__).parents[3] / "docker/monitoring/alerts.yaml").read_text()
+    assert repair_advice.LOST_FILES in alerts
+    repair(lab, alerts, "facechain db")
+    assert (lost.read_bytes(), height(lab)) == (saved.read_bytes(), TIP)
+
+
+def test_prune_counts_the_sets_and_doctor_names_them(lab, capsys):
+    lab.json("db backup --out newer")
+    assert run(["db", "prune", "--keep", "2"]) == 0
+    assert "no longer hand out or prove 2 data sets" in capsys.readouterr().err
+    advice = findings(lab)["data sets"]
+    assert lab.json("outbox list")[0]["batch"] in advice
+    repair(lab, advice, "facechain db", BACKUP="newer")
+    assert (height(lab), findings(lab)) == (TIP, {})
+
+
+def test_only_a_restore_that_brings_tokens_back_names_them(lab, capsys):
+    assert run(["node", "token", "new", "museum"]) == 0
+    load_or_create_token(lab.layout.api_token_file)
+    assert run(["db", "backup", "--out", "newer"]) == run(["node", "token", "drop", "museum"]) == 0
+    capsys.readouterr()
+    assert lab.json("db restore newer --replace")["warnings"] == []
+    lab.move("new")
+    said = " ".join(lab.json("db restore newer")["warnings"])
+    assert ("since: museum;" in said, "api-token" in said) == (True, True)
