@@ -84,7 +84,8 @@ def revoke_stolen(*, subject: str, suspect_since: int, note: str, signing: Signi
 
 
 def _report_revoked(signing: Signing, theft: Theft, results: list[tuple[str, Decision]]) -> int:
-    from facechain.node.client.administering.revoking import describe_not_final, height_to_make_final
+    from facechain.node.client.administering.revoking import height_to_make_final
+    from facechain.node.settings.quorum_advice import describe_not_final
 
     height = signing.ask(lambda client: height_to_make_final(client, theft))
     code = report_decisions(

@@ -26,6 +26,8 @@ class DecryptedImages(SavedImages):
             ("images", len(self.files)),
             ("folder", self.folder),
         ]
+        if self.removed:
+            rows.append(("withdrawn or erased", len(self.removed)))
         if self.missing:
             rows.append(("not at this node", len(self.missing)))
         if self.faults:

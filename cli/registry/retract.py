@@ -31,7 +31,7 @@ from facechain.cli.errors import UsageError
 from facechain.node.client.base.hash_parsing import parse_hash, parse_short_id
 
 if TYPE_CHECKING:
-    from facechain.consensus.payloads import Retract
+    from facechain.node.client.submitting.retraction import RetractionPlan
     from facechain.node.client.submitting.shared_images import LossGuard
     from facechain.node.client.submitting.withdrawal_targets import WithdrawalTarget
 
@@ -88,7 +88,7 @@ def retract(
     delete a file and keep its registration valid, use `facechain erase`.
 
     Later batches with these images lose them too. The command lists those by the same author and, at a
-    terminal, asks you first.
+    terminal, asks you first. The exit code is 5 if an image that you named stays valid through another key.
     """
     from facechain.node.client.submitting.outbox import Outbox
     from facechain.node.client.submitting.retraction import send_retractions
@@ -96,7 +96,7 @@ def retract(
     guard = loss_guard(
         "Withdraw it all the same?", instead=[_KEEP_BOTH], force=force, is_waived=yes or signing.as_json
     )
-    payloads = _plan(target, more, signing, guard, record=record, reason=reason, keep_attached=keep_attached)
+    plan = _plan(target, more, signing, guard, record=record, reason=reason, keep_attached=keep_attached)
     outbox, wait = Outbox.of(signing.data_dir), signing.wait
     author = signing.author()
     with bars() as progress:
@@ -104,12 +104,17 @@ def retract(
             progress("wait", 0, wait)
         sent = signing.ask(
             lambda client: send_retractions(
-                client, outbox, author, payloads, wait=wait, timeout_seconds=signing.timeout
+                client, outbox, author, plan.payloads, wait=wait, timeout_seconds=signing.timeout
             )
         )
     content = receipt_json(sent[-1]) | {"statements": [receipt_json(status) for status in sent]}
+    content["still_valid"] = [
+        {"pixel_hash": digest.hex(), "batch": batch.hex()} for digest, batch in plan.still_valid.items()
+    ]
     lines = [line for status in sent for line in receipt_lines("withdrawal", status)]
     emit(content, as_json=signing.as_json, lines=lines)
+    if plan.unfinished is not None:
+        raise plan.unfinished
 
 
 def _plan(
@@ -121,8 +126,8 @@ def _plan(
     record: int | None,
     reason: str,
     keep_attached: bool,
-) -> list[Retract]:
-    """Return an unsigned withdrawal for each target in the arguments, and print any warnings."""
+) -> RetractionPlan:
+    """Plan the withdrawals of the targets in the arguments, and print any warnings."""
     from facechain.node.client.submitting.attachment_erasure import attachment_warnings
     from facechain.node.client.submitting.outbox import Outbox
     from facechain.node.client.submitting.retraction import plan_image_retractions, plan_retractions
@@ -137,17 +142,17 @@ def _plan(
         wanted = _read_target(target, signing)
         plan = partial(plan_retractions, outbox=outbox, target=wanted, record=record)
     key = ledger_key_info(signing.data_dir, signing.key).public
-    payloads = signing.ask(partial(plan, key=key, reason=reason, guard=guard, keep_attached=keep_attached))
+    planned = signing.ask(partial(plan, key=key, reason=reason, guard=guard, keep_attached=keep_attached))
     if not keep_attached:  # with that option, the author wants the lists to go on naming the files
         named, first = (
-            [(item.target, item.record) for item in payloads],
-            WithdrawalTarget(digest=payloads[0].target),
+            [(item.target, item.record) for item in planned.payloads],
+            WithdrawalTarget(digest=planned.payloads[0].target),
         )
         for warning in signing.ask(
             lambda client: attachment_warnings(client, wanted or first, named, is_erasure=False)
         ):
             say(f"warning: {warning}")
-    return payloads
+    return planned
 
 
 def _read_target(text: str, signing: Signing) -> WithdrawalTarget:

@@ -36,7 +36,7 @@ from facechain.node.index.block_store import (
     write_refused,
 )
 from facechain.node.index.catalogue import Catalogue
-from facechain.node.index.chain_index import ChainReader
+from facechain.node.index.chain_index import DERIVED_BYTES, ChainReader, DerivedCache
 from facechain.node.index.erasure_requests import ErasureIndex
 from facechain.node.store.errors import StoreError
 from facechain.node.store.interface import Reader, Store, Writer
@@ -130,6 +130,7 @@ class ActiveChain(ChainReading):
         self.filters = RunFilters()
         self.erasures = ErasureIndex()
         self.catalogue = Catalogue()
+        self.derived = DerivedCache(DERIVED_BYTES)
         self.headers_limit = HEADERS_WAITING_MAX
         self.tolerated_error: StoreError | None = None
         """The database error that occurred while a block was being recorded as invalid, or None if there was none.

@@ -15,7 +15,7 @@ from facechain.consensus.upgrade import Schedule, UpgradeNeeded
 from facechain.consensus.validation import NOTHING_VERIFIED, VerifiedCache
 from facechain.node.index.block_store import stored_block
 from facechain.node.index.catalogue import Catalogue
-from facechain.node.index.chain_index import ChainReader
+from facechain.node.index.chain_index import ChainReader, DerivedCache
 from facechain.node.index.erasure_requests import ErasureIndex
 from facechain.node.store.interface import Reader, Store
 from facechain.node.store.record_runs.absence_proof_trees import RunTrees, StoredRuns
@@ -39,6 +39,7 @@ class ChainReading:
     filters: RunFilters
     erasures: ErasureIndex
     catalogue: Catalogue
+    derived: DerivedCache
 
     @property
     def version(self) -> int:
@@ -62,7 +63,7 @@ class ChainReading:
     def snapshot(self) -> Iterator[ChainReader]:
         """Open a consistent snapshot of the chain and its indexes."""
         with self.store.read() as reader:
-            yield ChainReader(reader, self.filters, self.erasures, self.catalogue)
+            yield ChainReader(reader, self.filters, self.erasures, self.catalogue, self.derived)
 
     @contextmanager
     def view(self) -> Iterator[StateView]:

@@ -699,7 +699,8 @@ class AsyncNodeClient:
         last statement is returned.
 
         A warning is logged for each of the author's other batches that would lose images. If there are such
-        batches and the target has a newer version, this raises `RefusedError`, unless `force` is set.
+        batches and the target has a newer version, this raises `RefusedError`, unless `force` is set. If an image stays
+        valid through another key's registration, it raises `RefusedError` after withdrawing what `key` can.
 
         With `keep_attached`, only the claim that the image is AI-generated is withdrawn. The author's batches
         that have the file as an attachment keep it.
@@ -707,7 +708,7 @@ class AsyncNodeClient:
         from .submitting.retraction import plan_retractions, send_retractions
 
         wanted, outbox = await in_thread(read_target, target), self._outbox()
-        payloads = await plan_retractions(
+        plan = await plan_retractions(
             self.api,
             outbox,
             wanted,
@@ -719,8 +720,10 @@ class AsyncNodeClient:
         )
         author = Author(key=key, network_id=self._trusted, outbox=self._outbox().root)
         sent = await send_retractions(
-            self.api, outbox, author, payloads, wait=wait, timeout_seconds=timeout_seconds
+            self.api, outbox, author, plan.payloads, wait=wait, timeout_seconds=timeout_seconds
         )
+        if plan.unfinished is not None:
+            raise plan.unfinished
         return sent[-1]
 
     async def erase(

@@ -23,6 +23,7 @@ from .base.asyncio_bridge import in_thread
 from .base.errors import CheckFailedError, NotFoundError, RefusedError, UsageError
 from .base.responses import Fields
 from .submitting.batch_parts import all_parts, is_split_version, registered_parts, whole_batch_parts
+from .submitting.file_upload import removed_files
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
@@ -77,6 +78,8 @@ class SavedImages:
     files: list[str] = field(default_factory=list)
     missing: list[int] = field(default_factory=list)
     faults: dict[int, str] = field(default_factory=dict)
+    removed: list[int] = field(default_factory=list)
+    """The positions of the images that the node reports as withdrawn or erased. They are not in `missing`."""
 
     def to_json(self) -> dict[str, Any]:
         """Return the result as `facechain view show --json` prints it."""
@@ -86,6 +89,7 @@ class SavedImages:
             "images": len(self.files),
             "files": self.files,
             "missing": self.missing,
+            "removed": self.removed,
             "damaged": sorted(self.faults),
         }
 
@@ -93,6 +97,8 @@ class SavedImages:
         """Raise CheckFailedError if an image differs from its registration, or NotFoundError if one is missing."""
         for number, fault in self.faults.items():
             raise CheckFailedError(f"record {number}: {fault}", advice="ask another node with --api")
+        if self.removed and not self.files and not self.missing:
+            raise NotFoundError(f"the requested images of batch {self.batch.hex()} were withdrawn or erased")
         if self.missing:
             raise NotFoundError(
                 f"the node lacks {len(self.missing)} of the images of batch {self.batch.hex()}",
@@ -265,12 +271,12 @@ def _decrypt_and_check(number: int, record: Record, sealed: bytes, key: bytes) -
 
 
 async def authors_key(client: NodeApi, batch_id: bytes, author: LedgerKey, network_id: bytes) -> bytes:
-    """Derive the symmetric key of an encrypted batch from its author's signing key, and test it on the first image.
+    """Derive the symmetric key of an encrypted batch from its author's signing key, and test it on an image.
 
     Raises:
         RefusedError: another key registered the batch.
         CheckFailedError: the derived key does not decrypt the image.
-        NotFoundError: the node does not have the image, so the key cannot be tested.
+        NotFoundError: the node has none of the images, so the key cannot be tested.
     """
     from facechain.node.keys.image_encryption import content_key
 
@@ -281,17 +287,46 @@ async def authors_key(client: NodeApi, batch_id: bytes, author: LedgerKey, netwo
             advice="name that key with --key",
         ).with_values(expected=f"its author's key {batch.author.hex()}", got=author.public.hex())
     key = content_key(author, batch.header.manifest_hash)
-    async for first in open_images(client, batch, key, [0]):
-        if first.fault is not None:
-            raise CheckFailedError(f"batch {batch_id.hex()}: {first.fault}")
-        if first.data is None:
-            raise NotFoundError(
-                f"the node has no encrypted images of batch {batch_id.hex()}",
-                advice=(
-                    "submit it with --encrypt, or name the key that you encrypted it with (--content-key)"
-                ),
-            )
-    return key
+    if await _opens_any(client, batch, key, [0]):
+        return key
+    others = await all_parts(client, batch_id) if batch.header.part_count > 1 else ()
+    is_all_gone = True
+    for part_id in dict.fromkeys((batch_id, *others)):
+        part = await find_batch(client, part_id, network_id)
+        left = await _remaining_images(client, part)
+        if await _opens_any(client, part, key, left[:FETCHED_AT_ONCE]):
+            return key
+        is_all_gone &= not left
+    if is_all_gone:
+        raise NotFoundError(f"all images of batch {batch_id.hex()} were withdrawn or erased")
+    raise NotFoundError(
+        f"the node has no encrypted images of batch {batch_id.hex()}",
+        advice="submit it with --encrypt, or name the key that you encrypted it with (--content-key)",
+    )
+
+
+async def _opens_any(client: NodeApi, batch: PrivateBatch, key: bytes, numbers: Iterable[int]) -> bool:
+    """Return whether the node has one of these images. Raise CheckFailedError if `key` does not open it."""
+    for number in numbers:
+        image = await _open_image(client, batch, key, number)
+        if image.fault is not None:
+            raise CheckFailedError(f"batch {batch.id.hex()}: {image.fault}")
+        if image.data is not None:
+            return True
+    return False
+
+
+async def _remaining_images(client: NodeApi, part: PrivateBatch) -> list[int]:
+    """Return the positions of the images that are neither withdrawn nor erased, first those that the node holds."""
+    files, held = part.payload.records.file_hashes(), set[int]()
+    gone = await removed_files(client, files)
+    with suppress(NotFoundError):  # the batch is not in a block yet
+        held = {
+            image.index async for image in client.batch_images(part.id, record_count=len(files)) if image.held
+        }
+    return sorted(
+        (at for at, digest in enumerate(files) if digest not in gone), key=lambda at: at not in held
+    )
 
 
 async def save_images(
@@ -318,6 +353,10 @@ async def save_images(
     for batch, numbers in wanted:
         async for image in open_images(client, batch, key, numbers):
             await _save(replace(image, number=first + image.number), saved)
+        absent = {at: batch.payload.records[at - first].file_hash for at in saved.missing if at >= first}
+        gone = await removed_files(client, absent.values())
+        saved.removed += [at for at, digest in absent.items() if digest in gone]
+        saved.missing = [at for at in saved.missing if absent.get(at) not in gone]
         first += len(numbers)
     return saved
 

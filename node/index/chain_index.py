@@ -10,9 +10,9 @@ them. Pixel and file hashes are kept separately, in sorted lists (see `store.rec
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Protocol, TypeVar, cast
 
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.block import Body, SealedHeader
@@ -21,6 +21,7 @@ from facechain.consensus.image_records import Records
 from facechain.consensus.payloads import Attestation, ImageBatch, Retract, RoleApproval, Stage, ViewGrant
 from facechain.consensus.state_transition import CheckedStatement
 from facechain.consensus.statement import ABSENT, BatchHeader, Statement, StatementHeader
+from facechain.node.sized_cache import SizedCache
 from facechain.node.store.interface import Reader, Writer
 from facechain.node.store.record_runs.bloom_filters import RunFilters
 from facechain.node.store.record_runs.row_layout import PlacedRecords, plain_rows
@@ -46,6 +47,15 @@ BODY_DECODE_BYTES_MAX = 1 << 27
 """Size limit for decoding a block body from the store. It is above what any network's rules allow."""
 BODIES_KEPT = 4
 """Number of decoded bodies that a `ChainReader` caches, since one request often reads a block repeatedly."""
+DERIVED_BYTES = 48 * 2**20
+"""Memory limit for the values of `ChainReader.cached`."""
+MANY_STATEMENTS = 32
+"""A body with this many small statements is slow to decode, so snapshots share the decoded one."""
+DECODED_BYTES = 1_024
+"""Estimated memory that one small decoded statement, or the bookkeeping of one cached value, takes."""
+
+T = TypeVar("T")
+DerivedCache = SizedCache[Hashable, object]
 
 _PLACE = struct.Struct(">QI")
 _RECORD_PLACE = struct.Struct(">QII")
@@ -226,14 +236,17 @@ class ChainReader:
         filters: RunFilters | None = None,
         erasures: ErasureIndex | None = None,
         stages: MeasurementIndex | None = None,
+        derived: DerivedCache | None = None,
     ) -> None:
         """`reader` is a snapshot of the store, and must stay open while this object is used.
 
         `filters` (Bloom filters over image hashes), `erasures` (known requests to erase files) and `stages` (the
-        measurements of models) are optional caches, shared between snapshots, that speed up queries.
+        measurements of models) are optional caches, shared between snapshots, that speed up queries. So is `derived`,
+        which holds the values of `cached`.
         """
         self.reader = reader
         self.stages = stages
+        self._derived = derived or DerivedCache(DERIVED_BYTES)
         self._filters = filters or RunFilters(bytes_max=0)
         self._erasures = erasures
         self._tip_hash: bytes | None = None
@@ -242,6 +255,21 @@ class ChainReader:
 
         A value is the block's decoded body or, if the block was pruned, the statements that remain of it.
         """
+
+    def cached(self, key: Hashable, compute: Callable[[], T], size_bytes: Callable[[T], int]) -> T:
+        """Return a value that is derived from the chain, computing it only if no snapshot has done so lately.
+
+        `key` must determine the value on every branch, for example by a block's hash. Do not change the value.
+        """
+        if (kept := self._derived.get(key)) is not None:
+            return cast("T", kept)
+        value = compute()
+        self.remember(key, value, size_bytes(value))
+        return value
+
+    def remember(self, key: Hashable, value: object, size_bytes: int) -> None:
+        """Store a value for `cached`."""
+        self._derived.put(key, value, DECODED_BYTES + size_bytes)
 
     def tip_hash(self) -> bytes:
         """Return the hash of the chain's tip, as of the store snapshot that this object reads."""
@@ -272,11 +300,15 @@ class ChainReader:
         if kept is not None:
             self._kept[block_hash] = kept
             return kept if isinstance(kept, Body) else None
+        if isinstance(shared := self._derived.get(block_hash), Body):
+            return shared
         data = self.reader.get(Table.BODIES, block_hash)
         if data is None:
             return None
         body = Body.decode(data, max_bytes=BODY_DECODE_BYTES_MAX)
         self._keep(block_hash, body)
+        if len(body.statements) >= max(MANY_STATEMENTS, len(data) // DECODED_BYTES):
+            self.remember(block_hash, body, len(data) + DECODED_BYTES * len(body.statements))
         return body
 
     def _keep(self, block_hash: bytes, held: Body | tuple[Statement | None, ...]) -> None:

@@ -16,9 +16,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from facechain.node.client.administering.revoking import describe_not_final
 from facechain.node.settings.network_presets import RECOMMENDED_VERSION
-from facechain.node.settings.quorum_advice import minority_warning
+from facechain.node.settings.quorum_advice import describe_not_final, minority_warning
 
 from .doctor_checks import CHECKPOINT_LAG_BLOCKS, DoctorFinding, good, problem, warning
 

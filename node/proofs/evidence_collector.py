@@ -158,6 +158,7 @@ class _EvidenceCollector:
         genesis = self.chain.reader.get(Table.META, GENESIS_KEY)
         if genesis is None:
             raise EvidenceUnavailable("the genesis")
+        tree = self.chain.cached(("records", batch.id), payload.records.tree, lambda item: item.byte_count)
         evidence = Evidence(
             genesis=genesis,
             anchor=self.anchor,
@@ -176,7 +177,7 @@ class _EvidenceCollector:
             record=RecordProof(
                 record=payload.records.raw(place.record),
                 index=place.record,
-                path=payload.records.prove(place.record),
+                path=tree.prove(place.record),
             ),
             statements=statements,
             checkpoint=self._checkpoint(),
@@ -214,15 +215,21 @@ class _EvidenceCollector:
 
     def _proof(self, place: Place, statement: Statement) -> StatementProof:
         body = self._body(place.height)
-        leaves = [merkle.leaf_hash(leaf) for leaf in body.leaves()]
+
+        def read() -> tuple[merkle.Tree, bytes, int]:
+            leaves = [merkle.leaf_hash(leaf) for leaf in body.leaves()]
+            return merkle.Tree(leaves), merkle.root(leaves), body.byte_count()
+
+        key = "statements", self.chain.block_hash(place.height)
+        tree, root, byte_count = self.chain.cached(key, read, lambda item: item[0].byte_count)
         return StatementProof(
             block=self._block(place.height),
             statement=statement,
             index=place.index,
-            count=len(leaves),
-            byte_count=body.byte_count(),
-            tree_root=merkle.root(leaves),
-            path=merkle.inclusion_proof(leaves, place.index),
+            count=tree.size,
+            byte_count=byte_count,
+            tree_root=root,
+            path=tree.prove(place.index),
         )
 
     def _block(self, height: int) -> int:

@@ -1,26 +1,32 @@
 """Determines from the chain whether a node may serve an image file.
 
 A file is public, private (served only encrypted), unpublished (registered, but kept by no node), withdrawn or
-erased. Anyone can register any hash, so only registrations by the key that registered a file first count.
+erased. Anyone can register any hash, so only the key that registered a file first decides about its publication and
+erasure, and only that first registration says which pixels the file has. The file is withdrawn if an audit of those
+pixels says so, or if its first registration is withdrawn.
+
 Calls read the store, so make them in an executor.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from itertools import takewhile
 from threading import Lock
-from typing import Final
+from typing import Final, NamedTuple
 
-from facechain.consensus.enums_and_permissions import Role
-from facechain.consensus.payloads import Retract, Stage
-from facechain.consensus.state import StateView
+from facechain.consensus.audit.combine_registrations import oldest_undisputed
+from facechain.consensus.payloads import Stage
 from facechain.consensus.statement import ABSENT, Statement, StatementHeader
-from facechain.consensus.withhold_or_erase_requests import KEEP_ATTACHED_TAG, FileState, Publication
+from facechain.consensus.withhold_or_erase_requests import FileState, Publication
 from facechain.node.bounded_dict import put_bounded
-from facechain.node.index.chain_index import ChainReader, Place
+from facechain.node.index.chain_index import ChainReader, Place, RecordPlace
+from facechain.node.index.record_hashes import file_hash_at, pixel_hash_at
 
-from .related_statements import RelatedStatements
+from .batch_removals import BatchRemovals, covers, withdrawing_stages
+from .key_successors import with_successors
+from .revocation_status import REGISTRATIONS_MAX
 
 CLAIMS_MAX: Final = 64
 """Maximum number of a file's registrations that are read, oldest first, to decide whether it may be served."""
@@ -33,6 +39,8 @@ class BatchChoice:
 
     author: bytes
     publication: Publication
+    pixel_hash: bytes | None = None
+    """For a batch in the mempool, the pixel hash that it claims for the file in question."""
 
     @classmethod
     def of(cls, chain: ChainReader, header: StatementHeader, model: Statement | None = None) -> BatchChoice:
@@ -67,6 +75,10 @@ class FileStatus:
     """
     is_stopped_by_administrator: bool = False
     """Whether an administrator has withdrawn the file without `KEEP_ATTACHED_TAG`."""
+    must_delete: bool = False
+    """Whether an erasure covers the file itself. One that only has an erased file's pixels stays on disk."""
+    deciding_author: bytes | None = None
+    """For a published file that is withdrawn only through another registration, the author of that one."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,17 +86,35 @@ class _BatchStatus:
     id: bytes
     block_hash: bytes | None
     choice: BatchChoice
+    stages: tuple[bytes, ...]
+    is_oldest: bytearray
+    """For each image, 1 once it is known to be the oldest registration of its pixels, which no later block changes."""
     tip: bytes = b""
-    """Hash of the chain's tip when this batch's withdrawals and erasures were last looked up."""
-    withdrawn: frozenset[int | None] = frozenset()
-    stopped: frozenset[int | None] = frozenset()
-    """The positions in `withdrawn` whose files must not be served as attachments either.
+    """Hash of the chain's tip when `removals` were read."""
+    removals: BatchRemovals = field(default_factory=BatchRemovals)
 
-    At least one withdrawal of each lacks `KEEP_ATTACHED_TAG`.
-    """
-    stopped_by_administrators: frozenset[int | None] = frozenset()
-    erased: frozenset[int | None] = frozenset()
-    """Positions in the batch of the images whose files must be erased. The element None means all of them."""
+
+class _Claim(NamedTuple):
+    """One registration of a file or of pixels."""
+
+    at: RecordPlace
+    batch: _BatchStatus
+
+    @property
+    def author(self) -> bytes:
+        return self.batch.choice.author
+
+    @property
+    def is_disputed(self) -> bool:
+        return self.batch.removals.is_disputed
+
+    @property
+    def is_withdrawn(self) -> bool:
+        return covers(self.batch.removals.withdrawn, self.at.record)
+
+    @property
+    def is_erased(self) -> bool:
+        return covers(self.batch.removals.erased, self.at.record)
 
 
 class FileStates:
@@ -104,32 +134,49 @@ class FileStates:
 
         `waiting` describes the batches in the mempool that also register this file.
         """
-        places = chain.claims_of_file(digest, limit=CLAIMS_MAX)
-        claims = [(self._batch(chain, place.place), place.record) for place in places]
-        # Unconfirmed batches have no order yet, so the most restrictive one counts as the oldest.
-        pending = sorted(waiting, key=lambda item: item.publication.openness)
-        if not claims and not pending:
-            return None
-        author = (claims[0][0].choice if claims else pending[0]).author
-        own = [(batch, record) for batch, record in claims if batch.choice.author == author]
-        if any(not batch.erased.isdisjoint((None, record)) for batch, record in own):
-            state = FileState.ERASED
-        elif claims and not claims[0][0].withdrawn.isdisjoint((None, claims[0][1])):
-            state = FileState.WITHDRAWN
-        else:
-            valid = [batch.choice for batch, record in own if batch.withdrawn.isdisjoint((None, record))]
-            chosen = (item.publication for item in (*valid, *pending) if item.author == author)
-            state = FileState(max(chosen, key=lambda item: item.openness))
+        claims = self._of_file(chain, digest)
         if not claims:
-            return FileStatus(state=state, author=author)
-        first, scopes = claims[0][0], (None, claims[0][1])
-        return FileStatus(
-            state=state,
-            author=author,
-            place=places[0].place,
-            stays_attached=state is FileState.WITHDRAWN and first.stopped.isdisjoint(scopes),
-            is_stopped_by_administrator=not first.stopped_by_administrators.isdisjoint(scopes),
-        )
+            return self._waiting_status(chain, waiting) if waiting else None
+        first = claims[0]
+        author, place = first.author, first.at.place
+        if _is_erased(claims):
+            return FileStatus(state=FileState.ERASED, author=author, place=place, must_delete=True)
+        same_pixels = self._with_pixels_of(chain, first)
+        if withdrawing := _withdrawing(first, same_pixels):
+            status = _withdrawn_status(claims, withdrawing)
+        else:
+            valid = [claim.batch.choice for claim in claims if not claim.is_withdrawn]
+            status = FileStatus(state=_most_open(author, (*valid, *waiting)), author=author, place=place)
+        if self._repeats_erased(chain, same_pixels, author, first.at):
+            return replace(status, state=FileState.ERASED, stays_attached=False)
+        return status
+
+    def _waiting_status(self, chain: ChainReader, waiting: Sequence[BatchChoice]) -> FileStatus:
+        # Unconfirmed batches have no order yet, so the most restrictive one counts as the oldest.
+        first = min(waiting, key=lambda item: item.publication.openness)
+        same_pixels = [] if first.pixel_hash is None else self._of_pixels(chain, first.pixel_hash)
+        if self._repeats_erased(chain, same_pixels, first.author, None):
+            return FileStatus(state=FileState.ERASED, author=first.author)
+        if _stays_withdrawn(same_pixels):
+            return FileStatus(state=FileState.WITHDRAWN, author=first.author)
+        return FileStatus(state=_most_open(first.author, waiting), author=first.author)
+
+    def must_delete(self, chain: ChainReader, digest: bytes) -> bool:
+        """Return `FileStatus.must_delete`. Ask this, and not the state, before deleting a file."""
+        return _is_erased(self._of_file(chain, digest))
+
+    def stays_withdrawn(self, chain: ChainReader, pixel_hash: bytes) -> bool:
+        """Return whether an audit would call these pixels withdrawn after one more registration."""
+        return _stays_withdrawn(self._of_pixels(chain, pixel_hash))
+
+    def is_withdrawal_passed_over(self, chain: ChainReader, pixel_hash: bytes) -> bool:
+        """Return whether a withdrawn registration of these pixels would decide, were its key not disputed."""
+        passed = takewhile(lambda claim: claim.is_disputed, self._of_pixels(chain, pixel_hash))
+        return any(claim.is_withdrawn for claim in passed)
+
+    def deciding_place(self, chain: ChainReader, pixel_hash: bytes) -> RecordPlace:
+        """Return where the registration is that decides an audit of these registered pixels."""
+        return _deciding(self._of_pixels(chain, pixel_hash)).at
 
     def state(self, chain: ChainReader, digest: bytes) -> FileState | None:
         """Return whether and how the file with the hash `digest` may be served, or None if it is not registered.
@@ -141,10 +188,8 @@ class FileStates:
 
     def deciding_batches(self, chain: ChainReader, digest: bytes) -> list[bytes]:
         """Return the ids of the batches that register a file and are signed by the key that registered it first."""
-        batches = [
-            self._batch(chain, claim.place) for claim in chain.claims_of_file(digest, limit=CLAIMS_MAX)
-        ]
-        return [batch.id for batch in batches if batch.choice.author == batches[0].choice.author]
+        claims = self._of_file(chain, digest)
+        return [claim.batch.id for claim in claims if claim.author == claims[0].author]
 
     def publication_at(self, chain: ChainReader, place: Place) -> Publication:
         """Return whether a batch asks for its files to be served openly, encrypted or not at all.
@@ -154,6 +199,46 @@ class FileStates:
         """
         return self._batch(chain, place).choice.publication
 
+    def _of_file(self, chain: ChainReader, digest: bytes) -> list[_Claim]:
+        return [
+            _Claim(at, self._batch(chain, at.place)) for at in chain.claims_of_file(digest, limit=CLAIMS_MAX)
+        ]
+
+    def _of_pixels(self, chain: ChainReader, digest: bytes) -> list[_Claim]:
+        return [
+            _Claim(at, self._batch(chain, at.place))
+            for at in chain.claims_of_pixels(digest, limit=CLAIMS_MAX)
+        ]
+
+    def _with_pixels_of(self, chain: ChainReader, first: _Claim) -> list[_Claim]:
+        """Return the registrations of the pixels that `first` claims, or none if no other one can matter."""
+        if first.batch.is_oldest[first.at.record] and not first.is_disputed:
+            return []
+        places = chain.claims_of_pixels(pixel_hash_at(chain, first.at), limit=CLAIMS_MAX)
+        is_oldest = first.batch.is_oldest[first.at.record] = places[:1] == (first.at,)
+        if is_oldest and not first.is_disputed:
+            return []
+        return [_Claim(at, self._batch(chain, at.place)) for at in places]
+
+    def _repeats_erased(
+        self, chain: ChainReader, same_pixels: Sequence[_Claim], author: bytes, at: RecordPlace | None
+    ) -> bool:
+        """Return whether `author` or a predecessor registered a file with these pixels before `at` that is erased."""
+        for claim in same_pixels:
+            if not claim.is_erased:
+                continue
+            of_file = self._of_file(chain, file_hash_at(chain, claim.at))
+            if not _is_erased(of_file):
+                continue
+            first = of_file[0]
+            if at is not None and first.at >= at:
+                continue
+            if all(other.at != first.at for other in same_pixels):
+                continue
+            if author == first.author or author in with_successors(chain, first.author):
+                return True
+        return False
+
     def _batch(self, chain: ChainReader, place: Place) -> _BatchStatus:
         kept = self._batches.get(place)
         if kept is not None and kept.tip == chain.tip_hash():
@@ -161,33 +246,74 @@ class FileStates:
         block_hash = chain.block_hash(place.height)
         if kept is None or kept.block_hash != block_hash:
             statement_id, header = chain.header_at(place)
-            kept = _BatchStatus(id=statement_id, block_hash=block_hash, choice=BatchChoice.of(chain, header))
-        kept = replace(
-            _with_withdrawals(chain, kept), tip=chain.tip_hash(), erased=frozenset(chain.erasures_of(kept.id))
+            kept = _BatchStatus(
+                id=statement_id,
+                block_hash=block_hash,
+                choice=BatchChoice.of(chain, header),
+                stages=() if header.batch is None else withdrawing_stages(chain, header.batch),
+                is_oldest=bytearray(0 if header.batch is None else header.batch.record_count),
+            )
+        removals = BatchRemovals.read(
+            chain, kept.id, place=place, author=kept.choice.author, stages=kept.stages
         )
+        kept = replace(kept, tip=chain.tip_hash(), removals=removals)
         with self._lock:
             put_bounded(self._batches, place, kept, BATCHES_KEPT)
         return kept
 
 
-def _with_withdrawals(chain: ChainReader, batch: _BatchStatus) -> _BatchStatus:
-    """Look up which images of a batch are withdrawn, and whether their files may stay attached."""
-    state = StateView(chain.reader)
-    withdrawn, stopped, by_administrators = set[int | None](), set[int | None](), set[int | None]()
-    for record, (_, statement) in RelatedStatements(chain).counting_withdrawals(batch.id):
-        withdrawn.add(record)
-        if Retract.decode(statement.payload).reason.endswith(KEEP_ATTACHED_TAG):
-            continue
-        stopped.add(record)
-        if state.role(Role.ADMIN, statement.author).intervals:
-            by_administrators.add(record)
-    entry = state.stage(batch.id)
-    if entry is not None and entry.retracted_height > 0 and None not in withdrawn:  # its block is pruned
-        withdrawn.add(None)
-        stopped.add(None)
-    return replace(
-        batch,
-        withdrawn=frozenset(withdrawn),
-        stopped=frozenset(stopped),
-        stopped_by_administrators=frozenset(by_administrators),
+def _is_erased(of_file: Sequence[_Claim]) -> bool:
+    return any(claim.is_erased and claim.author == of_file[0].author for claim in of_file)
+
+
+def _most_open(author: bytes, choices: Sequence[BatchChoice]) -> FileState:
+    chosen = [item.publication for item in choices if item.author == author]
+    if Publication.PUBLISHED in chosen:
+        return FileState.PUBLISHED
+    return FileState(max(chosen, key=lambda item: item.openness))
+
+
+def _deciding(same_pixels: Sequence[_Claim]) -> _Claim:
+    return oldest_undisputed(same_pixels[:REGISTRATIONS_MAX], lambda claim: claim.is_disputed)
+
+
+def _stays_withdrawn(same_pixels: Sequence[_Claim]) -> bool:
+    if not same_pixels:
+        return False
+    deciding = _deciding(same_pixels)
+    return deciding.is_withdrawn and not deciding.is_disputed
+
+
+def _withdrawing(first: _Claim, same_pixels: Sequence[_Claim]) -> list[_Claim]:
+    """Return the withdrawn registrations that stop the file whose first registration is `first`."""
+    counting = [first]
+    if same_pixels:
+        counting.append(_deciding(same_pixels))
+    if first.is_disputed:  # a dispute must not bring back what was withdrawn before it
+        counting += [claim for claim in same_pixels if claim.at < first.at][:1]
+    return [claim for claim in counting if claim.is_withdrawn]
+
+
+def _withdrawn_status(of_file: Sequence[_Claim], withdrawing: Sequence[_Claim]) -> FileStatus:
+    first, places = of_file[0], {claim.at for claim in of_file}
+    is_published = any(
+        claim.batch.choice.publication is Publication.PUBLISHED
+        for claim in of_file
+        if claim.author == first.author and (claim is first or not claim.is_withdrawn)
+    )
+    # Only a withdrawal that names the file's own batch can release an unpublished file as an attachment.
+    may_stay = is_published or covers(first.batch.removals.named, first.at.record)
+    is_stopped = any(covers(claim.batch.removals.stopped, claim.at.record) for claim in withdrawing)
+    return FileStatus(
+        state=FileState.WITHDRAWN,
+        author=first.author,
+        place=first.at.place,
+        stays_attached=may_stay and not is_stopped,
+        # Any key can pair an attached file's hash with the pixels of an image that an administrator withdrew.
+        is_stopped_by_administrator=any(
+            covers(claim.batch.removals.stopped_by_administrators, claim.at.record)
+            for claim in withdrawing
+            if claim.at in places
+        ),
+        deciding_author=withdrawing[0].author if is_published and not first.is_withdrawn else None,
     )

@@ -149,7 +149,7 @@ class LeftOutReader:
             is_published = self._files.publication_at(self._chain, place) is Publication.PUBLISHED
             self._statuses[place] = _Status(
                 result=self._revocations.result_of_batch(part, header),
-                withdrawn=frozenset(RelatedStatements(self._chain).withdrawals(part)),
+                withdrawn=frozenset(RelatedStatements(self._chain).placed_withdrawals(part)),
                 erased=frozenset(self._chain.erasures_of(part)),
                 is_published=is_published,
                 is_hidden=part in self._hidden_ids,

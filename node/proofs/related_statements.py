@@ -19,7 +19,7 @@ and attestations by disputed keys, are left out everywhere.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
 from typing import Final
 
@@ -30,7 +30,7 @@ from facechain.consensus.enums_and_permissions import Kind, Role
 from facechain.consensus.payloads import Attestation, Retract
 from facechain.consensus.state import StateView, withdrawn_key
 from facechain.consensus.statement import ABSENT, Statement
-from facechain.node.index.chain_index import ChainReader, Place, pick_statement
+from facechain.node.index.chain_index import DECODED_BYTES, ChainReader, Place, pick_statement
 from facechain.node.index.stage_index import measurements_of
 from facechain.node.store.schema import Table, prefix_stop
 
@@ -43,7 +43,10 @@ An attestation is a statement that its author generated the same pixels again.
 BLOCKS_OPENED_MAX: Final = 1_024
 """Maximum number of blocks that are read, oldest first, to find the attestations of one batch."""
 
+MANY_REFERENCES: Final = 8
+
 _RECORD_BYTES: Final = 4
+_PLACE_BYTES: Final = 128
 
 PlacedStatement = tuple[Place, Statement]
 _Statements = tuple[PlacedStatement, ...]
@@ -82,25 +85,41 @@ class RelatedStatements:
 
         With `record`, return the withdrawals of the image at that index in the batch `target` instead.
         """
-        found: dict[bytes, PlacedStatement] = {}
-        for withdrawn, (place, statement) in self.counting_withdrawals(target):
-            if withdrawn == record:
-                found.setdefault(statement.author, (place, statement))
-            if len(found) == WITHDRAWALS_SHOWN_MAX:
-                break
-        return tuple(found.values())
+        return self.placed_withdrawals(target).get(record, ())
 
     def withdrawals(self, batch: bytes) -> dict[int | None, tuple[Statement, ...]]:
         """Return the statements that withdraw a batch or any of its images.
 
         They are keyed by the image's index in the batch. The key None means the whole batch.
         """
-        found: dict[int | None, dict[bytes, Statement]] = {}
-        for record, (_, statement) in self.counting_withdrawals(batch):
-            of_record = found.setdefault(record, {})
-            if len(of_record) < WITHDRAWALS_SHOWN_MAX:
-                of_record.setdefault(statement.author, statement)
-        return {record: tuple(by_author.values()) for record, by_author in found.items()}
+        found = self.placed_withdrawals(batch)
+        return {record: tuple(item for _, item in placed) for record, placed in found.items()}
+
+    def placed_withdrawals(self, target: bytes) -> Mapping[int | None, _Statements]:
+        """Return `withdrawals` with their places. They are read once for each tip, and not for each image."""
+
+        def read() -> dict[int | None, _Statements]:
+            found: dict[int | None, dict[bytes, PlacedStatement]] = {}
+            for record, placed in self.counting_withdrawals(target):
+                of_record = found.setdefault(record, {})
+                if len(of_record) < WITHDRAWALS_SHOWN_MAX:
+                    of_record.setdefault(placed[1].author, placed)
+            return {record: tuple(by_author.values()) for record, by_author in found.items()}
+
+        if not self._has_many_references(target):
+            return read()
+        key = "withdrawals", self._chain.tip_hash(), target
+        return self._chain.cached(key, read, lambda found: DECODED_BYTES * sum(map(len, found.values())))
+
+    def _has_many_references(self, target: bytes) -> bool:
+        """Return whether so many statements name a batch that it pays to cache them."""
+        rows = self._chain.reader.scan(
+            Table.REFERENCES, start=target, stop=prefix_stop(target), limit=MANY_REFERENCES
+        )
+        if sum(1 for _ in rows) < MANY_REFERENCES:
+            return False
+        entry = self._state.stage(target)
+        return entry is not None and entry.kind is Kind.IMAGE_BATCH
 
     def erasures(self, batch: bytes, record: int) -> tuple[PlacedStatement, ...]:
         """Return the requests to erase the file of image number `record` in `batch`, or all files of that batch."""
@@ -179,11 +198,22 @@ class RelatedStatements:
     def _is_disputed(self, key: bytes, height: int) -> bool:
         return disputed_since((self._state.role(role, key) for role in Role), height) is not None
 
+    def _places(self, target: bytes, kind: Kind, since: int) -> Iterable[Place]:
+        chain = self._chain
+        if kind is Kind.RETRACT or not self._has_many_references(target):
+            return chain.naming(target, kind, since)
+        # A search for another kind would pass all withdrawals of the batch, for each of its images.
+        return chain.cached(
+            (kind, chain.tip_hash(), target, since),
+            lambda: tuple(chain.naming(target, kind, since)),
+            lambda places: _PLACE_BYTES * len(places),
+        )
+
     def _naming(
         self, target: bytes, kind: Kind, *, blocks_max: int | None, since: int = 0
     ) -> Iterator[PlacedStatement]:
         opened = 0
-        for place in self._chain.naming(target, kind, since):
+        for place in self._places(target, kind, since):
             if place.height != self._height:
                 if opened == blocks_max:
                     self._cut.add(target)

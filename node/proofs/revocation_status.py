@@ -33,7 +33,7 @@ from facechain.node.index.chain_index import ChainReader, Place, RecordPlace, ba
 from facechain.node.index.errors import RowDamaged
 
 from .key_names import names_of
-from .related_statements import RelatedStatements
+from .related_statements import PlacedStatement, RelatedStatements
 
 REGISTRATIONS_MAX: Final = 16
 """If an image was registered many times, only this many of the registrations, the oldest, decide its status.
@@ -65,7 +65,7 @@ class _BatchFacts:
 
     id: bytes
     facts: RevocationFacts
-    withdrawals: Mapping[int | None, tuple[Statement, ...]]
+    withdrawals: Mapping[int | None, tuple[PlacedStatement, ...]]
 
 
 class RevocationReader:
@@ -138,7 +138,9 @@ class RevocationReader:
         batch = self._batch(place.place)
         if batch is None:
             return None
-        mine = self._shown(batch.withdrawals.get(place.record, ()), batch.id, place.record)
+        mine = self._shown(
+            (item for _, item in batch.withdrawals.get(place.record, ())), batch.id, place.record
+        )
         reinstated = self._state.reinstated_height(batch.id, place.record)
         return reasons_of(replace(batch.facts, record_retractions=mine, record_reinstated_height=reinstated))
 
@@ -189,7 +191,7 @@ class RevocationReader:
         if statement is None or statement.header.batch is None:
             return None
         facts = self._facts(statement.id, self._stages_of_batch(statement))
-        return _BatchFacts(statement.id, facts, self._mentions.withdrawals(statement.id))
+        return _BatchFacts(statement.id, facts, self._mentions.placed_withdrawals(statement.id))
 
     def _facts(self, statement: bytes, stages: tuple[StageFact, ...]) -> RevocationFacts:
         entry = self._state.stage(statement)

@@ -7,6 +7,14 @@ from facechain.consensus.upgrade import has_v2_rules
 from .network_presets import RECOMMENDED_VERSION
 
 
+def describe_not_final(height: int) -> tuple[str, str]:
+    """Return the warning and the advice for the revocation of a stolen key in a block that is not final."""
+    return (
+        f"the revocation in block {height} is not final, so a longer branch could still undo it",
+        f"each administrator of a quorum runs, with their --key: facechain checkpoint create {height} --wait 1",
+    )
+
+
 def minority_warning(quorum: int, administrators: int, version: int) -> tuple[str, str] | None:
     """Return a warning and a remedy if the quorum is not a majority, and otherwise None.
 

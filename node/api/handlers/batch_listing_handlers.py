@@ -9,7 +9,6 @@ from typing import Final
 
 from aiohttp import web
 
-from facechain.consensus.payloads import ImageBatch
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.error_responses import bad_request
 from facechain.node.api.base.image_not_found_response import search_of
@@ -94,7 +93,7 @@ async def get_batch_withdrawals(request: web.Request) -> web.Response:
     def compute(snapshot: ChainSnapshot) -> object:
         if waiting is None or waiting.header.batch is None or snapshot.chain.place_of(batch) is not None:
             return withdrawals_view(snapshot, batch)
-        return waiting_withdrawals_view(snapshot, batch, ImageBatch.decode(waiting.payload).records)
+        return waiting_withdrawals_view(snapshot, waiting)
 
     return await json_view(request, compute)
 

@@ -8,12 +8,13 @@ that an image being checked is an edited version of the registered one.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 
 from aiohttp import web
 
 from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.payloads import ImageBatch
 from facechain.consensus.statement import Statement
 from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.media.matching.private_image_thumbnail import REFERENCE_BYTES_MAX
@@ -21,7 +22,6 @@ from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.error_responses import ApiProblem, problem_of
 from facechain.node.api.base.image_file_storage import storage_error
 from facechain.node.api.base.parameters import read_body
-from facechain.node.image_store.due.block_images import batch_files
 from facechain.node.proofs.file_serving_status import BatchChoice, FileStatus
 from facechain.node.wire.thumbnail_upload_body import read_references
 
@@ -58,9 +58,9 @@ class UploadPolicy:
     waiting: Waiting
 
     @cached_property
-    def _waiting_files(self) -> list[tuple[frozenset[bytes], BatchChoice]]:
+    def _waiting_files(self) -> list[tuple[dict[bytes, bytes], BatchChoice]]:
         return [
-            (frozenset(batch_files(batch)), BatchChoice.of(self.snapshot.chain, batch.header, model))
+            (_pixel_hashes(batch), BatchChoice.of(self.snapshot.chain, batch.header, model))
             for batch, model in self.waiting
         ]
 
@@ -69,7 +69,11 @@ class UploadPolicy:
 
         Returns None if no batch on the chain or in the mempool contains the file.
         """
-        choices = [choice for files, choice in self._waiting_files if digest in files]
+        choices = [
+            replace(choice, pixel_hash=files[digest])
+            for files, choice in self._waiting_files
+            if digest in files
+        ]
         return self.snapshot.files.status(self.snapshot.chain, digest, choices)
 
     def check(self, digest: bytes, *, is_encrypted: bool) -> None:
@@ -82,6 +86,8 @@ class UploadPolicy:
         state = None if status is None else status.state
         if state in {FileState.ERASED, FileState.WITHDRAWN}:
             text = f"the file {digest.hex()} was {state}, so nodes no longer accept it"
+            if status is not None and state is FileState.ERASED and not status.must_delete:
+                text = f"the file {digest.hex()} has the pixels of an erased file, so nodes do not accept it"
             raise ApiProblem(410, str(state), text)
         if state is FileState.UNPUBLISHED:
             text = (
@@ -100,6 +106,12 @@ class UploadPolicy:
         """
         status = self.status(digest)
         return status is not None and status.author == author and status.state is not FileState.ERASED
+
+
+def _pixel_hashes(batch: Statement) -> dict[bytes, bytes]:
+    """Map each file hash of a batch to the pixel hash in its first record."""
+    records = ImageBatch.decode(batch.payload).records
+    return dict(zip(records.file_hashes()[::-1], list(records.pixel_hashes())[::-1], strict=True))
 
 
 def not_public(digest: bytes) -> ApiProblem:

@@ -10,19 +10,22 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from facechain.consensus.audit.combine_registrations import Result, result_of
+from facechain.consensus.audit.combine_registrations import oldest_undisputed, result_of
 from facechain.consensus.audit.not_found_reliability import Search
 from facechain.consensus.enums_and_permissions import Kind, StageType
 from facechain.consensus.image_records import NO_CLUSTER, RECORD_BYTES, Records
-from facechain.consensus.payloads import Stage
+from facechain.consensus.payloads import ImageBatch, Stage
 from facechain.consensus.state import StageEntry
-from facechain.consensus.withhold_or_erase_requests import FileState
+from facechain.consensus.statement import Statement
+from facechain.consensus.withhold_or_erase_requests import FileState, Publication
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.error_responses import ApiProblem, batch_not_found, not_found
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.index.chain_index import Place, RecordPlace
+from facechain.node.index.removals import revocations_above
 from facechain.node.proofs.batch_cache import CachedBatch
-from facechain.node.proofs.revocation_status import RevocationReader
+from facechain.node.proofs.file_serving_status import BatchChoice
+from facechain.node.proofs.revocation_status import REGISTRATIONS_MAX, RevocationReader
 
 from .blocks import JsonObject
 from .image_registrations import image_view
@@ -173,24 +176,45 @@ def withdrawals_view(snapshot: ChainSnapshot, batch: bytes) -> JsonObject:
         for index, digest in enumerate(records.file_hashes() if chain.erasures_since(0) else ())
         if index in named or None in named or snapshot.files.state(chain, digest) is FileState.ERASED
     )
-    return {"batch": batch.hex(), "withdrawn": list(withdrawn), "erased": list(erased)}
+    return _removed_view(snapshot, batch, records, list(withdrawn), list(erased))
 
 
-def waiting_withdrawals_view(snapshot: ChainSnapshot, batch: bytes, records: Records) -> JsonObject:
+def waiting_withdrawals_view(snapshot: ChainSnapshot, batch: Statement) -> JsonObject:
     """Return the JSON of `withdrawals_view` for a batch that is still in the mempool.
 
     Its images can have been withdrawn or erased only through earlier batches.
     """
-    revocations, withdrawn, erased = RevocationReader(snapshot.chain, snapshot.state), [], []
+    chain, records = snapshot.chain, ImageBatch.decode(batch.payload).records
+    withdrawn, erased = [], []
     for index, pixel_hash in enumerate(records.pixel_hashes()):
-        if not snapshot.chain.claims_of_pixels(pixel_hash, limit=1):
+        if not chain.claims_of_pixels(pixel_hash, limit=1):
             continue
-        outcome = revocations.of_pixels(pixel_hash)
-        if outcome is not None and outcome.result is Result.WITHDRAWN:
+        if snapshot.files.stays_withdrawn(chain, pixel_hash):
             withdrawn.append(index)
-        if snapshot.files.state(snapshot.chain, records[index].file_hash) is FileState.ERASED:
+        # How the batch publishes its files makes no difference to an erasure.
+        choice = BatchChoice(author=batch.author, publication=Publication.PRIVATE, pixel_hash=pixel_hash)
+        status = snapshot.files.status(chain, records[index].file_hash, [choice])
+        if status is not None and status.state is FileState.ERASED:
             erased.append(index)
-    return {"batch": batch.hex(), "withdrawn": withdrawn, "erased": erased}
+    return _removed_view(snapshot, batch.id, records, withdrawn, erased)
+
+
+def _removed_view(
+    snapshot: ChainSnapshot, batch: bytes, records: Records, withdrawn: list[int], erased: list[int]
+) -> JsonObject:
+    revocations = revocations_above(snapshot.chain.reader, 0)
+    has_disputes = any(item.suspect_since is not None for _, item in revocations)
+    before = {
+        index
+        for index, pixel_hash in enumerate(records.pixel_hashes() if has_disputes else ())
+        if snapshot.files.is_withdrawal_passed_over(snapshot.chain, pixel_hash)
+    }
+    return {
+        "batch": batch.hex(),
+        "withdrawn": withdrawn,
+        "erased": erased,
+        "withdrawn_before": sorted(before.difference(withdrawn)),
+    }
 
 
 def _clusters(records: Records) -> Iterator[int]:
@@ -241,6 +265,9 @@ def _lookup_result(snapshot: ChainSnapshot, digest: bytes, search: Search) -> Js
             "claims": 0,
         }
     first = view["claims"][0]
+    deciding = oldest_undisputed(
+        view["claims"][:REGISTRATIONS_MAX], lambda claim: claim.get("disputed", False)
+    )
     file_hash = digest if view["matched"] == "file-hash" else bytes.fromhex(first.get("file_hash", ""))
     status = snapshot.files.status(snapshot.chain, file_hash) if file_hash else None
     return {
@@ -249,5 +276,6 @@ def _lookup_result(snapshot: ChainSnapshot, digest: bytes, search: Search) -> Js
         "headline": view["headline"],
         "claims": len(view["claims"]),
         "first": {name: first.get(name) for name in ("height", "batch", "record_index", "author")},
+        "deciding_batch": deciding.get("batch"),
         "file": None if status is None else {"state": status.state.value, "author": status.author.hex()},
     }

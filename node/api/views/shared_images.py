@@ -13,7 +13,6 @@ from collections.abc import Hashable, Iterator, Mapping, Sequence
 from typing import Final
 
 from facechain.consensus.audit.batch_versions import predecessor_in, version_key
-from facechain.consensus.audit.combine_registrations import Result, result_of
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.image_records import Record
@@ -23,6 +22,7 @@ from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.media.dataset.title import title_in
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.index.chain_index import Place, RecordPlace
+from facechain.node.index.record_hashes import file_hash_at
 from facechain.node.proofs.file_serving_status import CLAIMS_MAX
 from facechain.node.proofs.key_successors import with_successors
 from facechain.node.proofs.left_out_images import LeftOut
@@ -35,7 +35,7 @@ from .batch_versions import Version, VersionReader
 from .blocks import JsonObject
 
 _Claims = Mapping[bytes, Sequence[RecordPlace]]
-"""Maps an image's pixel hash or file hash to all registrations of that image."""
+"""Maps an image's pixel hash to all registrations of that image."""
 
 LOSSES_KEPT_BYTES: Final = 4 * 2**20
 _ENTRY_BYTES: Final = 2_048
@@ -76,16 +76,21 @@ def losses_view(
         ApiProblem: 404 `statement-not-found` or `evidence-unavailable`.
     """
     place, opened = open_batch(snapshot, part)
-    chosen = {index: item for index, item in enumerate(opened.records) if record in {None, index}}
+    everything = range(len(opened.records))
+    named = everything if record is None else everything[record : record + 1]
+    chosen = {index: opened.records[index] for index in named}
     author, versions = opened.statement.author, VersionReader(snapshot, SummaryReader(snapshot, None))
-    lost = dict(_erased(snapshot, author, chosen) if is_erasure else _withdrawn(snapshot, place, chosen))
+    lost = defaultdict[bytes, list[RecordPlace]](list)
+    found = _erased(snapshot, author, chosen) if is_erasure else _withdrawn(snapshot, place, chosen)
+    for pixel_hash, claims in found:
+        lost[pixel_hash] += claims
     keys, own, counts = with_successors(snapshot.chain, author), versions.of(part), Counter[Version]()
     for other, images in _mined_losses(snapshot, lost, keys, own):
         counts[versions.of(other)] += images
     views = ((versions.view(version), images) for version, images in counts.items())
     batches = [{"id": view["id"], "title": view["title"], "images": images} for view, images in views]
     waiting = [item for item in pool if item.author in keys and snapshot.chain.place_of(item.id) is None]
-    for view, predecessor in _waiting_losses(snapshot, lost, waiting, is_erasure=is_erasure):
+    for view, predecessor in _waiting_losses(snapshot, lost, waiting):
         batches.append(view | {"waits_to_replace": predecessor == own.parts[0]})
     return {"batches": batches}
 
@@ -95,25 +100,30 @@ def _withdrawn(
 ) -> Iterator[tuple[bytes, Sequence[RecordPlace]]]:
     """Yield the pixel hash and all registrations of each image that would be withdrawn with `records`.
 
-    Withdrawing a record withdraws its image only if every earlier registration is disputed, or if there is no
-    earlier registration.
+    A record counts if it decides the image's audit. So does an older, disputed one, whose file would be withheld.
     """
-    revocations = snapshot.revocations()
     for index, record in records.items():
-        claims = snapshot.chain.claims_of_pixels(record.pixel_hash, limit=CLAIMS_MAX)
-        earlier = (claim for claim in claims if claim < RecordPlace(place.height, place.index, index))
-        if all(result_of(revocations.of_record(claim) or ()) is Result.DISPUTED for claim in earlier):
-            yield record.pixel_hash, claims
+        here = RecordPlace(place.height, place.index, index)
+        if here <= snapshot.files.deciding_place(snapshot.chain, record.pixel_hash):
+            yield record.pixel_hash, snapshot.chain.claims_of_pixels(record.pixel_hash, limit=CLAIMS_MAX)
 
 
 def _erased(
     snapshot: ChainSnapshot, author: bytes, records: Mapping[int, Record]
 ) -> Iterator[tuple[bytes, Sequence[RecordPlace]]]:
-    """Yield the hashes of the files that `author` can still erase, with all their registrations."""
+    """Yield the pixel hash of each file that `author` can still erase, with the registrations that would lose it.
+
+    Those are the file's own, and those of later files with its pixels.
+    """
+    chain = snapshot.chain
     for record in records.values():
-        status = snapshot.files.status(snapshot.chain, record.file_hash)
-        if status is not None and status.author == author and status.state is not FileState.ERASED:
-            yield record.file_hash, snapshot.chain.claims_of_file(record.file_hash, limit=CLAIMS_MAX)
+        status = snapshot.files.status(chain, record.file_hash)
+        if status is None or status.author != author or status.state is FileState.ERASED:
+            continue
+        own = chain.claims_of_file(record.file_hash, limit=CLAIMS_MAX)
+        others = set(chain.claims_of_pixels(record.pixel_hash, limit=CLAIMS_MAX)).difference(own)
+        later = (at for at in others if chain.claims_of_file(file_hash_at(chain, at), limit=1) > own[:1])
+        yield record.pixel_hash, (*own, *later)
 
 
 def _mined_losses(
@@ -137,7 +147,7 @@ def _mined_losses(
 
 
 def _waiting_losses(
-    snapshot: ChainSnapshot, lost: _Claims, waiting: Sequence[Statement], *, is_erasure: bool
+    snapshot: ChainSnapshot, lost: _Claims, waiting: Sequence[Statement]
 ) -> Iterator[tuple[JsonObject, bytes | None]]:
     """Yield JSON for each part in the mempool that would lose images, with its predecessor's id."""
     stages = {item.id: Stage.decode(item.payload).details for item in waiting if item.kind is Kind.STAGE}
@@ -147,8 +157,7 @@ def _waiting_losses(
             continue
         first = first_parts.setdefault((header.group, header.clustering), item.id)
         records = ImageBatch.decode(item.payload).records
-        hashes = records.file_hashes() if is_erasure else records.pixel_hashes()
-        if images := sum(digest in lost for digest in hashes):
+        if images := sum(digest in lost for digest in records.pixel_hashes()):
             details = stages.get(header.clustering) or stage_details(snapshot, header)
             batch = first if header.part_count == 1 or version_key(details) else header.group
             title = snapshot.text.title(title_in(details), header, (item.id,))

@@ -11,6 +11,7 @@ from facechain.consensus.upgrade import has_v3_rules
 from facechain.node.client.base.errors import RefusedError, UsageError
 from facechain.node.client.base.responses import Fields
 from facechain.node.client.submitting.batch_parts import is_split_version, whole_batch_parts
+from facechain.node.client.submitting.deciding_claims import image_claims
 from facechain.node.client.submitting.withdrawal_targets import WithdrawalTarget, claims_of
 
 if TYPE_CHECKING:
@@ -43,7 +44,7 @@ async def choose_targets(
 ) -> list[Target]:
     """Return the targets that the user `named` and those `found` by a search, without the `excepted` ones.
 
-    For an image with several registrations, the oldest withdrawn one is meant.
+    For an image with several registrations, those that `retract` withdraws are meant, or else the oldest withdrawn one.
 
     Raises:
         RefusedError: a named or excepted target is not withdrawn.
@@ -53,7 +54,7 @@ async def choose_targets(
     for item in named:
         matches = await _withdrawn(client, item)
         is_whole_batch = isinstance(item, WithdrawalTarget) and await _is_whole_batch(client, item)
-        chosen.update(dict.fromkeys(matches if is_whole_batch else matches[:1]))
+        chosen.update(dict.fromkeys(matches if is_whole_batch else await _meant(client, item, matches)))
     left_out: set[Target] = set()
     for item in excepted:
         matches = await _withdrawn(client, item)
@@ -74,6 +75,13 @@ async def draft_reinstatements(client: NodeApi, targets: Sequence[Target], note:
         RoleProposal.reinstating(targets[start : start + size], note)
         for start in range(0, len(targets), size)
     ]
+
+
+async def _meant(client: NodeApi, named: Target | WithdrawalTarget, withdrawn: list[Target]) -> list[Target]:
+    image = await image_claims(client, named) if isinstance(named, WithdrawalTarget) else None
+    claims = [] if image is None else image.to_withdraw(b"", is_admin=True)
+    targets = [Target(statement=item.batch, record=item.record) for item in claims]
+    return [target for target in targets if await _is_withdrawn(client, target)] or withdrawn[:1]
 
 
 async def _is_whole_batch(client: NodeApi, target: WithdrawalTarget) -> bool:

@@ -78,14 +78,6 @@ async def height_to_make_final(client: NodeApi, theft: Theft) -> int | None:
     return height if height > checkpoints.final_height else None
 
 
-def describe_not_final(height: int) -> tuple[str, str]:
-    """Return the warning and the advice for the revocation of a stolen key in a block that is not final."""
-    return (
-        f"the revocation in block {height} is not final, so a longer branch could still undo it",
-        f"each administrator of a quorum runs, with their --key: facechain checkpoint create {height} --wait 1",
-    )
-
-
 def _is_settled(steps: dict[RoleProposal, Decision], payload: RoleProposal) -> bool:
     """Return whether this run has done all that it can about a role that is still not revoked.
 

@@ -20,7 +20,7 @@ from facechain.node.client.auditing.data_set.earlier_proof import (
     removed_in,
     with_removals_of,
 )
-from facechain.node.client.auditing.data_set.member_audit import is_proven_gone
+from facechain.node.client.auditing.data_set.member_audit import is_proven_gone, repeats_erased_image
 from facechain.node.client.auditing.image.audit import audit_hash
 from facechain.node.client.auditing.trust.batch_nodes import NO_ANSWER
 from facechain.node.client.auditing.trust.cut_off import cut_off_warning
@@ -211,6 +211,8 @@ class FetchNodes:
             client, image.record.pixel_hash, trusted=own.provenance.network_id, keeper=store
         )
         if not await is_proven_gone(client, replace(image, part=own), found, store):
+            if await repeats_erased_image(client, replace(image, part=own), found):
+                return False
             raise CheckFailedError(
                 f"the node says that image {image.stem} was withdrawn or erased, but does not prove it",
                 advice="ask another node",

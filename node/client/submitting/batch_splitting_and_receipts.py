@@ -294,7 +294,7 @@ class SubmissionReceipt:
     is_version: bool = False
     """Whether the batch has a predecessor, a file list or a published model."""
     withdrawn: int = 0
-    """How many images of a published batch are already withdrawn, in this batch or through an earlier one."""
+    """How many images are already withdrawn, in this batch or through an earlier one."""
     erased: int = 0
     """How many images are erased already, not counting those in `withdrawn`."""
     folder: FolderSummary | None = None

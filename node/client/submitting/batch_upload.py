@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 from contextlib import closing, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -56,6 +56,8 @@ class BatchUpload:
     result: UploadResult
     is_repeat: bool = False
     """Whether these images were registered before. If so, some may have been erased or withdrawn since."""
+    removed: set[bytes] = field(default_factory=set)
+    """The hashes of the files whose images the node lists as withdrawn or erased, even before the batch is mined."""
 
     def __post_init__(self) -> None:
         self._path = Path(self.draft.path) if self.folder is None else self.folder.path
@@ -137,7 +139,7 @@ class BatchUpload:
             *(part.payload.records.file_hashes() for part in self.parts if part.records_root in erased)
         )
         if draft.publication is Publication.UNPUBLISHED:
-            files = frozenset(self.group.records().file_hashes()) - erased
+            files = frozenset(self.group.records().file_hashes()) - erased - self.removed
             sent = await send_references(
                 self.client, draft, files, self.folder, self.author(), is_repeat=self.is_repeat
             )
@@ -154,6 +156,7 @@ class BatchUpload:
             erased=erased,
             listed=self.listed,
             is_repeat=self.is_repeat,
+            known_removed=frozenset(self.removed),
         )
         self.result = UploadResult.from_json(sent)
         await self._send_labels(erased)

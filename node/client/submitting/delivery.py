@@ -54,7 +54,7 @@ from .pending_erasures import PendingErasures
 from .pieces import statement_in_pieces
 from .predecessor import UnknownPredecessorError, with_predecessor
 from .sequence_numbers import is_superseded, next_sequence, signing_lock
-from .shared_images import removed_images
+from .shared_images import RemovedImages, removed_images
 from .statement_signing import sign_now
 from .thumbnails_and_privacy_warnings import (
     ALREADY_PUBLIC,
@@ -149,8 +149,8 @@ class BatchDelivery:
         self._on_progress = on_progress
         self._key: LedgerKey | None = None
         self._warnings: list[str] = []
-        self._removed: dict[int, tuple[int, int]] = {}
-        """For each part, how many of its images are already withdrawn, and how many erased."""
+        self._removed: dict[int, RemovedImages] = {}
+        """For each part, which of its images are already withdrawn or erased."""
         self._link: BatchLink | None = None
         self._author_name: str | None = None
         self.receipt: SubmissionReceipt | None = None
@@ -425,8 +425,8 @@ class BatchDelivery:
             has_earlier_model=self.draft.has_earlier_model,
             replaces=self.draft.replaces,
             is_version=bool(self.draft.version_key),
-            withdrawn=sum(count for count, _ in self._removed.values()),
-            erased=sum(count for _, count in self._removed.values()),
+            withdrawn=sum(len(item.withdrawn) for item in self._removed.values()),
+            erased=sum(len(item.erased) for item in self._removed.values()),
         )
         return self.receipt
 
@@ -481,8 +481,11 @@ class BatchDelivery:
         )
         if item.id is not None and (signed := self._group.statement(item.slot)) and signed.id == item.id:
             self._registered_by = signed.author
-        if item.id is not None and self.draft.path and self.draft.publication is Publication.PUBLISHED:
-            self._removed[part.index] = await removed_images(self._client, item.id)
+        if item.id is not None:
+            removed = self._removed[part.index] = await removed_images(self._client, item.id)
+            self._upload.removed.update(removed.files(part.payload.records))
+            warnings = removed.warnings(part.payload.records, self._folder)
+            self._warnings += [text for text in warnings if text not in self._warnings]
 
     def _erased(self) -> dict[bytes, PendingErasures]:
         """Return the hashes of the files and parts that the user has erased, each with the set that records it."""
@@ -705,7 +708,7 @@ class BatchDelivery:
         If the wait fails with a ClientError, the upload is still finished before the error is raised.
         """
         is_known = self._was_signed or self._was_complete or any(item.reused for item in self._part_items)
-        self._upload.is_repeat = is_known or any(map(sum, self._removed.values()))
+        self._upload.is_repeat = is_known or any(item != RemovedImages() for item in self._removed.values())
         sending = asyncio.create_task(self._upload.run())
         try:
             await self._wait(wait)

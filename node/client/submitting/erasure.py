@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from facechain.consensus.audit.combine_registrations import oldest_undisputed
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.node.client.base.asyncio_bridge import in_thread
@@ -30,6 +31,7 @@ from .batch_parts import target_parts
 from .key_rotation_lookup import predecessors
 from .outbox_archive import with_archived
 from .pending_erasures import PendingErasures, WaitingImage
+from .retraction import send_patiently
 from .shared_images import DEFAULT_GUARD, LossGuard
 from .statement_signing import status_if_held
 from .thumbnails_and_privacy_warnings import predates_erasure
@@ -123,7 +125,7 @@ async def erase(
     owners = (item.author.hex() for item in waiting if item not in withheld)
     warnings = [text for plan in plans for text in plan.warnings]
     warnings += (f"the image waits in the outbox of key {owner}" for owner in owners)
-    requests = [request for plan in plans for request in plan.requests]
+    requests = list(dict.fromkeys(request for plan in plans for request in plan.requests))
     later = sum(item.request not in requests for item in withheld)
     if not requests and not later:
         raise RefusedError(f"nothing was erased: {'; '.join(dict.fromkeys(warnings))}", advice=WHO_MAY)
@@ -132,7 +134,7 @@ async def erase(
     guard = guard.without_question() if withheld else guard  # the erasure has begun, so it is too late to ask
     warnings += await guard.check(client, "erase", mined, is_image=all(at is not None for _, at in mined))
     warnings += await attachment_warnings(client, target, named, is_erasure=True)
-    sent = await _send(client, author, requests, withheld)
+    sent = await _send(client, author, requests, withheld, timeout_seconds)
     await in_thread(_remember, outbox, dict(zip(requests, sent, strict=True)))
     if wait:
         confirmed = partial(client.wait, confirmations=wait)
@@ -146,14 +148,21 @@ async def erase(
 
 
 async def _send(
-    client: NodeApi, author: Author, requests: list[Erasure], withheld: list[WaitingImage]
+    client: NodeApi,
+    author: Author,
+    requests: list[Erasure],
+    withheld: list[WaitingImage],
+    timeout_seconds: float,
 ) -> list[StatementStatus]:
     """Sign and send requests to erase image files, and return the status of each.
 
     `withheld` lists the erased images that still wait on the local disk to be submitted. Their requests are
     recorded as sent, so that the later submission does not repeat them.
     """
-    sent = [await author.say(client, Kind.CANCEL, item.payload(), wait=0, timeout=0) for item in requests]
+    sent = [
+        await send_patiently(client, author, Kind.CANCEL, item.payload(), timeout_seconds if number else 0)
+        for number, item in enumerate(requests)
+    ]
     for item in withheld:
         if item.request in requests:
             statement = sent[requests.index(item.request)].id
@@ -306,17 +315,34 @@ async def _plan_batch(client: NodeApi, batch: bytes, key: bytes | None, *, is_ol
     if is_old_node:  # it cannot say who registered a file first
         return _Plan(requests=(request,), files=await client.record_count(batch))
     files = await client.find(list({image.file_hash: None async for image in client.batch_images(batch)}))
-    others = sum([await _belongs_to_another(client, item, bytes.fromhex(str(author))) for item in files])
+    owner = bytes.fromhex(str(author))
+    others = [item.hash for item in files if await _belongs_to_another(client, item, owner)]
+    recovered = await _after_theft(client, others, owner) if key is None else []
     warnings = []
-    if others:
+    if staying := len(others) - len(recovered):
         warnings.append(
-            f"{others} of the {len(files)} files of the batch stay, since other keys registered them first"
+            f"{staying} of the {len(files)} files of the batch stay, since other keys registered them first"
         )
     return _Plan(
-        requests=(request,) if others < len(files) else (),
-        files=len(files) - others,
+        requests=(*recovered, request) if staying < len(files) else (),
+        files=len(files) - staying,
         warnings=tuple(warnings),
     )
+
+
+async def _after_theft(client: NodeApi, files: Sequence[bytes], owner: bytes) -> list[Erasure]:
+    """Return an administrator's requests for the files that only disputed keys registered before `owner` did.
+
+    Each names the file's first registration, because nodes ignore an erasure of any other key's.
+    """
+    requests = []
+    for digest in files:
+        if not (claims := await client.file_registrations(digest)):
+            continue
+        first, deciding = claims[0], oldest_undisputed(claims, lambda item: item.is_disputed)
+        if deciding.author == owner and first.batch is not None:
+            requests.append(Erasure(batch=first.batch, record=first.record))
+    return requests
 
 
 async def _belongs_to_another(client: NodeApi, file: ImageStatus, author: bytes) -> bool:

@@ -72,6 +72,7 @@ async def send_objects(
     content_key: bytes | None = None,
     erased: frozenset[bytes] = frozenset(),
     is_repeat: bool = False,
+    known_removed: frozenset[bytes] = frozenset(),
     listed: PublishedFiles | None = None,
 ) -> dict[str, Any]:
     """Upload the batch's image files that the node lacks, and return an `UploadResult` as JSON.
@@ -86,6 +87,7 @@ async def send_objects(
         missing = await client.missing_objects(unique) if unique else frozenset()
         if missing and is_repeat:
             removed = await removed_files(client, filter(missing.__contains__, unique), on_progress)
+            removed |= known_removed & missing  # a lookup does not find the files of a batch in the mempool
             upload = ImageUpload(client, [digest for digest in unique if digest not in removed], on_progress)
         if missing is not None:
             upload.count([digest for digest in unique if digest not in missing])

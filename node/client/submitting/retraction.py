@@ -6,14 +6,16 @@ The target is a batch of images, one image, or a stage (a recorded step in makin
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+import shlex
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.enums_and_permissions import Kind
-from facechain.consensus.payloads import Retract
+from facechain.consensus.payloads import AnyPayload, Retract
 from facechain.consensus.withhold_or_erase_requests import KEEP_ATTACHED_TAG
 from facechain.media.files.image_finder import each_image, join_names
 from facechain.node.client.base.asyncio_bridge import in_thread
@@ -22,9 +24,10 @@ from facechain.node.client.base.node_requests import NodeRefused
 from facechain.node.client.batch.batch_rejection import BatchRejected
 
 from .batch_parts import target_parts
+from .deciding_claims import image_claims, valid_elsewhere
 from .lost_batches import note_withdrawal
 from .shared_images import DEFAULT_GUARD, LossGuard
-from .withdrawal_targets import WithdrawalTarget, claims_of, is_administrator
+from .withdrawal_targets import RegistrationRecord, WithdrawalTarget, is_administrator
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
@@ -32,6 +35,17 @@ if TYPE_CHECKING:
 
     from .outbox import Outbox
     from .statement_signing import Author
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RetractionPlan:
+    """The unsigned withdrawals that a key can make, and what they leave undone."""
+
+    payloads: list[Retract]
+    still_valid: Mapping[bytes, bytes] = field(default_factory=dict)
+    """For the pixel hash of each image that audits will not call withdrawn, the batch that decides."""
+    unfinished: RefusedError | None = None
+    """The error to raise after sending `payloads`, if the user named such an image."""
 
 
 async def plan_retractions(
@@ -44,14 +58,13 @@ async def plan_retractions(
     reason: str,
     guard: LossGuard = DEFAULT_GUARD,
     keep_attached: bool = False,
-) -> list[Retract]:
-    """Return the unsigned withdrawals of `target`: one for each part of a whole batch, and otherwise one.
+) -> RetractionPlan:
+    """Plan the withdrawals of `target`: of each part of a batch, or of the registrations that decide for an image.
 
     With `keep_attached`, they ask nodes to go on serving the files as attachments of the author's batches.
     """
     reason += KEEP_ATTACHED_TAG if keep_attached else ""
     parts = await target_parts(client, outbox, target, allows_part=guard.force or record is not None)
-    is_image = False
     if record is not None and target.digest in parts and not target.is_whole_batch:
         parts = (target.digest,)
     if len(parts) > 1 and record is not None:
@@ -59,13 +72,21 @@ async def plan_retractions(
             f"--record counts within a part, and this batch has {len(parts)} parts",
             advice=f"name the image, or one of the parts: {', '.join(part.hex() for part in parts)}",
         )
-    if not parts:
-        named, record = await find_retracted(client, target, key=key, record=record)
-        parts, is_image = (named,), named != target.digest
-    payloads = [await draft_retraction(client, outbox, part, record=record, reason=reason) for part in parts]
-    targets = [(part, record) for part in parts]
-    await guard.check(client, "withdraw", targets, is_image=is_image, keep_attached=keep_attached)
-    return payloads
+    chosen, left = (
+        ([], {}) if parts else await _choose_claims(client, target, key=key, record=record, reason=reason)
+    )
+    unfinished = _unfinished(left, reason, is_begun=True)
+    parts = parts or (target.digest,)
+    targets: list[tuple[bytes, int | None]] = [(item.batch, item.record) for item in chosen]
+    targets = targets or [(part, record) for part in parts]
+    payloads = [
+        await draft_retraction(client, outbox, part, record=at, reason=reason) for part, at in targets
+    ]
+    still_valid = _deciding_batches(left) if chosen else await valid_elsewhere(client, parts, record)
+    if still_valid and not chosen:
+        guard.on_warning(_describe_still_valid(still_valid))
+    await guard.check(client, "withdraw", targets, is_image=bool(chosen), keep_attached=keep_attached)
+    return RetractionPlan(payloads=payloads, still_valid=still_valid, unfinished=unfinished)
 
 
 async def plan_image_retractions(
@@ -77,49 +98,108 @@ async def plan_image_retractions(
     reason: str,
     guard: LossGuard = DEFAULT_GUARD,
     keep_attached: bool = False,
-) -> list[Retract]:
-    """Return unsigned withdrawals for the images in `paths`, which are files, folders or zip archives.
+) -> RetractionPlan:
+    """Plan the withdrawals of the images in `paths`, which are files, folders or zip archives.
 
-    An image is skipped with a warning if it is not registered, belongs to another key or is already
-    withdrawn. An interrupted run can therefore be repeated. A withdrawn image that is still served as an
+    An image is skipped with a warning if it is not registered or is already withdrawn.
+    An interrupted run can therefore be repeated. A withdrawn image that is still served as an
     attachment is withdrawn again, unless `keep_attached` is set.
 
     Raises:
         NotFoundError: no image is left to withdraw.
+        RefusedError: only other keys can withdraw the images that are left.
     """
     reason += KEEP_ATTACHED_TAG if keep_attached else ""
     is_admin = await is_administrator(client, key)
     images = await in_thread(_hash_images, paths)
-    found = () if keep_attached else await client.find([digest for _, digest in images])
+    found = () if keep_attached else await client.find([target.digest for _, target in images])
     still_served = {image.hash for image in found if image.attached_by}
-    chosen, skipped = dict[tuple[bytes, int], bytes](), list[str]()
-    for name, digest in images:
-        claims = await client.file_registrations(digest)
-        claim = next(
-            (item for item in claims if item.author == key), claims[0] if claims and is_admin else None
+    chosen, left = dict[tuple[bytes, int], None](), dict[str, RegistrationRecord]()
+    skipped, pruned = list[str](), dict[str, RefusedError]()
+    for name, target in images:
+        try:
+            image = await image_claims(client, target, key)
+        except NotFoundError:
+            image = None
+        except RefusedError as error:
+            pruned[name] = error
+            continue
+        allowed = [] if image is None else image.to_withdraw(key, is_admin=is_admin)
+        due = [item for item in allowed if not item.is_retracted or target.digest in still_served]
+        chosen |= {(item.batch, item.record): None for item in due}
+        if image is not None and image.stays_valid(due):
+            left[name] = image.deciding
+        elif not due:
+            skipped.append(name)
+    unfinished = _unfinished(left, reason, is_begun=bool(chosen))
+    if pruned:
+        guard.on_warning(
+            f"these images could not be looked up, and are not withdrawn: {join_names(list(pruned))}"
         )
-        if claim is None or claim.batch is None or claim.record is None:
-            skipped.append(name)
-        elif not claim.is_retracted or digest in still_served:
-            chosen[claim.batch, claim.record] = digest
-        else:
-            skipped.append(name)
-    reasons = (
-        f"this key has not registered these exact files, or they are withdrawn already: {join_names(skipped)}"
-    )
+        unfinished = unfinished or next(iter(pruned.values()))
+    reasons = f"these files are not registered, or they are withdrawn already: {join_names(skipped)}"
     if not chosen:
-        raise NotFoundError(f"nothing is withdrawn, because {reasons}")
+        raise unfinished or NotFoundError(f"nothing is withdrawn, because {reasons}")
     if skipped:
         guard.on_warning(f"some images are skipped, because {reasons}")
     part, record = next(iter(chosen))
     await draft_retraction(client, outbox, part, record=record, reason=reason)  # it checks the reason
     await guard.check(client, "withdraw", list(chosen), is_image=True, keep_attached=keep_attached)
-    return [Retract(target=part, record=record, reason=reason) for part, record in chosen]
+    payloads = [Retract(target=part, record=record, reason=reason) for part, record in chosen]
+    return RetractionPlan(payloads=payloads, still_valid=_deciding_batches(left), unfinished=unfinished)
 
 
-def _hash_images(paths: Sequence[Path]) -> list[tuple[str, bytes]]:
-    """Return the name and the file hash of each image in `paths`. Raises BatchRejected."""
-    return [(image.name, sha256(image.read())) for image in each_image(paths, error=BatchRejected)]
+def _hash_images(paths: Sequence[Path]) -> list[tuple[str, WithdrawalTarget]]:
+    """Return the name and the hashes of each image in `paths`. Raises BatchRejected."""
+    from facechain.media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
+
+    found = []
+    for image in each_image(paths, error=BatchRejected):
+        data = image.read()
+        try:
+            pixels = pixel_hash(decode_image(data))
+        except ImageRejected:  # the file may be registered all the same
+            pixels = None
+        found.append((image.name, WithdrawalTarget(digest=sha256(data), pixel_hash=pixels, is_file=True)))
+    return found
+
+
+def _deciding_batches(left: Mapping[str, RegistrationRecord]) -> dict[bytes, bytes]:
+    return {item.pixel_hash: item.batch for item in left.values()}
+
+
+def _unfinished(
+    left: Mapping[str, RegistrationRecord], reason: str, *, is_begun: bool
+) -> RefusedError | None:
+    """Return the error that says who can withdraw the images that are `left`, and how. Return None if none is."""
+    if not left:
+        return None
+    keys = join_names(list(dict.fromkeys(item.author.hex() for item in left.values())))
+    how = "by running the same command with their --key"
+    if len(left) == 1:
+        (only,) = left.values()
+        options = ["--reason", reason.removesuffix(KEEP_ATTACHED_TAG)]
+        if reason.endswith(KEEP_ATTACHED_TAG):
+            options.append("--keep-attached")
+        how = f"with their --key: facechain retract {only.pixel_hash.hex()} {shlex.join(options)} --wait 1"
+    was, it = ("was", "it") if len(left) == 1 else ("were", "them")
+    done = "; what this key can withdraw was sent" if is_begun else ""
+    return RefusedError(
+        f"{join_names(list(left))} {was} registered by key {keys}, whose registration decides, so audits do not "
+        f"call {it} withdrawn{done}",
+        advice=f"only that key or an administrator can withdraw {it}, and after a rotation or revocation only an "
+        f"administrator, {how}",
+    )
+
+
+def _describe_still_valid(still_valid: Mapping[bytes, bytes]) -> str:
+    batches = join_names([batch.hex() for batch in dict.fromkeys(still_valid.values())])
+    count = "1 image stays" if len(still_valid) == 1 else f"{len(still_valid):,} images stay"
+    return (
+        f"{count} valid, because the oldest undisputed registration is in another batch ({batches}). To withdraw "
+        "an image everywhere, give `facechain retract` its file or its pixel hash: "
+        f"{join_names([digest.hex() for digest in still_valid])}"
+    )
 
 
 async def send_retractions(
@@ -138,7 +218,7 @@ async def send_retractions(
     try:
         for item in payloads:
             patience_seconds = timeout_seconds if sent else 0
-            sent.append(await _send_patiently(client, author, item, patience_seconds))
+            sent.append(await send_patiently(client, author, Kind.RETRACT, item, patience_seconds))
     except ClientError as error:
         if sent:
             error.advice = (
@@ -153,10 +233,10 @@ async def send_retractions(
     return [await waiting for waiting in waits][::-1]
 
 
-async def _send_patiently(
-    client: NodeApi, author: Author, payload: Retract, patience_seconds: float
+async def send_patiently(
+    client: NodeApi, author: Author, kind: Kind, payload: AnyPayload, patience_seconds: float
 ) -> StatementStatus:
-    """Send one withdrawal, and retry for up to `patience_seconds` if the node asks the client to wait.
+    """Send one statement, and retry for up to `patience_seconds` if the node asks the client to wait.
 
     A node accepts only a limited number of statements from one key until the next block.
     """
@@ -164,7 +244,7 @@ async def _send_patiently(
     deadline = clock() + patience_seconds
     while True:
         try:
-            return await author.say(client, Kind.RETRACT, payload, wait=0, timeout=0)
+            return await author.say(client, kind, payload, wait=0, timeout=0)
         except NodeRefused as error:
             if error.retry_after_seconds is None or clock() + error.retry_after_seconds > deadline:
                 raise
@@ -174,28 +254,35 @@ async def _send_patiently(
 async def find_retracted(
     client: NodeApi, target: WithdrawalTarget, *, key: bytes, record: int | None
 ) -> tuple[bytes, int | None]:
-    """Work out which registration the user wants to withdraw.
+    """Return the first statement and position that `key` would withdraw for `target`. Kept for released programs."""
+    chosen, _ = await _choose_claims(client, target, key=key, record=record, reason="REASON")
+    return (chosen[0].batch, chosen[0].record) if chosen else (target.digest, record)
 
-    Return a statement's id, and the image's position in it (None for the whole statement). `key` is the
-    user's public key. If the target is an image with several registrations, choose the oldest that this key
-    signed, or else the oldest of all.
+
+async def _choose_claims(
+    client: NodeApi, target: WithdrawalTarget, *, key: bytes, record: int | None, reason: str
+) -> tuple[list[RegistrationRecord], dict[str, RegistrationRecord]]:
+    """Return the registrations of an image that `key` should withdraw, and the deciding one if that stays valid.
+
+    Both are empty if the target is no image.
 
     Raises:
         UsageError: `record` (a position in a batch) is given, but the target is an image.
         RefusedError: the key did not register the image and is not an administrator's.
     """
-    claims = await claims_of(client, target)
-    if not claims:
-        return target.digest, record
+    image = await image_claims(client, target, key)
+    if image is None:
+        return [], {}
     if record is not None:
         raise UsageError("--record goes with the id of a batch, not with an image or its hash")
-    claim = next((item for item in claims if item.author == key), None)
-    if claim is None and not await is_administrator(client, key):
-        raise RefusedError(
-            f"this image was registered by key {claims[0].author.hex()}",
+    chosen = image.to_withdraw(key, is_admin=await is_administrator(client, key))
+    left = {"this image": image.deciding} if image.stays_valid(chosen) else {}
+    if not chosen:
+        raise _unfinished(left, reason, is_begun=False) or RefusedError(
+            f"this image was registered by key {image.deciding.author.hex()}, and is withdrawn already",
             advice="only that key or an administrator can withdraw it",
         )
-    return (claim or claims[0]).batch, (claim or claims[0]).record
+    return chosen, left
 
 
 async def draft_retraction(

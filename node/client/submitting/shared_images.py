@@ -15,12 +15,15 @@ from typing import TYPE_CHECKING, Final, Literal, Self
 
 from facechain.consensus.base.errors import DecodeError
 from facechain.media.dataset.title import safe_title
+from facechain.media.files.image_finder import join_names
 from facechain.node.client.base.errors import ClientError, NotFoundError, RefusedError
 from facechain.node.client.base.responses import Fields
 from facechain.node.client.base.versions import versions_of
 
 if TYPE_CHECKING:
+    from facechain.consensus.image_records import Records
     from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.batch.batch_reader import BatchFolder
 
 BATCHES_NAMED_MAX: Final = 20
 
@@ -180,13 +183,44 @@ def _sentences(losses: Sequence[Fields]) -> list[str]:
     return sentences
 
 
-async def removed_images(client: NodeApi, part: bytes) -> tuple[int, int]:
-    """Count the withdrawn images of a submitted part, and those that are erased but not withdrawn.
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RemovedImages:
+    """The positions of the images of a submitted part that have been taken back."""
 
-    Both counts are 0 if the node does not answer.
-    """
+    withdrawn: frozenset[int] = frozenset()
+    erased: frozenset[int] = frozenset()
+    """Those that are erased but not withdrawn."""
+    withdrawn_before: frozenset[int] = frozenset()
+    """Those that are valid again, because the key of their withdrawn registration is disputed."""
+
+    def files(self, records: Records) -> list[bytes]:
+        """Return the hashes of the files that are not to be uploaded."""
+        gone = self.withdrawn | self.erased
+        return [records[index].file_hash for index in gone if index < len(records)]
+
+    def warnings(self, records: Records, folder: BatchFolder | None) -> list[str]:
+        """Return the warning about `withdrawn_before`, if any. Without `folder`, it names pixel hashes."""
+        hashes = [
+            records[index].pixel_hash for index in sorted(self.withdrawn_before) if index < len(records)
+        ]
+        if not hashes:
+            return []
+        names = {} if folder is None else dict(zip(folder.records.pixel_hashes(), folder.names, strict=True))
+        shown = join_names([names.get(digest, digest.hex()) for digest in hashes])
+        text = (
+            f"these images had been withdrawn under a key that is now disputed, and this batch makes them VERIFIED "
+            f"again: {shown}. Their withdrawn files stay unserved. Withdraw them again with `facechain retract`, or "
+            "ask the administrators to reinstate those that a thief withdrew"
+        )
+        return [text]
+
+
+async def removed_images(client: NodeApi, part: bytes) -> RemovedImages:
+    """Ask which images of a submitted part have been taken back. None have if the node does not answer."""
     with suppress(ClientError):
         answer = Fields.of("withdrawals", await client.get(f"/v1/batches/{part.hex()}/withdrawals"))
-        withdrawn = set(answer.numbers("withdrawn"))
-        return len(withdrawn), len(set(answer.numbers("erased")) - withdrawn)
-    return 0, 0
+        withdrawn = frozenset(answer.numbers("withdrawn"))
+        before = () if answer.is_null("withdrawn_before") else answer.numbers("withdrawn_before")
+        erased = frozenset(answer.numbers("erased")) - withdrawn
+        return RemovedImages(withdrawn=withdrawn, erased=erased, withdrawn_before=frozenset(before))
+    return RemovedImages()

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from facechain.consensus.audit.revocation import Cause, Severity
 from facechain.node.client.base.errors import NotFoundError, RefusedError
+from facechain.node.client.base.responses import Fields
 
 if TYPE_CHECKING:
     from facechain.node.client.base.image_responses import Registration
@@ -34,6 +36,11 @@ class RegistrationRecord:
     record: int
     pixel_hash: bytes
     file_hash: bytes
+    is_disputed: bool = field(default=False, compare=False)
+    is_retracted: bool = field(default=False, compare=False)
+    """Whether a withdrawal names this record or its batch."""
+    is_withdrawn: bool = field(default=False, compare=False)
+    """Whether it is withdrawn for any cause, which may also be its model or training data."""
 
 
 async def claims_of(client: NodeApi, target: WithdrawalTarget) -> list[RegistrationRecord]:
@@ -59,7 +66,12 @@ async def claims_of(client: NodeApi, target: WithdrawalTarget) -> list[Registrat
             "this image is not registered in a block",
             advice="wait for its block; for an edited copy, give the hash that `facechain audit` prints",
         )
-    return list(dict.fromkeys(_claim(item) for item in sorted(found, key=lambda item: item.height)))
+    return list(dict.fromkeys(_claim(item) for item in sorted(found, key=_position)))
+
+
+def _position(item: Registration) -> tuple[int, int, int]:
+    place = Fields.of("place", item.content.get("place") or {})
+    return item.height, place.optional_number("index") or 0, item.record or 0
 
 
 async def oldest_claim(client: NodeApi, file_hash: bytes) -> RegistrationRecord | None:
@@ -82,10 +94,16 @@ def _claim(item: Registration) -> RegistrationRecord:
             f"the node has pruned block {item.height}, which registers this image",
             advice="ask a node that keeps all blocks with --api, or give the id of the batch",
         )
+    claim = Fields.of("claim", item.content)
+    reasons = () if claim.is_null("reasons") else claim.objects("reasons")
+    causes = {reason.text("cause") for reason in reasons if reason.text("severity") == Severity.BAD.label}
     return RegistrationRecord(
         author=item.author,
         batch=item.batch,
         record=item.record,
         pixel_hash=item.pixel_hash,
         file_hash=item.file_hash,
+        is_disputed=item.is_disputed,
+        is_retracted=item.is_retracted,
+        is_withdrawn=item.is_retracted or bool(causes - {Cause.KEY_DISPUTED}),
     )

@@ -115,9 +115,10 @@ def withholds_image(
     """
     if status is None or status.state is FileState.PUBLISHED:
         return False
-    if status.state is FileState.ERASED or status.is_stopped_by_administrator:
+    if status.must_delete or status.is_stopped_by_administrator:
         return True
-    if status.stays_attached and author in with_successors(chain, status.author):
+    keepers = filter(None, (status.author, status.deciding_author))
+    if status.stays_attached and any(author in with_successors(chain, key) for key in keepers):
         return False
     if since is None:
         return True

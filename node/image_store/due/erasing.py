@@ -18,7 +18,7 @@ from typing import Final
 
 from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.state import StateView
-from facechain.consensus.withhold_or_erase_requests import Erasure, FileState
+from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.index.batch_groups import GroupIndex
@@ -114,7 +114,7 @@ class Eraser:
         for start in range(0, len(ordered), FILES_PER_READ):
             with self._chain.snapshot() as chain:
                 chunk = ordered[start : start + FILES_PER_READ]
-                erased = [name for name in chunk if self._states.state(chain, name) is FileState.ERASED]
+                erased = [name for name in chunk if self._states.must_delete(chain, name)]
                 affected |= batches_with(chain, erased if attaching else ())
             deleted += self._folders.erase(erased)
             gone.update(erased)

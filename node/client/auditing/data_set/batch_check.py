@@ -39,7 +39,7 @@ from .exact_folder import with_exactness
 from .file_matching import BatchMatcher, Match, Stray, moved
 from .image_stream import from_thread, with_audits
 from .list_matching import ListMatcher, open_list_matcher
-from .member_audit import is_proven_gone, member_audit, own_claim
+from .member_audit import is_proven_gone, member_audit, own_claim, repeats_erased_image
 from .results import BatchAudit, RegenerationTally
 
 if TYPE_CHECKING:
@@ -334,6 +334,7 @@ class _BatchCheck:
             is_listed
             if client is None
             else await is_proven_gone(client, member, asked, self._trust.trust_store)
+            or await repeats_erased_image(client, member, asked)
         )
         self._counts.update({"excused": int(is_gone), "listed wrongly": int(is_listed and not is_gone)})
         if is_gone or self._options.subset:

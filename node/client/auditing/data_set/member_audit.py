@@ -25,6 +25,7 @@ from facechain.node.client.auditing.image.audit import (
     audit_hash,
 )
 from facechain.node.client.base.errors import NotFoundError
+from facechain.node.client.submitting.key_rotation_lookup import predecessors
 
 if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import BatchMember
@@ -70,6 +71,25 @@ async def is_proven_gone(
                 alone = await audit(record.pixel_hash, ready=(proof,))
                 return _shows_withdrawn(member, alone) or _shows_erased(member, alone)
     return False
+
+
+async def repeats_erased_image(client: NodeApi, member: BatchMember, asked: Audit | None) -> bool:
+    """Return whether the image's author, or a predecessor of that key, has an older erased file with its pixels.
+
+    That excuses a missing file, but is no reason to delete one. The rotations rest on the node's word.
+    """
+    if not member.is_erased or asked is None or asked.judgement is None:
+        return False
+    own = member.part.provenance
+    proven = [
+        item.story for item in asked.judgement.claims if item.story is not None and _counts(item, member)
+    ]
+    keys = {
+        item.author for item in proven if item.height <= own.height and erased_by(item, proven) is not None
+    }
+    if not keys:
+        return False
+    return own.author in keys or not keys.isdisjoint(await predecessors(client, own.author))
 
 
 def _shows_withdrawn(member: BatchMember, asked: Audit | None) -> bool:
