@@ -88,7 +88,7 @@ def retract(
     delete a file and keep its registration valid, use `facechain erase`.
 
     Later batches with these images lose them too. The command lists those by the same author and, at a
-    terminal, asks you first. The exit code is 5 if an image that you named stays valid through another key.
+    terminal, asks you first. The exit code is 5 if an image that you named stays valid through an older batch.
     """
     from facechain.node.client.submitting.outbox import Outbox
     from facechain.node.client.submitting.retraction import send_retractions

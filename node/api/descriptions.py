@@ -234,7 +234,11 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
         "images.result": "The image's overall result, unless this batch's own registration is withdrawn or disputed.",
     },
     "get_batch_clusters": {"clusters.first": "The position of the cluster's first image in the batch."},
+    "get_batch_withdrawals": {
+        "withdrawn_before": "The images that are withdrawn only in an older batch whose key is disputed.",
+    },
     "post_look_ups": {
+        "images.deciding_batch": "The batch whose registration decides the result.",
         "images.file": "For a registered image: its `state` (`published`, `unpublished`, `private`, `withdrawn` or "
         "`erased`), and the `author` who registered it first.",
         "images.attached_by": "Some batches for which this node hands out the file with this hash as an attachment.",

@@ -1,4 +1,4 @@
-"""Says whether a quorum is a majority and how to make it one, for the role commands and for `facechain doctor`."""
+"""Advises on a quorum that is no majority or has yet to vote, for the role commands and for `facechain doctor`."""
 
 from __future__ import annotations
 

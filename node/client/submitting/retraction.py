@@ -83,7 +83,12 @@ async def plan_retractions(
         await draft_retraction(client, outbox, part, record=at, reason=reason) for part, at in targets
     ]
     still_valid = _deciding_batches(left) if chosen else await valid_elsewhere(client, parts, record)
-    if still_valid and not chosen:
+    if still_valid and record is not None:
+        unfinished = RefusedError(
+            f"record {record} is withdrawn only from this batch: {_describe_still_valid(still_valid)}",
+            advice="the author of that batch or an administrator can do that",
+        )
+    elif still_valid and not chosen:
         guard.on_warning(_describe_still_valid(still_valid))
     await guard.check(client, "withdraw", targets, is_image=bool(chosen), keep_attached=keep_attached)
     return RetractionPlan(payloads=payloads, still_valid=still_valid, unfinished=unfinished)

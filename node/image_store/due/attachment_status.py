@@ -25,6 +25,7 @@ from facechain.media.dataset.file_list import LIST_BYTES_MAX
 from facechain.media.dataset.published_labels import FILE_BYTES_MAX
 from facechain.node.image_store.storage.attached_files import AttachedFiles
 from facechain.node.index.chain_index import ChainReader, Place
+from facechain.node.proofs.batch_removals import withdrawing_stages
 from facechain.node.proofs.file_serving_status import CLAIMS_MAX, BatchChoice, FileStates, FileStatus
 from facechain.node.proofs.key_successors import with_successors
 
@@ -85,7 +86,8 @@ class AttachingBatch:
             return why_not_kept(chain, states, self.parts, self.header.clustering)
         if are_attachments_erased(chain, self.parts):
             return FileState.ERASED
-        if is_any_withdrawn(chain, (self.header.clustering, self.header.model)):
+        sources = () if chain.place_of(self.id) is None else withdrawing_stages(chain, self.header)
+        if is_any_withdrawn(chain, (self.header.clustering, self.header.model, *sources)):
             return FileState.WITHDRAWN
         if all(is_any_withdrawn(chain, (part,)) for part in self.parts):
             return FileState.WITHDRAWN

@@ -147,6 +147,7 @@ def test_after_a_rotation_retract_does_what_it_can_and_says_who_does_the_rest(ne
 def test_withdrawing_a_later_batch_names_the_images_that_stay_valid(net):
     older = net.register(LAB, 1).id.hex()
     line, pixels = f"retract {publish(net, 'one')} --reason wrong --key lab", make_picture(1).pixel_hash.hex()
+    assert [net.run(f"{line} --record {record}")[0] for record in (0, 1)] == [0, 5]
     assert net.json(line)["still_valid"] == [{"pixel_hash": pixels, "batch": older}]
     assert re.search(f"1 image stays valid.*{older}.*{pixels}", net.run(line)[1], re.DOTALL)
 
