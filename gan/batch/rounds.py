@@ -242,8 +242,8 @@ class ProducerNode(Generic[ReceiptT]):
             except (ProducerError, OSError, SigningError) as error:
                 reason = error.message if isinstance(error, ProducerError) else error
                 message = (
-                    f"warning: {reason}. Delete it, or unless it had --mark, repair it: repeat its `produce` command with "
-                    f"`--out {out}` and without --every, --batches and --keep"
+                    f"warning: {reason}. Unless it had --mark, repair it: repeat its `produce` command with "
+                    f"`--out {out}` and without --every, --batches and --keep. Otherwise move it elsewhere"
                 )
             self.producer.on_message(message)
 

@@ -123,7 +123,7 @@ def reason_to_keep(batch: Delivered, folder: FolderContents | None) -> str | Non
     if batch.is_public:
         return None
     if not folder.is_seed_kept:  # 5
-        return "it is not public, and its seed is not in this data directory. If you need no copy, delete it yourself"
+        return "it is not public, and its seed is not in this data directory. It may be the only copy, so move it elsewhere"
     return None
 
 
@@ -131,7 +131,7 @@ def _advice(batch: Delivered) -> str:
     if UploadState.WITHDRAWN in {batch.files, batch.labels, batch.model}:
         return "If the withdrawal is final, delete the folder yourself"
     command = "facechain submit --encrypt" if batch.is_encrypted else "facechain submit"
-    return f"Upload them with `{command}`, or delete the folder yourself"
+    return f"Upload them with `{command}`, or move the folder elsewhere, because it may be the only copy"
 
 
 def _loss_without_files(batch: Delivered, folder: FolderContents) -> str | None:

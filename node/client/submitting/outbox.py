@@ -31,7 +31,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict, dataclass, fields
 from pathlib import Path
 from types import MappingProxyType, NoneType
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from facechain.consensus.audit.batch_versions import predecessor_in, version_key
 from facechain.consensus.audit.model_terms import image_terms, model_terms
@@ -599,4 +599,15 @@ def _decode(path: Path) -> dict[str, Any] | None:
         raise _damaged(str(path), str(error)) from error
     if not isinstance(content, dict):
         raise _damaged(str(path), "it is not a JSON object")
-    return content
+    return _SavedFields(path, content)
+
+
+class _SavedFields(dict[str, Any]):
+    """The fields of a file in the outbox. Reading one that is missing reports the file as damaged."""
+
+    def __init__(self, path: Path, content: dict[str, Any]) -> None:
+        super().__init__(content)
+        self._path = path
+
+    def __missing__(self, name: str) -> NoReturn:
+        raise _damaged(str(self._path), f"it lacks the field {name!r}")

@@ -282,13 +282,17 @@ def test_a_lost_upload_comes_back_and_the_chain_stays(lab):
 
 
 def test_prune_counts_the_sets_and_doctor_names_them(lab, capsys):
-    lab.json("db backup --out newer")
     assert run(["db", "prune", "--keep", "2"]) == 0
     assert "no longer hand out or prove 2 data sets" in capsys.readouterr().err
     advice = findings(lab)["data sets"]
     assert lab.json("outbox list")[0]["batch"] in advice
-    repair(lab, advice, "facechain db", BACKUP="newer")
-    assert (height(lab), findings(lab)) == (TIP, {})
+    assert "db restore" not in advice, "a backup from before the pruning lacks the later blocks"
+
+
+def test_a_damaged_receipt_is_no_bug(lab, capsys):
+    receipt = next(lab.layout.root.glob("outbox/groups/*/receipt.json"))
+    receipt.write_text(receipt.read_text().replace('"complete"', '"bomplete"'))
+    assert f"{receipt} is damaged" in failure(capsys, "outbox", "list")[1]
 
 
 def test_only_a_restore_that_brings_tokens_back_names_them(lab, capsys):
