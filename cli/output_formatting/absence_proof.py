@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from facechain.media.verdict.sentence_formatting import sentence
 from facechain.node.client.auditing.image.audit import Result
 
-from .audit import checks_json
+from .audit import checks_json, reasons_json, remedy_lines
 from .evidence_checks import verdict_lines
 
 if TYPE_CHECKING:
@@ -18,6 +19,7 @@ def absence_json(found: JudgedAbsence) -> dict[str, Any]:
     return {
         "result": found.result.value,
         "headline": found.headline,
+        "reasons": reasons_json(found.reasons),
         "pixel_hash": found.pixel_hash.hex(),
         "height": found.height,
         "block": found.block_hash.hex(),
@@ -33,4 +35,8 @@ def absence_lines(found: JudgedAbsence, *, is_brief: bool = False) -> list[str]:
 
     word = Result(found.result.value).value.upper().replace("-", " ")
     as_of = f"The proof is as of {format_iso_time(found.time_ms)}. It does not cover later registrations."
-    return [f"{word}: {found.headline}", as_of, "", *verdict_lines(found.verdict, is_brief=is_brief)]
+    notes = [
+        *(sentence(reason.text) for reason in found.reasons),
+        *remedy_lines(found.reasons, is_trusted=True),
+    ]
+    return [f"{word}: {found.headline}", as_of, *notes, "", *verdict_lines(found.verdict, is_brief=is_brief)]

@@ -109,16 +109,21 @@ def judgement_json(audit: Audit) -> dict[str, Any]:
         "result": audit.result.value,
         "severity": None if judgement is None else judgement.severity.label,
         "headline": headline(audit),
-        "reasons": [
-            {
-                "cause": reason.cause.value,
-                "severity": reason.severity.label,
-                "text": reason.text,
-                "remedy": reason.remedy or None,
-            }
-            for reason in (() if judgement is None else judgement.reasons)
-        ],
+        "reasons": reasons_json(() if judgement is None else judgement.reasons),
     }
+
+
+def reasons_json(reasons: Sequence[Reason]) -> list[dict[str, Any]]:
+    """Return an audit's problems and cautions as JSON."""
+    return [
+        {
+            "cause": reason.cause.value,
+            "severity": reason.severity.label,
+            "text": reason.text,
+            "remedy": reason.remedy or None,
+        }
+        for reason in reasons
+    ]
 
 
 def audit_json(audit: Audit) -> dict[str, Any]:

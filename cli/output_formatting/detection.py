@@ -5,18 +5,31 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from facechain.cli.common.output import columns
 from facechain.consensus.audit.model_terms import registered_terms
+from facechain.consensus.audit.revocation import Cause, Reason
 from facechain.media.verdict.results import Detection
 from facechain.media.verdict.sentence_formatting import sentence, short_hashes
 
-from .audit import comparison_lines, reproduction_json, reproduction_line, reproduction_note
+from .audit import (
+    comparison_lines,
+    cut_off_lines,
+    reasons_json,
+    remedy_lines,
+    reproduction_json,
+    reproduction_line,
+    reproduction_note,
+)
 from .bulk_audit_lines import UNREADABLE, ResultRow, printable_name, summary
 
 if TYPE_CHECKING:
     from facechain.node.client.detecting import Detected
+
+_OF_THE_NODE: Final = frozenset(
+    {Cause.UNVOUCHED, Cause.SEARCH_INCOMPLETE, Cause.NODE_BEHIND, Cause.SUBMISSIONS_WAITING}
+)
 
 
 def detection_json(item: Detected) -> dict[str, Any]:
@@ -24,7 +37,24 @@ def detection_json(item: Detected) -> dict[str, Any]:
     content = {"picture": printable_name(item.name), "exit_code": int(item.exit_code)}
     if item.found is None:
         return {**content, "result": UNREADABLE, "headline": item.error, "layers": []}
-    return {**content, **item.found.as_json(), **reproduction_json(item.reproduction), "terms": _terms(item)}
+    return {
+        **content,
+        **item.found.as_json(),
+        **reproduction_json(item.reproduction),
+        "terms": _terms(item),
+        "cut_off": item.cut_off,
+        "cautions": reasons_json(_cautions(item)),
+    }
+
+
+def _cautions(item: Detected) -> list[Reason]:
+    """Return what the search found out about the node and its chain, and not about the image."""
+    lookup = None if item.found is None else item.found.lookup
+    return (
+        []
+        if lookup is None
+        else [reason for reason in lookup.judgement.reasons if reason.cause in _OF_THE_NODE]
+    )
 
 
 def _terms(item: Detected) -> str | None:
@@ -42,6 +72,9 @@ def detection_lines(item: Detected) -> list[str]:
     if item.reproduction is not None and (is_exact or item.exit_code != verdict.finding.exit_code):
         lines.append(reproduction_line(item.reproduction))
     lines += verdict.notes
+    lines += [sentence(reason.text) for reason in _cautions(item) if reason.text not in verdict.headline]
+    lines += remedy_lines(_cautions(item), is_trusted=True)
+    lines += cut_off_lines(item.cut_off)
     if terms := _terms(item):
         lines.append(f"Terms of use: {terms}")
     comparison = None if verdict.match is None else verdict.match.comparison
@@ -84,6 +117,7 @@ def detection_summary(items: Sequence[Detected]) -> tuple[str, int]:
 
 def _line(item: Detected) -> str:
     text = item.error if item.found is None else item.found.headline + reproduction_note(item.reproduction)
+    text += "".join(f" {sentence(reason.text)}" for reason in _cautions(item) if reason.text not in text)
     return f"{_result(item).upper().replace('-', ' ')}  {printable_name(item.name)}  {printable_name(text)}"
 
 

@@ -149,7 +149,8 @@ class AuditRun:
         async def complete(client: NodeApi) -> Audit | None:
             if await self._resolver.batch_instead_of(client, found) is not None:
                 return None
-            return await regenerate_one(client, await with_cut_off(client, found), self.policy)
+            _, store = network_and_trust_store(self.trust_network, self.data_dir)
+            return await regenerate_one(client, await with_cut_off(client, found, store), self.policy)
 
         if (audit := self._ask(complete)) is None:
             return None
@@ -320,7 +321,7 @@ class AuditRun:
                         output.add_single(item)
                     done += 1
                     progress("audit", done, len(remaining))
-            if (warning := await cut_off_warning(client)) is not None:
+            if (warning := await cut_off_warning(client, store)) is not None:
                 output.note(warning)
 
         with bars(quiet=output.is_on_terminal) as progress:

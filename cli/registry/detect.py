@@ -85,6 +85,7 @@ def detect(
     a copy of such an image, one that contains or resembles it, or one that its registered model does not give, 3 wrong usage, 4 the file has no mark and no node
     answers, 7 withdrawn or disputed, 8 inconclusive.
     """
+    from facechain.cli.output_formatting.audit import cut_off_lines
     from facechain.cli.output_formatting.bulk_audit_lines import RegenerationCounts
     from facechain.cli.output_formatting.detection import (
         detection_json,
@@ -125,6 +126,7 @@ def detect(
         emit_report(detection_json(results[0]), as_json=as_json, lines=detection_lines(results[0]))
         return results[0].exit_code
     line, exit_code = detection_summary(results)
-    for text in (*counts.lines(), line):
+    cut_off = next((item.cut_off for item in results if item.cut_off), None)
+    for text in (*cut_off_lines(cut_off), *counts.lines(), line):
         say(text)
     return exit_code

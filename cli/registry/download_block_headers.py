@@ -58,7 +58,8 @@ def sync(*, out: Path, network: str | None, api: str, data_dir: DataDir, as_json
     """Download block headers from a node into a new or existing file.
 
     Each header must be signed by a producer, or the command exits with 2. Of two competing chains, the one
-    with more work is kept.
+    with the newest checkpoint is kept, and above that the one with more work. A node whose chain conflicts with
+    the checkpoint in your data directory gives exit code 8.
     """
     from facechain.node.client.base.api_tokens import ask_node
 
@@ -67,7 +68,12 @@ def sync(*, out: Path, network: str | None, api: str, data_dir: DataDir, as_json
         api,
         data_dir,
         lambda node: sync_headers(
-            node, out, trusted=trusted, progress=lambda height: say(f"height {height}")
+            node,
+            out,
+            trusted=trusted,
+            progress=lambda height: say(f"height {height}"),
+            data_dir=data_dir,
+            on_warning=lambda text: say(f"warning: {text}"),
         ),
     )
     content = chain_json(chain)

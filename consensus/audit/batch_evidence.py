@@ -30,7 +30,7 @@ from .evidence_verification import Subject
 from .extract_provenance import Provenance
 from .judgement import JudgedClaim, TrustAnchors, judge_claim
 from .proof_file_format import Evidence
-from .revocation import Reason, reasons_of
+from .revocation import Cause, Reason, reasons_of
 
 MAGIC: Final = b"FCBATCH\x00"
 VERSION: Final = 1
@@ -210,6 +210,11 @@ class RegisteredBatch:
         """The worst result of any part: unvouched, withdrawn, disputed or verified."""
         is_trusted = all(part.claim.voucher is not None for part in self.parts)
         return result_of(self.reasons) if is_trusted else Result.UNVOUCHED
+
+    @property
+    def is_from_lagging_node(self) -> bool:
+        """Whether a node has just sent this evidence, and it ends below the auditor's checkpoint."""
+        return any(reason.cause is Cause.NODE_BEHIND for reason in self.reasons)
 
     @property
     def seen(self) -> SeenLink | None:

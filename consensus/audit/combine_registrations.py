@@ -189,9 +189,11 @@ def objections(reasons: Sequence[Reason]) -> str:
     """Summarise an image's problems for the one-sentence result of an audit.
 
     The text gives the first of `reasons`, which is the most severe. It then gives any notes about other
-    registrations of the same image.
+    registrations of the same image, and says if the node is behind.
     """
-    others = [reason for reason in reasons[1:] if reason.cause is Cause.OTHER_REGISTRATION]
+    others = [
+        reason for reason in reasons[1:] if reason.cause in {Cause.OTHER_REGISTRATION, Cause.NODE_BEHIND}
+    ]
     shown = (*reasons[:1], *others)
     return "; ".join(reason.text for reason in shown if reason.cause is not Cause.UNVOUCHED)
 

@@ -2,7 +2,7 @@
 
 A proof file can come from anyone, and a proof from an attacker's own chain passes every check too. An image
 is therefore *verified* only if the proof agrees with something that the auditor already trusts, such as its
-own block headers (:class:`TrustAnchors`). The result also shows whether the registration was withdrawn, or
+own block headers (:mod:`.chain_choice`). The result also shows whether the registration was withdrawn, or
 its author's key was reported as compromised.
 
 Source: ``docs/check.md``, section "Audit".
@@ -12,13 +12,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from enum import StrEnum
-from typing import Final, Protocol
+from typing import Final
 
-from facechain.consensus.block import SealedHeader
-from facechain.consensus.params import read_known_genesis
-
-from .checkpoint_chain import CheckpointLink, MissingLinks, SeenLink
+from .chain_choice import TrustAnchorKind, TrustAnchors, block_ids, headers_to_check, place_evidence
+from .checkpoint_chain import SeenLink
 from .combine_registrations import (
     Result,
     author_label,
@@ -31,9 +28,10 @@ from .combine_registrations import (
 )
 from .evidence_verification import Status, Subject, Verdict, verify_evidence
 from .extract_provenance import Provenance, read_provenance
-from .light_client import LightClient
+from .light_client import BlockId
 from .not_found_reliability import Search
 from .proof_file_format import Evidence
+from .proof_part_checks import read_checkpoint
 from .revocation import Cause, Reason, Severity, reasons_of
 
 __all__ = [
@@ -50,57 +48,6 @@ __all__ = [
 ]
 
 UNVOUCHED_TEXT: Final = "you have no trust anchor for this chain"
-
-
-class TrustAnchorKind(StrEnum):
-    """How an auditor knows that a proof comes from the real chain.
-
-    The proof's newest block is on the auditor's own node (BLOCK), is among the headers that the auditor has
-    verified (HEADERS), or was signed as final by the network's administrators (LINKS).
-    """
-
-    BLOCK = "block"
-    HEADERS = "headers"
-    LINKS = "links"
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class TrustAnchors:
-    """What an auditor already trusts about the real chain, such as the network id or its own block headers.
-
-    These must be obtained independently of the proof being checked. Without any, no image counts as verified.
-    """
-
-    network_id: bytes | None = None
-    """Id of the network that the auditor trusts. It determines whose signatures can declare a block final."""
-    headers: LightClient | None = None
-    """A light client with block headers that the auditor has verified itself."""
-    seen: SeenLink | None = None
-    """The newest checkpoint of the trusted network that the auditor has verified so far."""
-    block: bytes | None = None
-    """Hash of a block that the auditor's own full node has on its chain."""
-
-
-class Anchored(Protocol):
-    """The interface of a proof that is checked against the state root of one block, called the proof's *anchor*."""
-
-    @property
-    def genesis(self) -> bytes:
-        """The encoded genesis of the proof's network."""
-        ...
-
-    @property
-    def anchor(self) -> SealedHeader:
-        """Header of the block whose state root the proof refers to."""
-        ...
-
-    @property
-    def links(self) -> Sequence[CheckpointLink]:
-        """The checkpoints, signed by administrators, that lead from the genesis to the block that this proof is about.
-
-        They show that the block is final. Empty if the administrators have not signed that block.
-        """
-        ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -270,15 +217,16 @@ def judge_copy(
     found = replace(original, headline=headline, search=search)
     if may_be_copy and not is_valid:
         return found
+    reasons = tuple(dict.fromkeys((*gaps, *original.reasons, *(() if search is None else search.cautions()))))
     if not gaps:
-        return replace(found, result=Result.ALTERED, severity=Severity.BAD)
+        return replace(found, result=Result.ALTERED, severity=Severity.BAD, reasons=reasons)
     it = "it may be an" if is_confirmed and not is_part else "it"
     return replace(
         found,
         result=Result.CANNOT_TELL,
         severity=Severity.CAUTION,
         headline=f"cannot tell whether it is registered itself: {gaps[0].text}; {it} {headline}",
-        reasons=(*gaps, *original.reasons),
+        reasons=reasons,
     )
 
 
@@ -291,11 +239,12 @@ def not_found(search: Search | None, gaps: tuple[Reason, ...]) -> Judgement:
     headline = f"not registered on {where}"
     if gaps:
         headline = f"cannot tell whether it is registered: {gaps[0].text}; searched on {where}"
+    cautions = () if search is None else search.cautions()
     return Judgement(
         result=Result.CANNOT_TELL if gaps else Result.NOT_FOUND,
         severity=Severity.CAUTION,
-        headline=headline,
-        reasons=gaps,
+        headline="; ".join((headline, *(reason.text for reason in cautions))),
+        reasons=(*gaps, *cautions),
         claims=(),
         primary=None,
         search=search,
@@ -309,11 +258,8 @@ def judge_claim(evidence: Evidence, subject: Subject, own: TrustAnchors) -> Judg
     own block headers. A bad proof gives the result FAILED, not an exception.
     """
     anchor = evidence.anchor
-    headers = own.headers if own.headers is not None and own.headers.at(anchor.height) is not None else None
-    verdict = verify_evidence(
-        evidence, network_id=own.network_id, subject=subject, headers=headers, seen=own.seen
-    )
-    seen = own.seen
+    headers = headers_to_check(evidence, own)
+    verdict = verify_evidence(evidence, network_id=own.network_id, subject=subject, headers=headers)
     if verdict.failure is not None:
         text = f"the {verdict.failure.name} check failed: {verdict.failure.detail}"
         return JudgedClaim(
@@ -323,86 +269,26 @@ def judge_claim(evidence: Evidence, subject: Subject, own: TrustAnchors) -> Judg
             voucher=None,
             as_of_ms=anchor.header.time_ms,
             reasons=(Reason(cause=Cause.LAYER_FAILED, severity=Severity.BAD, text=text),),
-            seen=seen,
+            seen=own.seen,
         )
-    provenance, voucher = read_provenance(evidence), covering_trust_anchor(evidence, own, headers)
-    reasons = reasons_of(provenance)
-    result = result_of(reasons)
-    if voucher is None:
-        result, reasons = Result.UNVOUCHED, (*reasons, _no_anchor_reason(evidence, own))
-    elif has_trusted_checkpoints(evidence, own):
-        seen = newest_link(evidence, own)
+    provenance, placed = read_provenance(evidence), place_evidence(evidence, own, _proven_blocks(evidence))
+    reasons = (*reasons_of(provenance), *placed.reasons)
     return JudgedClaim(
-        result=result,
+        result=Result.UNVOUCHED if placed.voucher is None else result_of(reasons),
         verdict=verdict,
         story=provenance,
-        voucher=voucher,
+        voucher=placed.voucher,
         as_of_ms=anchor.header.time_ms,
         reasons=reasons,
-        seen=seen,
+        seen=placed.seen,
     )
 
 
-def covering_trust_anchor(
-    evidence: Anchored, own: TrustAnchors, headers: LightClient | None
-) -> TrustAnchorKind | None:
-    """Return how the auditor knows that a valid proof comes from the real chain, or None if it cannot know.
-
-    `own` is what the auditor already trusts: a block hash, block headers or a network id. `headers` is the
-    light client whose verified headers the proof was checked against. It must be None if no such check was
-    made.
-    """
-    if own.block == evidence.anchor.hash:
-        return TrustAnchorKind.BLOCK
-    if headers is not None:
-        return TrustAnchorKind.HEADERS
-    return TrustAnchorKind.LINKS if has_trusted_checkpoints(evidence, own) else None
-
-
-def has_trusted_checkpoints(evidence: Anchored, own: TrustAnchors) -> bool:
-    """Return whether a valid proof's newest block was signed as final by administrators that the auditor trusts.
-
-    `own` is what the auditor already trusts. The result is False unless it has a network id. If it also has a
-    checkpoint from an earlier audit, the proof's checkpoints must continue from that one.
-    """
-    if not evidence.links or own.network_id is None:
-        return False
-    try:
-        if own.seen is not None:
-            newest_link(evidence, own)
-    except MissingLinks:
-        return False
-    return True
-
-
-def newest_link(evidence: Anchored, own: TrustAnchors) -> SeenLink:
-    """Return the newest checkpoint that the auditor can trust after seeing the proof `evidence`.
-
-    The proof must include checkpoints (`evidence.links`). Raises ProofError if they do not continue from
-    `own.seen`, the checkpoint that the auditor verified before.
-    """
-    genesis = read_known_genesis(evidence.genesis)
-    if own.seen is None:
-        return SeenLink.of(genesis, evidence.links[-1])
-    return own.seen.accept(genesis, evidence.links)
-
-
-def _no_anchor_reason(evidence: Evidence, own: TrustAnchors) -> Reason:
-    """Explain to the user why a valid proof cannot be confirmed to come from the real chain, and what to do."""
-    why = "no checkpoint covers the proof's newest block, and you have no block headers to compare it with"
-    remedy = "ask a node for a newer proof, or get block headers with `facechain headers sync`"
-    if evidence.links and own.network_id is not None and own.seen is not None:
-        why = (
-            "the proof lacks the votes of the administrators that your trust store has from block "
-            f"{own.seen.height}"
-        )
-    elif own.headers is not None:
-        why = f"your headers end at block {own.headers.tip.height}, the proof's tip is block {evidence.anchor.height}"
-        remedy = "update your headers with `facechain headers sync`"
-    elif own.network_id is None:
-        why = "you did not say which network you trust"
-        remedy = "give the genesis file or the id of the network that you trust"
-    return Reason(cause=Cause.UNVOUCHED, severity=Severity.CAUTION, text=why, remedy=remedy)
+def _proven_blocks(evidence: Evidence) -> list[BlockId]:
+    """Return the blocks that valid evidence proves to be on the chain of its newest block."""
+    blocks = block_ids((*evidence.ancestors, *(proof.sealed.header for proof in evidence.blocks)))
+    checkpoint = evidence.checkpoint.entry.value
+    return blocks if checkpoint is None else [*blocks, read_checkpoint(checkpoint)]
 
 
 def _best_claims(claims: Sequence[JudgedClaim]) -> Sequence[JudgedClaim]:
@@ -421,7 +307,7 @@ def _headline(primary: JudgedClaim, reasons: Sequence[Reason]) -> str:
     if primary.story is None:
         return f"the evidence is not valid: {reasons[0].text}"
     if primary.result is Result.UNVOUCHED:
-        against = objections(reasons)
+        against = objections([reason for reason in reasons if reason.cause is not Cause.NODE_BEHIND])
         return UNVOUCHED_TEXT + (f"; according to the proof, {against}" if against else "")
     is_reproduced = bool(primary.story.attestations)
     return registration_headline(

@@ -45,6 +45,9 @@ from .state_proof import (
 MAX_PROVEN_HEADER_BYTES: Final = 81_920
 """Size limit of an encoded header together with the proof of its signer's role. The largest such proof fits."""
 
+BlockId = tuple[int, bytes]
+"""The height and the hash of a block."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProvenHeader:
@@ -169,6 +172,10 @@ class LightClient:
         self.genesis = genesis
         self._max_reorg = max_reorg
         self._pinned = pinned
+        self.final: BlockId | None = None
+        """The newest checkpoint that the best chain is known to have. No amount of work replaces that block."""
+        self._awaited: BlockId | None = None
+        """A checkpoint that the headers have not reached yet."""
         self.nodes: dict[bytes, LightNode] = {base.hash: base}
         self._active: list[LightNode] = [base]
         self._entries: dict[tuple[bytes, bytes], RoleEntry] = {}
@@ -233,6 +240,7 @@ class LightClient:
         client = cls(genesis, base, max_reorg=max_reorg)
         for header in kept.headers[below + 1 :]:
             client._take(header, client.tip)
+        client.final = kept.final
         return client
 
     def keep(self, count: int) -> SavedHeaders:
@@ -248,6 +256,7 @@ class LightClient:
         return SavedHeaders(
             network_id=self.genesis.network_id,
             first_time_ms=self.tip.anchor_time_ms or self.genesis.time_ms,
+            final=self.final,
             chainwork=0 if line[0].height == 0 else base.chainwork,
             headers=tuple(
                 Header.decode(node.encoded) for node in (*line, *self._active[first + 1 - self.base.height :])
@@ -268,6 +277,30 @@ class LightClient:
         """Return the best chain's header at a height. None below this client's first header or above the tip."""
         place = height - self.base.height
         return self._active[place] if 0 <= place < len(self._active) else None
+
+    def hash_at(self, height: int) -> bytes | None:
+        """Return the best chain's hash at a height. Unlike `at`, this also knows the few blocks before the first."""
+        if self.final is not None and height == self.final[0]:
+            return self.final[1]
+        node = self.at(height) or next(
+            (item for item in self.base.ancestors() if item.height == height), None
+        )
+        return None if node is None else node.hash
+
+    def obey_checkpoint(self, height: int, block_hash: bytes) -> bool:
+        """Follow only chains that have this final block from now on, and drop the headers that conflict with it.
+
+        Return False, and change nothing, if this client starts too late to find out whether its chain has the block.
+        """
+        if self.hash_at(height) == block_hash:
+            self.final, self._awaited = (height, block_hash), None
+        elif height <= self.base.height:
+            return False
+        else:
+            del self._active[height - self.base.height :]
+            self._awaited = height, block_hash
+        self.nodes = {node.hash: node for node in self._active}
+        return True
 
     def accept(self, item: ProvenHeader, *, now_ms: int) -> LightNode:
         """Check a header and its signer's right to mine, store it, and switch to its branch if that has the most work.
@@ -290,16 +323,24 @@ class LightClient:
             raise Temporary("missing-parent", expected="a known parent", got=header.previous.hex())
         check_header(header, header_context(parent, params), params)
         check_time(header, params, now_ms=now_ms)
-        pinned = self._pinned.get(header.height, header.hash)
-        if pinned != header.hash:
-            raise RuleViolation(
-                "below-checkpoint",
-                expected=f"block {pinned.hex()} at height {header.height}",
-                got=header.hash.hex(),
-            )
+        self._check_checkpoints(header)
         check_seal(item.sealed, self.genesis.network_id)
         self._check_authority(item, parent)
         return self._take(header, parent)
+
+    def _check_checkpoints(self, header: Header) -> None:
+        required = [self._pinned.get(header.height)]
+        if self.final is not None and header.height <= self.final[0]:
+            required.append(self.hash_at(header.height))
+        if self._awaited is not None and header.height == self._awaited[0]:
+            required.append(self._awaited[1])
+        for block_hash in filter(None, required):
+            if block_hash != header.hash:
+                raise RuleViolation(
+                    "below-checkpoint",
+                    expected=f"block {block_hash.hex()} at height {header.height}",
+                    got=header.hash.hex(),
+                )
 
     def _take(self, header: Header, parent: LightNode) -> LightNode:
         node = LightNode(header, parent, chainwork=parent.chainwork + block_work(header.bits))
@@ -325,7 +366,8 @@ class LightClient:
         self._entries[at] = entry
 
     def _follow(self, node: LightNode) -> None:
-        if node.chainwork <= self.tip.chainwork:
+        is_final = (node.height, node.hash) == self._awaited
+        if node.chainwork <= self.tip.chainwork and not is_final:
             return
         branch: list[LightNode] = []
         item: HeaderNode | None = node
@@ -336,6 +378,8 @@ class LightClient:
         if self.tip.height - fork <= self._max_reorg:
             del self._active[fork + 1 - self.base.height :]
             self._active.extend(reversed(branch))
+            if is_final:
+                self.obey_checkpoint(node.height, node.hash)
 
     # Checking proofs against the best chain.
 

@@ -25,6 +25,13 @@ NAMED_DIGITS: Final = 16
 
 OTHER_NODE: Final = "ask another node"
 
+_WAITING: Final = Reason(
+    cause=Cause.SUBMISSIONS_WAITING,
+    severity=Severity.CAUTION,
+    text="submissions are waiting for a block at this node",
+    remedy="if the image was just submitted, check again after the next block",
+)
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Search:
@@ -53,6 +60,12 @@ class Search:
     """A description of what is wrong with the node's clock. Empty if nothing is."""
     unproven: str = ""
     """What went wrong if the node claimed that the image is registered, but gave no proof. Otherwise empty."""
+    has_waiting: bool = False
+    """Whether any batch waits for a block at the node. This does not depend on the image that was searched for."""
+    conflict: Reason | None = None
+    """Set if the node's chain conflicts with the auditor's checkpoint."""
+    behind: Reason | None = None
+    """Set if the node's chain ends below the auditor's checkpoint."""
 
     @property
     def where(self) -> str:
@@ -81,7 +94,13 @@ class Search:
             for text, remedy in self._gaps(network_id)
         )
 
+    def cautions(self) -> tuple[Reason, ...]:
+        """Return what a negative answer should also say. Unlike `gaps`, these do not change its result."""
+        return tuple(filter(None, (self.behind, _WAITING if self.has_waiting else None)))
+
     def _gaps(self, network_id: bytes | None) -> Iterator[tuple[str, str]]:
+        if self.conflict is not None:
+            yield self.conflict.text, self.conflict.remedy
         if network_id not in {None, self.network_id}:
             yield "the node that was asked is on another network", "ask a node of the network that you named"
         if self.unproven:

@@ -20,6 +20,9 @@ MAGIC: Final = b"FCKEPT\x00\x00"
 VERSION: Final = 1
 """Version of the saved headers format, a big-endian u16 after the magic bytes."""
 
+VERSION_WITH_CHECKPOINT: Final = 2
+"""The version that also names the checkpoint which the headers' chain is known to have."""
+
 MAX_HEADERS: Final = 4_096
 _MAX_BYTES: Final = MAX_HEADERS * HEADER_BYTES + 256
 _PREFIX_BYTES: Final = len(MAGIC) + 2
@@ -40,21 +43,30 @@ class SavedHeaders:
     """
     headers: tuple[Header, ...]
     """Consecutive headers of the best chain, ending with the tip."""
+    final: tuple[int, bytes] | None = None
+    """Height and hash of the newest checkpoint on that chain, which may be older than these headers."""
 
     def encode(self) -> bytes:
         """Return the file contents: magic bytes, version and canonical MessagePack."""
         headers = b"".join(header.encode() for header in self.headers)
         work = self.chainwork.to_bytes(HASH_BYTES, "big")
-        return MAGIC + VERSION.to_bytes(2, "big") + pack([self.network_id, self.first_time_ms, work, headers])
+        version = VERSION if self.final is None else VERSION_WITH_CHECKPOINT
+        fields = [self.network_id, self.first_time_ms, work, headers, *(self.final or ())]
+        return MAGIC + version.to_bytes(2, "big") + pack(fields)
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
         """Decode a saved headers file. Raises DecodeError if it is malformed or the headers do not form a chain."""
-        if data[:_PREFIX_BYTES] != MAGIC + VERSION.to_bytes(2, "big"):
+        has_final = data[:_PREFIX_BYTES] == MAGIC + VERSION_WITH_CHECKPOINT.to_bytes(2, "big")
+        if not has_final and data[:_PREFIX_BYTES] != MAGIC + VERSION.to_bytes(2, "big"):
             raise DecodeError(
-                "saved block headers", expected=f"a file of version {VERSION}", got="other content"
+                "saved block headers",
+                expected=f"a file of version {VERSION} or {VERSION_WITH_CHECKPOINT}",
+                got="other content",
             )
-        fields = as_array(unpack(data[_PREFIX_BYTES:], max_bytes=_MAX_BYTES), "saved block headers", 4)
+        fields = as_array(
+            unpack(data[_PREFIX_BYTES:], max_bytes=_MAX_BYTES), "saved block headers", 6 if has_final else 4
+        )
         packed = as_bytes(fields[3], "headers")
         parts = split_fixed(packed, "headers", size=HEADER_BYTES, max_items=MAX_HEADERS)
         headers = tuple(Header.decode(part) for part in parts)
@@ -65,9 +77,13 @@ class SavedHeaders:
                 )
         if not headers:
             raise DecodeError("saved block headers", expected="at least one", got="none")
+        final = None
+        if has_final:
+            final = as_uint(fields[4], "height", U64), as_bytes(fields[5], "block hash", size=HASH_BYTES)
         return cls(
             network_id=as_bytes(fields[0], "network id", size=HASH_BYTES),
             first_time_ms=as_uint(fields[1], "time of block 1", U64),
             chainwork=int.from_bytes(as_bytes(fields[2], "work", size=HASH_BYTES), "big"),
             headers=headers,
+            final=final,
         )

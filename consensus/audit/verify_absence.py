@@ -2,7 +2,7 @@
 
 Anyone can create an empty chain on which nothing is registered. The proof therefore counts only if the
 auditor can confirm that its newest block is on the real chain, for example from its own block headers
-(:class:`.judgement.TrustAnchors`).
+(:class:`.chain_choice.TrustAnchors`).
 
 Source: ``docs/formats.md``, section "Proof of absence".
 """
@@ -20,16 +20,10 @@ from facechain.consensus.state_transition import genesis_block
 from facechain.consensus.upgrade import has_v2_rules
 
 from .absence_file import AbsenceFile
+from .chain_choice import Placement, TrustAnchorKind, TrustAnchors, headers_to_check, place_evidence
 from .checkpoint_chain import SeenLink
+from .combine_registrations import Result
 from .evidence_verification import CheckOutcome, Status, Verdict, walk_layers
-from .judgement import (
-    Result,
-    TrustAnchorKind,
-    TrustAnchors,
-    covering_trust_anchor,
-    has_trusted_checkpoints,
-    newest_link,
-)
 from .proof_part_checks import (
     check_after_genesis,
     check_bits,
@@ -39,6 +33,7 @@ from .proof_part_checks import (
     check_signed_header,
     count_confirmations,
 )
+from .revocation import Reason
 from .state_proof import INDEX_ROOT, check_ancestor, check_sub_roots
 
 
@@ -64,6 +59,8 @@ class JudgedAbsence:
     voucher: TrustAnchorKind | None
     seen: SeenLink | None
     """The newest checkpoint that the auditor now trusts, for the caller to store. None if there is none yet."""
+    reasons: tuple[Reason, ...] = ()
+    """Why the chain is not confirmed or, if it is, any caution."""
 
 
 def judge_absence(file: AbsenceFile, own: TrustAnchors, *, pixel_hash: bytes | None = None) -> JudgedAbsence:
@@ -72,24 +69,21 @@ def judge_absence(file: AbsenceFile, own: TrustAnchors, *, pixel_hash: bytes | N
     `own` is what the auditor already trusts about the chain, such as its own block headers. If ``pixel_hash``
     is given, the proof must be about that hash. A bad proof gives FAILED, not an exception.
     """
-    anchor, seen = file.anchor, own.seen
-    headers = own.headers if own.headers is not None and own.headers.at(anchor.height) is not None else None
+    anchor, headers = file.anchor, headers_to_check(file, own)
     verdict = walk_layers(_AbsenceChecks(file, replace(own, headers=headers), pixel_hash), _LAYERS)
     failure = verdict.failure
-    voucher = None if failure is not None else covering_trust_anchor(file, own, headers)
+    placed = place_evidence(file, own) if failure is None else Placement(voucher=None, seen=own.seen)
     until = f"up to block {anchor.height}"
     if failure is not None:
         result, headline = (
             Result.FAILED,
             f"the proof is not valid: the {failure.name} check failed: {failure.detail}",
         )
-    elif voucher is None:
+    elif placed.voucher is None:
         result = Result.UNVOUCHED
         headline = f"not registered {until}, but you have no trust anchor for this chain"
     else:
         result, headline = Result.NOT_FOUND, f"proven: these pixels are not registered {until}"
-        if has_trusted_checkpoints(file, own):
-            seen = newest_link(file, own)
     return JudgedAbsence(
         result=result,
         headline=headline,
@@ -98,8 +92,9 @@ def judge_absence(file: AbsenceFile, own: TrustAnchors, *, pixel_hash: bytes | N
         height=anchor.height,
         block_hash=anchor.hash,
         time_ms=anchor.header.time_ms,
-        voucher=voucher,
-        seen=seen,
+        voucher=placed.voucher,
+        seen=placed.seen,
+        reasons=placed.reasons,
     )
 
 
@@ -149,7 +144,7 @@ class _AbsenceChecks:
             block_hash=genesis_block(genesis)[0].hash,
             path=self.file.genesis_path,
         )
-        check_linked(genesis, links, anchor, self.own.seen)
+        check_linked(genesis, links, anchor, None)
         if self.own.headers is not None:
             count_confirmations(self.own.headers, genesis, anchor)
         return (

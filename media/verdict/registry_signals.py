@@ -33,7 +33,15 @@ _FINDINGS: Final = {
     Result.CANNOT_TELL: Finding.CANNOT_TELL,
     Result.FAILED: Finding.CANNOT_TELL,
 }
-_OF_THE_SEARCH: Final = frozenset({Cause.SEARCH_INCOMPLETE, Cause.OTHER_WATERMARK, Cause.UNVOUCHED})
+_OF_THE_SEARCH: Final = frozenset(
+    {
+        Cause.SEARCH_INCOMPLETE,
+        Cause.OTHER_WATERMARK,
+        Cause.UNVOUCHED,
+        Cause.NODE_BEHIND,
+        Cause.SUBMISSIONS_WAITING,
+    }
+)
 _NO_ANCHOR: Final = "; you have no trust anchor for that registry"
 _MAY_BE_SOURCE: Final = (
     "It carries no mark that ties it to that image, so it may be the source from which that "

@@ -185,6 +185,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             peers=NUMBER,
             pruned_below=NUMBER,
             mempool=record(statements=NUMBER, bytes=NUMBER),
+batches_waiting=FLAG,
             mining=FLAG,
             sole_producer=FLAG,
             mined_recent_blocks=FLAG,

@@ -403,6 +403,13 @@ ROUTES: Final[tuple[Route, ...]] = (
         "/v1/proofs/checkpoints",
         proofs.get_checkpoint_proofs,
         "The checkpoint chain from the genesis: an array of a proof file's fields 14 and 3",
+        query=(
+            Query(
+                name="height",
+                about="also prove the block at this height under the newest checkpoint, and send the genesis and the tip",
+                maximum=2**63 - 1,
+            ),
+        ),
         answers=(OCTETS,),
         errors=(503,),
     ),

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, Self, TypeAlias
 
 from facechain.media.files.temporary import temporary_folder
-from facechain.node.settings.data_dir import DataDir
+from facechain.node.settings.data_dir import DataDir, default_data_dir
 
 from .auditing.data_set.results import BatchAudit, DataSetAudit
 from .auditing.image.audit import Audit, audit_hash, audit_image, with_cut_off
@@ -26,7 +26,7 @@ from .auditing.image.regenerator import RegenerationPolicy, regenerate_each, reg
 from .auditing.trust.trust_store import TrustStore, read_network
 from .base.api_tokens import api_token
 from .base.asyncio_bridge import in_thread
-from .base.default_node import address_and_data_dir
+from .base.default_node import address_and_data_dir, is_read_only_default
 from .base.errors import CheckFailedError
 from .base.events import follow
 from .base.hash_parsing import read_digest
@@ -163,7 +163,7 @@ class AsyncNodeClient:
             found = await audit_image(
                 self.api, await in_thread(_read, image), trusted=self._trusted, keeper=trust_store
             )
-        found = await with_cut_off(self.api, found)
+        found = await with_cut_off(self.api, found, trust_store)
         return await regenerate_one(self.api, found, RegenerationPolicy(regenerate=regenerate))
 
     def audit_many(
@@ -398,6 +398,7 @@ class AsyncNodeClient:
             batch,
             folder,
             count=count,
+            records=None if self._data_dir is not None else DataDir(root=default_data_dir()).fetched,
             include_model=include_model,
             only=(only,) if isinstance(only, str) else tuple(only),
             on_progress=on_progress,
@@ -652,7 +653,8 @@ class AsyncNodeClient:
 
     def _outbox(self) -> Outbox:
         """Return the folder (outbox) that saves submitted batches. Without a data directory, it is a temporary one."""
-        return Outbox.of(self._kept_files())
+        folder = self._kept_files()
+        return Outbox.of(DataDir(root=self._temporary_folder()) if is_read_only_default(folder) else folder)
 
     async def wait(
         self, receipt: SubmissionReceipt, *, confirmations: int = 1, timeout_seconds: float = WAIT_SECONDS

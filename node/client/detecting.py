@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
 from contextlib import aclosing
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from .auditing.image.regenerator import RegenerationPolicy, Regenerator, map_ahead
+from .auditing.trust.cut_off import cut_off_warning
 from .base.asyncio_bridge import in_thread
 from .base.errors import ClientError, ExitCode, UnreachableError, UsageError
 
@@ -46,6 +47,8 @@ class Detected:
     """What came of generating the image again, or why that was not tried. None if no node was asked."""
     further_data: str | None = None
     """What the file holds besides one image and its metadata; see `AuditedImage.further_data`."""
+    cut_off: str | None = None
+    """A sentence on how old the evidence is, if the node may have missed blocks."""
 
     @property
     def regenerated(self) -> bool | None:
@@ -70,6 +73,7 @@ class MarkDetector:
 
     Once this is set, the remaining images are checked without the node.
     """
+    _cut_off: list[str | None] = field(default_factory=list, init=False, repr=False)
 
     async def detect_each(
         self, given: Iterable[Path | bytes], on_left_out: Callable[[LeftOut], object] | None = None
@@ -123,8 +127,11 @@ class MarkDetector:
         needs_node = (
             self.unreachable and found.finding is Finding.CANNOT_TELL and not isinstance(image, ImageRejected)
         )
+        if found.lookup is not None and not self._cut_off:  # asked once, for all images
+            self._cut_off.append(await cut_off_warning(self.client, self.trust_store))
         return Detected(
             name=name,
+            cut_off=None if found.lookup is None else self._cut_off[0],
             found=found,
             exit_code=ExitCode.UNREACHABLE if needs_node else found.finding.exit_code,
             further_data=None if isinstance(image, ImageRejected) else image.further_data,

@@ -10,9 +10,17 @@ from threading import Lock
 from typing import Final
 
 from facechain.consensus.audit.light_client import ProvenHeader
-from facechain.consensus.audit.state_proof import ROLES_ROOT, EntryProof, RoleProof, prove_role_entry
-from facechain.consensus.block import SealedHeader
+from facechain.consensus.audit.state_proof import (
+    ROLES_ROOT,
+    EntryProof,
+    HeaderProof,
+    RoleProof,
+    prove_role_entry,
+)
+from facechain.consensus.block import Header, SealedHeader
+from facechain.consensus.chain import context_headers
 from facechain.consensus.enums_and_permissions import SEALING_ROLE, Role
+from facechain.consensus.params import Params
 from facechain.consensus.state import sub_roots
 from facechain.node.index.chain_index import ChainReader
 
@@ -29,6 +37,25 @@ def prove_role(chain: ChainReader, role: Role, key: bytes) -> bytes:
         StoreDamaged: the tip's header is not stored.
     """
     return RoleProof.make(chain.reader, sealed_header(chain, chain.tip_hash()), role, key).encode()
+
+
+def prove_descent(
+    chain: ChainReader, final: PastState, height: int, params: Params
+) -> tuple[bytes | None, bytes]:
+    """Return what an auditor needs to move from its checkpoint at `height` to the one whose state is `final`.
+
+    That is the encoded proof of the older block, or None if it is not below, and the headers with which a light
+    client starts at the newer one: block 1, and those just before it. A pruned node has all of these.
+    """
+
+    def header_at(at: int) -> Header:
+        return sealed_header(chain, chain.block_hash(at)).header
+
+    proof = (
+        HeaderProof.make(final, final.block, header_at(height)).encode() if height < final.height else None
+    )
+    before = range(max(1, final.height - context_headers(params) + 1), final.height)
+    return proof, b"".join(header_at(at).encode() for at in (1, *before))
 
 
 class HeaderProver:

@@ -34,7 +34,7 @@ from support.chain import ADMIN, SUBMITTER, make_genesis
 from support.pictures import make_picture, picture_batch
 from support.reinstated import TARGETS
 from support.submitting import PAST_MS
-from tampering import absent, batches, forgeries, honest, reinstatements
+from tampering import absent, batches, forgeries, honest, reinstatements, returning
 from tampering.fields import Tampering, tamperings
 
 EXAMPLE = Path(__file__).parents[2] / "docs" / "examples" / "verify_proof.py"
@@ -63,13 +63,21 @@ class Score:
     forged_verified: int = 0
     lies: int = 0
     lies_believed: int = 0
+    forks: int = 0
+    forks_believed: int = 0
     disagreements: int = 0
     problems: list[str] = field(default_factory=list)
 
     @property
     def is_sound(self) -> bool:
         """Tell whether nothing went wrong."""
-        wrong = (self.wrong_layer, self.forged_verified, self.lies_believed, self.disagreements)
+        wrong = (
+            self.wrong_layer,
+            self.forged_verified,
+            self.lies_believed,
+            self.forks_believed,
+            self.disagreements,
+        )
         return self.tamperings == self.caught and not any(wrong)
 
     def note(self, count: str, what: str) -> None:
@@ -196,6 +204,13 @@ class Check:
             if is_fooled:
                 self.score.note("lies_believed", what)
 
+    def show_forks(self) -> None:
+        """Show forks and retired keys to a reader who has seen the true checkpoint."""
+        for what, is_fooled in returning.attempts():
+            self.score.forks += 1
+            if is_fooled:
+                self.score.note("forks_believed", what)
+
 
 class Liar(NodeApi):
     """Hands out one proof file, whatever it is asked for."""
@@ -232,6 +247,7 @@ def run(files: Sequence[honest.Honest], *, every: int = 1) -> Score:
     check.lie(every)
     check.lie_about_reinstatements()
     check.lie_about_batches()
+    check.show_forks()
     return check.score
 
 

@@ -16,6 +16,7 @@ def test_no_tampering_forgery_or_lie_is_verified() -> None:
     assert score.tamperings >= 60
     assert score.forgeries >= 12
     assert score.lies >= 15
+    assert score.forks >= 64
 
 
 def test_the_stand_alone_verifier_stays_an_example() -> None:

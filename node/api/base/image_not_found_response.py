@@ -39,7 +39,13 @@ def search_of(node: NodePort) -> Search:
         syncing=status.syncing,
         pruned_below=chain.pruned_below,
         clock_trouble="" if clock is None else clock.reason,
+        has_waiting=has_waiting_batches(node),
     )
+
+
+def has_waiting_batches(node: NodePort) -> bool:
+    """Return whether any batch waits for a block at this node."""
+    return any(statement.header.batch is not None for statement in node.pool)
 
 
 def search_in(snapshot: ChainSnapshot, search: Search | None) -> Search | None:

@@ -16,7 +16,7 @@ from facechain.node.api.base.error_responses import bad_request, not_found, try_
 from facechain.node.api.base.parameters import path_hash, query_uint, read_hashes
 from facechain.node.proofs.errors import EvidenceUnavailable
 from facechain.node.proofs.proof_file_builder import ProofFiles
-from facechain.node.proofs.role_and_header_proofs import prove_role
+from facechain.node.proofs.role_and_header_proofs import prove_descent, prove_role
 
 from .server_config_and_context import context_of
 
@@ -86,17 +86,27 @@ async def get_header_proofs(request: web.Request) -> web.Response:
 
 
 async def get_checkpoint_proofs(request: web.Request) -> web.Response:
-    """Handle `GET /v1/proofs/checkpoints`: return the checkpoint chain that this node puts into proof files."""
+    """Handle `GET /v1/proofs/checkpoints`: return the checkpoint chain that this node puts into proof files.
+
+    With `height`, the answer also has all else that an auditor needs to bring its own checkpoint up to date.
+    """
     context = context_of(request)
+    height = query_uint(request, "height", 0) if "height" in request.query else None
 
     def prove(snapshot: ChainSnapshot) -> bytes:
         found, is_answered = context.proofs.links.newest(snapshot.chain)
         if not is_answered:
             raise try_again("busy", "the node is building its checkpoint chain")
-        if found is None:
-            return pack([[], b""])
-        state, links = found
-        return pack([[link.encode() for link in links], b"".join(prove_history(state, 0))])
+        fields: list[object] = [[], b""]
+        if found is not None:
+            fields = [[link.encode() for link in found[1]], b"".join(prove_history(found[0], 0))]
+        if height is None:
+            return pack(fields)
+        genesis = snapshot.genesis
+        descent, start = (
+            (None, b"") if found is None else prove_descent(snapshot.chain, found[0], height, genesis.params)
+        )
+        return pack([*fields, descent, genesis.encode(), snapshot.tip.encode(), start])
 
     return web.Response(body=await context.reader.view(prove), content_type=OCTETS)
 

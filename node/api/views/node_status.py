@@ -8,6 +8,7 @@ from dataclasses import asdict
 from facechain.consensus.params import Genesis
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_file_storage import ImageFileStore
+from facechain.node.api.base.image_not_found_response import has_waiting_batches
 from facechain.node.api.base.node_interface import NodePort, PeerInfo, RuntimeStatus, StoreTrouble
 from facechain.node.chain.final_block import FinalBlock
 from facechain.node.chain.reorg_watch import ReorgAlarm, ReorgWatch
@@ -62,6 +63,7 @@ def live_status(node: NodePort) -> JsonObject:
         "data_sets": None if status.data_sets is None else asdict(status.data_sets),
         "missing_files": None if status.missing_files is None else asdict(status.missing_files),
         "mempool": {"statements": len(node.pool), "bytes": node.pool.size_bytes},
+        "batches_waiting": has_waiting_batches(node),
         "mining": status.mining,
         "sole_producer": status.sole_producer,
         "mined_recent_blocks": status.mined_recent_blocks,

@@ -32,3 +32,16 @@ def address_and_data_dir(address: str | None, data_dir: Path | None) -> tuple[st
         return address, None
     spelled = (address if "://" in address else f"http://{address}").rstrip("/")
     return address, usual if spelled.replace("//localhost:", "//127.0.0.1:") == running else None
+
+
+def is_read_only_default(data_dir: DataDir) -> bool:
+    """Return whether this is the platform's default data directory, and nothing can be written there."""
+    from tempfile import TemporaryDirectory
+
+    if data_dir.root != default_data_dir() or not data_dir.root.exists():
+        return False
+    try:
+        TemporaryDirectory(dir=data_dir.root, prefix=".").cleanup()
+    except OSError:
+        return True
+    return False

@@ -653,6 +653,10 @@ class NodeApi(NodeSession):
         """Download the checkpoint chain that the node puts into proof files, unverified."""
         return await self._download("/v1/proofs/checkpoints")
 
+    async def checkpoint_descent(self, height: int) -> bytes:
+        """Download `checkpoint_proofs` with the proof of the block at `height`. Nodes up to 0.10.0 leave that out."""
+        return await self._download("/v1/proofs/checkpoints", {"height": str(height)})
+
     async def header_proofs(self, first: int, limit: int) -> bytes:
         """Download up to `limit` block headers from the height `first` on, for a light client.
 

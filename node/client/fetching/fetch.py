@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.audit.combine_registrations import Result, result_of
 from facechain.consensus.audit.judgement import UNVOUCHED_TEXT
 from facechain.consensus.audit.revocation import Cause
 from facechain.consensus.withhold_or_erase_requests import Publication
@@ -40,10 +40,10 @@ from facechain.node.client.auditing.data_set.batch_download import (
 from facechain.node.client.auditing.data_set.batch_proofs import ProofReader, merge_proofs
 from facechain.node.client.auditing.trust.batch_nodes import NotPublished, find_nodes
 from facechain.node.client.auditing.trust.node_and_network import NodeAndNetwork
+from facechain.node.client.auditing.trust.untrusted_chain import NoTrustAnchor
 from facechain.node.client.base.asyncio_bridge import in_thread, run_offline
 from facechain.node.client.base.connection_errors import has_local_remedy
 from facechain.node.client.base.errors import (
-    CheckFailedError,
     ClientError,
     ExitCode,
     NotFoundError,
@@ -76,12 +76,6 @@ if TYPE_CHECKING:
 _NAME_THE_NETWORK: Final = "give --trust-network the batch's whole link, or the network's genesis file or id"
 
 
-class NoTrustAnchor(CheckFailedError):
-    """Nothing that the user trusts confirms the node's chain."""
-
-    exit_code = ExitCode.UNVOUCHED
-
-
 class BatchWithdrawn(RefusedError):
     """The whole batch, its model or its training data was withdrawn."""
 
@@ -97,11 +91,13 @@ async def fetch_and_remember(
     on_progress: Progress,
     include_model: bool = False,
     only: Sequence[str] = (),
+    records: Path | None = None,
 ) -> FetchedBatch:
     """Fetch the batch that a link or an id names; see `AsyncNodeClient.fetch`.
 
     A request whose connection is dropped is repeated a few times. If a node stays unreachable or lacks files,
     the link's mirrors and the user's own node are asked, as the module `fetch_nodes` describes.
+    `records` is the folder in which the written files are recorded, if not that of the data directory.
     """
     candidates = await find_nodes(replace(trust, client=trust.node.persistent()), batch)
     source, read = (
@@ -117,12 +113,18 @@ async def fetch_and_remember(
             trust_store=there.trust_store,
             on_progress=on_progress,
         )
-        _check_available(found, advice=_NAME_THE_NETWORK + "; if you did, ask another node")
+        advice = _NAME_THE_NETWORK + "; if you did, ask another node"
+        _check_available(found, advice=advice if found.seen is None else None)
         return found
 
     nodes = FetchNodes(candidates, verify_at)
     request = _Request(
-        folder=folder, count=count, include_model=include_model, only=only, on_progress=on_progress
+        folder=folder,
+        count=count,
+        include_model=include_model,
+        only=only,
+        on_progress=on_progress,
+        records=records or (None if trust.data_dir is None else trust.data_dir.fetched),
     )
     try:
         async with candidates:
@@ -151,6 +153,7 @@ class _Request:
     on_progress: Progress
     include_model: bool = False
     only: Sequence[str] = ()
+    records: Path | None = None
 
 
 async def _fetch(
@@ -171,9 +174,7 @@ async def _fetch(
     await _refuse_withdrawn(folder, batch, nodes.client)
     # 2. Claim the folder.
     link = str(await batch_link(nodes.client, batch.id))
-    with closing(
-        WrittenFiles(None if trust.data_dir is None else trust.data_dir.fetched, batch.id)
-    ) as written:
+    with closing(WrittenFiles(request.records, batch.id)) as written:
         tree = await find_authors_folder(nodes, folder, written)
         if request.only:
             await in_thread(_choose, tree, request.only)
@@ -232,7 +233,7 @@ def _remember(trust: NodeAndNetwork, source: BatchSource) -> list[str]:
 
 async def _refuse_withdrawn(folder: Path, batch: RegisteredBatch, client: NodeApi | None) -> None:
     """Raise BatchWithdrawn if the whole batch is. Its folder's proof is renewed first, so that `verify` says so too."""
-    if not all(part.claim.result is Result.WITHDRAWN for part in batch.parts):
+    if not all(result_of(part.claim.reasons) is Result.WITHDRAWN for part in batch.parts):
         return
     advice = None
     with suppress(FileRejected):
@@ -345,7 +346,7 @@ async def _fill(
             chosen = _with_same_people(wanted, first, authors.labels)
             wanted = [image for image in wanted if image.stem in chosen or image.stem in files.earlier]
         await _remove_gone(nodes, gone, files)
-        saved = await _save_proof(folder / PROOF_FILE, batch, None if nodes is None else nodes.client)
+        saved = await _save_proof(folder / PROOF_FILE, batch, None if nodes is None else nodes.proof_client)
         with closing(files):
             obstacles = await gather_images(nodes, wanted, files)
         await in_thread(files.sync)
@@ -378,7 +379,7 @@ async def _fill_tree(
     rest = [] if taken is None else [image for image in remaining if image.stem not in taken]
     wanted += (image for image in rest if image.stem in files.earlier)
     await _remove_gone(nodes, gone, files)
-    saved = await _save_proof(folder / OWN_PROOF, batch, nodes.client)
+    saved = await _save_proof(folder / OWN_PROOF, batch, nodes.proof_client)
     with closing(files):
         obstacles = await gather_images(nodes, wanted, files)
     unwanted = (image for image in rest if image.stem not in files.earlier)

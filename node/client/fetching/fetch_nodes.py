@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.node.client.auditing.data_set.earlier_proof import (
-    proofs_in_folder,
+    earlier_removals,
     removed_in,
     with_removals_of,
 )
@@ -24,7 +24,6 @@ from facechain.node.client.auditing.data_set.member_audit import is_proven_gone,
 from facechain.node.client.auditing.image.audit import audit_hash
 from facechain.node.client.auditing.trust.batch_nodes import NO_ANSWER
 from facechain.node.client.auditing.trust.cut_off import cut_off_warning
-from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import (
     CheckFailedError,
     ClientError,
@@ -83,6 +82,12 @@ class FetchNodes:
         return self._prover.node.persistent()
 
     @property
+    def proof_client(self) -> NodeApi | None:
+        """The node to ask for the folder's proof file. None if it is behind, and a newer proof is at hand."""
+        has_newer = self.batch.provenance.tip_height > self._proven.provenance.tip_height
+        return None if has_newer and self._proven.is_from_lagging_node else self.client
+
+    @property
     def answered(self) -> tuple[str, ...]:
         """The addresses of the nodes that were used, in order."""
         return tuple(self._asked)
@@ -108,7 +113,7 @@ class FetchNodes:
     async def _adopt(self, there: NodeAndNetwork, found: RegisteredBatch) -> None:
         self._prover, self._proven = there, found
         self._asked[there.node.api] = None
-        self._cut_off = await cut_off_warning(there.node)
+        self._cut_off = await cut_off_warning(there.node, there.trust_store)
         self._add(found)
 
     def _add(self, shown: RegisteredBatch) -> None:
@@ -118,12 +123,9 @@ class FetchNodes:
     async def add_earlier_proof(self, folder: Path) -> None:
         """Add the withdrawals and erasures from the proof that an earlier fetch left in `folder`.
 
-        This is done only if the node may be lagging. Otherwise the node's answer alone counts, because a
-        withdrawal can be undone.
+        A withdrawal is left out only if the node proves that administrators have undone it since.
         """
-        if self._cut_off is None and self._nodes.is_first(self._prover):
-            return
-        for shown in await in_thread(proofs_in_folder, self._prover, folder):
+        for shown in await earlier_removals(self._prover, self._proven, folder):
             self._add(shown)
 
     async def gather(self, get: Callable[[NodeApi], Awaitable[Collection[bytes]]]) -> None:

@@ -44,7 +44,8 @@ def test_absence_is_proven_under_the_block_that_administrators_vouched_for(
     served.seal()
     image, proof = stranger(tmp_path), tmp_path / "stranger.fcproof"
     output(capsys, "audit", str(image), "--proof", str(proof), code=1)
-    found = output(capsys, "verify", str(image), str(proof), code=1)
+    elsewhere = ("--data-dir", str(tmp_path / "other"), "--trust-network", served.genesis.network_id.hex())
+    found = output(capsys, "verify", str(image), str(proof), *elsewhere, code=1)
     assert (found["result"], found["vouched_by"], found["height"]) == ("not-found", "links", 1)
     assert found["headline"] == "proven: these pixels are not registered up to block 1"
     assert {layer["status"] for layer in found["layers"]} == {"passed"}

@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
+from facechain.consensus.audit.combine_registrations import Result
 from facechain.media.dataset.card_check import Listing
 from facechain.media.dataset.layout import IMAGES
 from facechain.media.dataset.link import BatchLink
@@ -39,7 +40,7 @@ from .batch_check import check_batch
 from .batch_download import BatchPruned, read_registered_batch, read_with_other_parts
 from .batch_proofs import ProofReader, choose_proof, claimed_ids
 from .claimed_batch import find_folder_batch
-from .earlier_proof import proofs_in_folder, with_removals_of
+from .earlier_proof import earlier_removals, with_removals_of
 from .expected_batch import ExpectedBatch
 from .fetched_proofs import proofs_inside, with_images_in
 from .loose_check import LooseCheck
@@ -106,7 +107,11 @@ class Auditor(AuditOptions):
                 auditor = replace(self, trust=replace(self.trust, client=None)) if fetched else self
                 check = LooseCheck(auditor, rest, proofs=fetched or proofs, is_strict=is_strict)
                 loose = await check.run(in_batches)
-                if loose.images and (warning := await cut_off_warning(auditor.trust.client)) is not None:
+                if (
+                    loose.images
+                    and (warning := await cut_off_warning(auditor.trust.client, auditor.trust.trust_store))
+                    is not None
+                ):
                     self.listener.note(warning)
                 if not (batches or loose.images):
                     raise _no_image(rest)
@@ -207,7 +212,7 @@ class Auditor(AuditOptions):
                 (await read(self.trust), None) if nodes is None else await self._read_at_first(nodes, read)
             )
             async with self.trust.of(source) as there:
-                if (warning := await cut_off_warning(there.node)) is not None:
+                if (warning := await cut_off_warning(there.node, there.trust_store)) is not None:
                     self.listener.note(warning)
             batches.append(found)
             if batches[-1].id != batch:
@@ -266,12 +271,15 @@ class Auditor(AuditOptions):
     ) -> RegisteredBatch:
         """Add the withdrawals from the folder's own proof files to a batch, if the node may be behind.
 
-        A node may be behind if it is a fallback node (`is_further`), or is cut off from its network.
+        A node may be behind if it is a fallback node (`is_further`), or is cut off from its network. It is
+        behind if its chain ends below the auditor's checkpoint.
         """
+        if batch.result is Result.UNVOUCHED:
+            return batch
         async with self.trust.of(source) as there:
-            if not is_further and await cut_off_warning(there.node) is None:
+            if not (is_further or batch.is_from_lagging_node) and await cut_off_warning(there.node) is None:
                 return batch
-            return with_removals_of(batch, await in_thread(proofs_in_folder, there, folder.path))
+            return with_removals_of(batch, await earlier_removals(there, batch, folder.path))
 
     async def _check_folders(
         self, found: list[_Found], rest: Contents | None

@@ -72,7 +72,7 @@ async def check_batch(options: AuditOptions, batch: RegisteredBatch, folder: Con
     return replace(
         found,
         newer_version=await newer_version(options.trust.client, batch.parts[0].id),
-        cut_off=await cut_off_warning(options.trust.client),
+        cut_off=await cut_off_warning(options.trust.client, options.trust.trust_store),
     )
 
 

@@ -20,6 +20,7 @@ from facechain.consensus.audit.batch_evidence import (
     verify_batch,
 )
 from facechain.consensus.audit.batch_groups import GroupMember, choose_parts
+from facechain.consensus.audit.chain_choice import behind
 from facechain.consensus.audit.combine_registrations import result_of
 from facechain.consensus.audit.judgement import Result, TrustAnchors
 from facechain.consensus.audit.proof_file_format import Evidence
@@ -28,7 +29,12 @@ from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import ImageBatch
 from facechain.consensus.statement import Statement, group_id
 from facechain.consensus.withhold_or_erase_requests import FileState
-from facechain.node.client.auditing.image.registration_evidence import TIP_TRIES, anchors_cover, genesis_of
+from facechain.node.client.auditing.image.registration_evidence import (
+    TIP_TRIES,
+    is_up_to_date,
+    may_use_checkpoint,
+)
+from facechain.node.client.auditing.trust.untrusted_chain import refuse_conflict
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import CheckFailedError, NotFoundError, RefusedError
 from facechain.node.client.base.responses import Fields
@@ -92,17 +98,22 @@ async def read_registered_batch(
         BatchPruned: the node no longer has the batch's records or their proof.
         CheckFailedError: the node's answers are false.
     """
-    ids = await _part_ids(client, batch, whole=whole) if isinstance(batch, bytes) else tuple(batch)
     try:
+        ids = await _part_ids(client, batch, whole=whole) if isinstance(batch, bytes) else tuple(batch)
         if len(ids) > MAX_PARTS or len(set(ids)) != len(ids):
             raise ProofError("parts", expected=f"at most {MAX_PARTS} different ones", got=len(ids))
         parts = await _list_each(client, ids, on_progress)
         evidence, own = await _evidence_at_tip(client, parts, trusted, trust_store)
         found = await in_thread(verify_batch, evidence, own)
-        if found.result is Result.UNVOUCHED and trusted is not None:
+        if found.result is Result.UNVOUCHED and may_use_checkpoint(
+            own, (part.evidence for part in evidence.parts)
+        ):
             found = await in_thread(verify_batch, await _evidence(parts, client.linked_evidence), own)
         if isinstance(batch, bytes):
             _check_requested(found, batch, whole=whole)
+    except NotFoundError as error:
+        await _explain_absence(error, client, trust_store)
+        raise
     except ConsensusError as error:
         raise CheckFailedError(
             f"the node's answer about the batch is not valid: {error.message}", advice="ask another node"
@@ -222,18 +233,27 @@ async def _evidence_at_tip(
     client: NodeApi, parts: Sequence[_ListedPart], trusted: bytes | None, trust_store: TrustStore | None
 ) -> tuple[BatchEvidence, TrustAnchors]:
     """Download proofs that lead to the node's newest block, and extend the auditor's headers to that block."""
+    if trust_store is None:
+        return await _evidence(parts, client.evidence), TrustAnchors(network_id=trusted)
+    own = await trust_store.at(client, parts[0].pixel_hash)
     for _ in range(TIP_TRIES):
         evidence = await _evidence(parts, client.evidence)
         proofs = [part.evidence for part in evidence.parts]
-        genesis = genesis_of(proofs[0])
-        if trust_store is None or genesis is None or genesis.network_id != trust_store.network_id:
-            return evidence, TrustAnchors(network_id=trusted)
-        own = await in_thread(trust_store.own, genesis)
-        if not anchors_cover(own, proofs):
-            own = await trust_store.follow(client, parts[0].pixel_hash, genesis)
-        if anchors_cover(own, proofs):
+        if not is_up_to_date(own, proofs):
+            own = await trust_store.follow(client, parts[0].pixel_hash, None)
+        if is_up_to_date(own, proofs):
             break
     return evidence, own
+
+
+async def _explain_absence(error: NotFoundError, client: NodeApi, trust_store: TrustStore | None) -> None:
+    """Add to `error` that the node is behind. Raise NoTrustAnchor if its chain conflicts with the checkpoint."""
+    if trust_store is None:
+        return
+    own = await trust_store.at(client)
+    refuse_conflict(own)
+    if own.node is not None and own.seen is not None and own.is_ahead_of(own.node.height):
+        error.message += f"; {behind(own.node.height, own.seen).text}"
 
 
 async def _evidence(

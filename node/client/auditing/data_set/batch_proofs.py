@@ -57,6 +57,8 @@ class ProofReader:
     headers: Path | None = None
     on_proof: Callable[[RegisteredBatch, str], object] = lambda _batch, _name: None
     """Called with each verified batch, and the name of its file."""
+    remembers: bool = True
+    """Whether a proof's newer checkpoint is saved in the trust store."""
 
     def read(self, data_set: DataSet) -> list[RegisteredBatch]:
         """Return the batches of the given proofs or, if there are none, of those inside a data set.
@@ -118,7 +120,7 @@ class ProofReader:
             batch = verify_batch(evidence, own)
         except ConsensusError as error:
             raise CheckFailedError(f"{name} is not valid: {error.message}") from error
-        if trust_store is not None:
+        if trust_store is not None and self.remembers:
             trust_store.remember(batch.seen)
         self.on_proof(batch, name)
         return batch
@@ -280,5 +282,7 @@ async def fetch_batch_proof(client: NodeApi, found: BatchAudit | DataSetAudit) -
         raise NoProof(
             "the node's list of withdrawn and erased images is wrong or was changed meanwhile; try again"
         )
+    if batches[0].result is Result.UNVOUCHED and batches[0].seen is not None:
+        raise NoProof("the node's chain does not lead to the checkpoint that you have seen; ask another node")
     evidence = (await portable_batch(client, batches[0])).evidence
     return Proof(content=evidence.encode(), awaits_checkpoint=not evidence.is_final)

@@ -2,20 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Mapping, Sequence
+from contextlib import aclosing, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.audit.batch_evidence import BatchEvidence, BatchPart, PartEvidence, RegisteredBatch
+from facechain.consensus.audit.combine_registrations import Result, result_of
 from facechain.media.dataset.layout import PROOF_FILE
 from facechain.media.files.listed_paths import OWN_PROOF
+from facechain.node.client.auditing.image.bulk_audit import audit_each
+from facechain.node.client.auditing.image.bulk_inputs import each_input
+from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError
 
 from .batch_proofs import ProofReader, merge_proofs
 
 if TYPE_CHECKING:
-    from facechain.consensus.audit.batch_evidence import RegisteredBatch
+    from facechain.consensus.audit.extract_provenance import Provenance
+    from facechain.consensus.audit.judgement import Judgement
     from facechain.node.client.auditing.trust.node_and_network import NodeAndNetwork
 
 
@@ -24,17 +30,106 @@ def proofs_in_folder(trust: NodeAndNetwork, folder: Path) -> list[RegisteredBatc
     found = []
     for path in (folder / PROOF_FILE, folder / OWN_PROOF):
         with suppress(ClientError):
-            found.append(ProofReader(trust=trust).read_one(path))
+            found.append(ProofReader(trust=trust, remembers=False).read_one(path))
     return found
 
 
+async def earlier_removals(
+    there: NodeAndNetwork, batch: RegisteredBatch, folder: Path
+) -> list[RegisteredBatch]:
+    """Return a folder's proofs, without the withdrawals that administrators have provably undone since.
+
+    `batch` is the registration as the node `there` has just proven it. An erasure cannot be undone.
+    """
+    own = None if there.trust_store is None else there.trust_store.found_at(there.node)
+    proofs = await in_thread(proofs_in_folder, there, folder)
+    # An image can be withdrawn again, so a reinstatement counts only on the newest chain that the reader knows.
+    if batch.is_from_lagging_node or batch.result is Result.UNVOUCHED:
+        return proofs
+    if own and own.node and own.headers and own.node.height < own.headers.tip.height:
+        return proofs
+    present = {
+        part.id: (part, evidence) for part, evidence in zip(batch.parts, batch.evidence.parts, strict=True)
+    }
+    return [await _without_reinstated(there, proof, present) for proof in proofs]
+
+
+async def _without_reinstated(
+    there: NodeAndNetwork, proof: RegisteredBatch, present: Mapping[bytes, tuple[BatchPart, PartEvidence]]
+) -> RegisteredBatch:
+    parts, evidences = [], []
+    for earlier, saved in zip(proof.parts, proof.evidence.parts, strict=True):
+        part, evidence = present.get(earlier.id, (earlier, saved))
+        withdrawn = earlier.withdrawn - await _reinstated_images(there, earlier, part)
+        if _is_withdrawn(earlier) and _reinstated_height(part.provenance) <= earlier.provenance.tip_height:
+            part, evidence = earlier, saved
+        parts.append(replace(part, withdrawn=withdrawn, erased=earlier.erased))
+        evidences.append(replace(evidence, withdrawn=withdrawn, erased=earlier.erased))
+    return RegisteredBatch(evidence=BatchEvidence(parts=tuple(evidences)), parts=tuple(parts))
+
+
+async def _reinstated_images(there: NodeAndNetwork, earlier: BatchPart, part: BatchPart) -> set[int]:
+    """Return the images that only the `earlier` proof lists as withdrawn, and whose later reinstatement is proven."""
+    positions, found = sorted(earlier.withdrawn - part.withdrawn), set[int]()
+    if not positions:
+        return found
+    asked = each_input(part.records[index].pixel_hash.hex() for index in positions)
+    audits = audit_each(there.node, asked, trusted=part.provenance.network_id, keeper=there.trust_store)
+    async with aclosing(audits):
+        for index in positions:
+            audit = (await anext(audits)).audit
+            if (
+                audit is not None
+                and audit.judgement is not None
+                and _is_reinstated(audit.judgement, earlier, index)
+            ):
+                found.add(index)
+    return found
+
+
+def _is_reinstated(judgement: Judgement, earlier: BatchPart, index: int) -> bool:
+    """Return whether the image's own registration, or the one that decides, was reinstated after the earlier proof."""
+    height, deciding = 0, judgement.deciding
+    for claim in judgement.claims:
+        if claim.story is None or claim.voucher is None:
+            continue
+        is_own = (claim.story.batch, claim.story.record_index) == (earlier.id, index)
+        if not is_own and claim is not deciding:
+            continue
+        if claim.result is Result.WITHDRAWN:
+            return False
+        height = max(height, claim.story.record_reinstated_height)
+        if not is_own or _is_withdrawn(earlier):
+            height = max(height, _reinstated_height(claim.story))
+    return height > earlier.provenance.tip_height
+
+
+def _reinstated_height(provenance: Provenance) -> int:
+    """Return the height of the newest reinstatement of a batch or of one of its stages, or 0."""
+    return max([provenance.batch_reinstated_height, *(fact.reinstated_height for fact in provenance.stages)])
+
+
+def _is_withdrawn(part: BatchPart) -> bool:
+    return result_of(part.claim.reasons) is Result.WITHDRAWN
+
+
 def with_removals_of(batch: RegisteredBatch, others: Sequence[RegisteredBatch]) -> RegisteredBatch:
-    """Return `batch`, extended by any further withdrawals and erasures that the proofs in `others` show."""
-    (merged,) = merge_proofs([batch], [other for other in others if removed_in(other) - removed_in(batch)])
+    """Return `batch`, extended by any further withdrawals and erasures that the proofs in `others` show.
+
+    If `batch` comes from a node that is behind, a newer proof also takes the place of its evidence.
+    """
+
+    def adds(other: RegisteredBatch) -> bool:
+        is_newer = (
+            other.result is not Result.UNVOUCHED and other.provenance.tip_height > batch.provenance.tip_height
+        )
+        return bool(removed_in(other) - removed_in(batch)) or (is_newer and batch.is_from_lagging_node)
+
+    (merged,) = merge_proofs([batch], list(filter(adds, others)))
     return merged
 
 
 def removed_in(batch: RegisteredBatch) -> set[tuple[bytes, int | None]]:
     """Return what is withdrawn or erased, as pairs of a part's id and a position. None stands for the whole part."""
     images = {(part.id, index) for part in batch.parts for index in part.withdrawn | part.erased}
-    return {*images, *((part.id, None) for part in batch.parts if part.claim.result is Result.WITHDRAWN)}
+    return {*images, *((part.id, None) for part in batch.parts if _is_withdrawn(part))}

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from facechain.node.client.base.errors import CheckFailedError, UsageError
 
 if TYPE_CHECKING:
+    from facechain.consensus.audit.chain_choice import NodeChain
     from facechain.consensus.audit.light_client import LightClient
     from facechain.consensus.audit.verify_absence import JudgedAbsence
     from facechain.node.client.auditing.trust.trust_store import TrustStore
@@ -25,9 +26,12 @@ async def fetch_absence(
     from facechain.consensus.audit.judgement import Result
     from facechain.consensus.base.errors import DecodeError
 
+    own = None if keeper is None else await keeper.follow(client, None, None)
     data = await client.absence(pixel_hash)
     try:
-        found = judge_absence_file(data, pixel_hash, trusted=trusted, keeper=keeper)
+        found = judge_absence_file(
+            data, pixel_hash, trusted=trusted, keeper=keeper, node=None if own is None else own.node
+        )
     except DecodeError as error:
         raise CheckFailedError(f"the node's proof of absence: {error.message}") from error
     if found.result is Result.FAILED:
@@ -42,12 +46,13 @@ def judge_absence_file(
     trusted: bytes | None,
     headers: LightClient | None = None,
     keeper: TrustStore | None = None,
+    node: NodeChain | None = None,
 ) -> JudgedAbsence:
     """Verify a proof that no image with this pixel hash is registered, and return the verdict.
 
     `data` is the proof file. It is checked against the block headers in `headers`. If that is None, the
     headers come from `keeper`, which stores those that earlier audits verified. Raise DecodeError if the file
-    is malformed.
+    is malformed. `node` is the chain of the node that has just sent the file.
     """
     from dataclasses import replace
 
@@ -60,7 +65,9 @@ def judge_absence_file(
         raise UsageError("there is no proof of absence for an image whose pixels cannot be registered")
     file = AbsenceFile.decode(data)
     own = TrustAnchors(network_id=trusted) if keeper is None else keeper.own(Genesis.decode(file.genesis))
-    found = judge_absence(file, replace(own, headers=headers or own.headers), pixel_hash=pixel_hash)
+    found = judge_absence(
+        file, replace(own, headers=headers or own.headers, node=node), pixel_hash=pixel_hash
+    )
     if keeper is not None and found.voucher is not None:
         keeper.remember(found.seen)
     return found

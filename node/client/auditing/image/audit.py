@@ -166,14 +166,14 @@ async def audit_image(
     return replace(found, likeness=likeness, lookup=lookup)
 
 
-async def with_cut_off(client: NodeApi, audit: Audit) -> Audit:
+async def with_cut_off(client: NodeApi, audit: Audit, trust_store: TrustStore | None = None) -> Audit:
     """Return the audit of one image with a warning added if the node is cut off from its network.
 
     The audit of an image that was not found is returned unchanged, because it gives its own reasons.
     """
     from facechain.node.client.auditing.trust.cut_off import cut_off_warning
 
-    return replace(audit, cut_off=await cut_off_warning(client)) if audit.claims else audit
+    return replace(audit, cut_off=await cut_off_warning(client, trust_store)) if audit.claims else audit
 
 
 async def portable_proof(client: NodeApi, found: Audit) -> bytes | None:

@@ -127,7 +127,9 @@ async def audit_each(
         while group := await ahead:
             ahead = asyncio.ensure_future(groups.next())
             while group:
-                judged = await in_thread(_judge_some, group, trusted, keeper)
+                has_proofs = any(ready for *_, ready in group)
+                own = await keeper.at(client) if keeper is not None and has_proofs else None
+                judged = await in_thread(_judge_some, group, PrefetchedVerifier(trusted, keeper, own))
                 group = group[len(judged) :]
                 for item in judged:
                     yield await _audit_one(client, item, trusted=trusted, trust_store=keeper)
@@ -156,15 +158,12 @@ async def _audit_one(
     return Audited(name=name, audit=audit)
 
 
-def _judge_some(
-    group: Sequence[PrefetchedInput], trusted: bytes | None, trust_store: TrustStore | None
-) -> list[PrefetchedInput]:
+def _judge_some(group: Sequence[PrefetchedInput], judge: PrefetchedVerifier) -> list[PrefetchedInput]:
     """Verify the already downloaded proofs of the first images in `group`, and return those images with the results.
 
     Stop after the first image whose check needs more data from the node, such as the headers of new blocks.
     The following images probably need the same data, so the caller fetches it before going on.
     """
-    judge = PrefetchedVerifier(trusted, trust_store)
     judged: list[PrefetchedInput] = []
     for name, found, ready in group:
         digest = _digest(found)

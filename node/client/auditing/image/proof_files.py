@@ -12,7 +12,7 @@ from facechain.node.client.base.errors import NotFoundError, RefusedError, Usage
 from facechain.node.settings.data_dir import DataDir
 
 from .absence_proof import fetch_absence, judge_absence_file
-from .audit import audit_proof, portable_proof
+from .audit import Result, audit_proof, portable_proof
 from .image_reading import open_image, read_image
 from .regeneration_result import REFUTED
 
@@ -57,6 +57,10 @@ async def fetch_proof(
             f"the audit failed, because {REFUTED}. "
             "A proof file cannot record that, so the image would seem to have passed"
         )
+    if trust_store is not None and found.result in {Result.UNVOUCHED, Result.CANNOT_TELL}:
+        node = (await trust_store.at(client)).node
+        if node is not None and node.conflict is not None:
+            raise NoProof(f"the node's chain is not trusted: {node.conflict.text}")
     if found.claims:
         content = await portable_proof(client, found)
         if content is None:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import CheckFailedError, NotFoundError
-from facechain.node.client.base.responses import Fields
+from facechain.node.client.base.responses import Fields, NodeStatus
 
 if TYPE_CHECKING:
     from facechain.consensus.audit.evidence_verification import Subject
@@ -66,10 +66,13 @@ class PrefetchedVerifier:
     once.
     """
 
-    def __init__(self, trusted: bytes | None, keeper: TrustStore | None) -> None:
+    def __init__(
+        self, trusted: bytes | None, keeper: TrustStore | None, own: TrustAnchors | None = None
+    ) -> None:
+        """`own` is what `TrustStore.at` returned for the node that sent the proofs."""
         self._trusted = trusted
         self._trust_store = keeper
-        self._kept: TrustAnchors | None = None
+        self._kept = own
         self._shared: SharedProof | None = None
 
     def judge(
@@ -95,7 +98,7 @@ class PrefetchedVerifier:
         except DecodeError:
             return None
         own = self._anchors(claims)
-        if not claims or (self._trust_store is not None and not anchors_cover(own, claims.values())):
+        if not claims or (self._trust_store is not None and not is_up_to_date(own, claims.values())):
             return None
         found = judge(tuple(claims.values()), subject or _subject(digest, claims), own)
         has_news = (
@@ -147,25 +150,27 @@ async def judge_claims(
 
     if isinstance(ready, JudgedClaims):
         return ready
+    own = TrustAnchors(network_id=trusted) if keeper is None else await keeper.at(client, digest)
     claims, missing = await _fetch(client, digest, client.evidence, ready)
-    own = await in_thread(_saved_anchors, claims, keeper) or TrustAnchors(network_id=trusted)
-    for _ in range(TIP_TRIES if claims and keeper is not None else 0):
-        if anchors_cover(own, claims.values()):
-            break
-        if keeper is not None and (genesis := _genesis_for(keeper, claims)) is not None:
-            own = await keeper.follow(client, digest, genesis)
-        if own.headers is None or anchors_cover(own, claims.values()):
-            break
-        claims, missing = await _fetch(client, digest, client.evidence)
     if not claims and distance is None:
-        asked = await search_of(client)
-        # Fetch again, so that "not found" is at least as recent as the height that is reported with it.
-        claims, missing = await _fetch(client, digest, client.evidence)
-        search = None if claims else replace(asked, unproven=missing)
+        status = await client.status()
+        has_moved = own.node is None or own.node.tip != status.tip
+        if has_moved and keeper is not None:
+            own = await keeper.follow(client, digest, None)
+        if has_moved or ready is not None:
+            # Fetch again, so that "not found" is at least as recent as the height that is reported with it.
+            claims, missing = await _fetch(client, digest, client.evidence)
+        search = None if claims else replace(_search(client, status, own), unproven=missing)
+    for _ in range(TIP_TRIES):
+        if keeper is None or is_up_to_date(own, claims.values()):
+            break
+        own = await keeper.follow(client, digest, _genesis_for(keeper, claims))
+        if not is_up_to_date(own, claims.values()):
+            claims, missing = await _fetch(client, digest, client.evidence)
     about = subject or _subject(digest, claims)
     verify = partial(judge, distance=distance, change=change, search=search)
     found = await in_thread(verify, tuple(claims.values()), about, own)
-    if found.result is Result.UNVOUCHED and trusted is not None:
+    if found.result is Result.UNVOUCHED and may_use_checkpoint(own, claims.values()):
         linked, _ = await _fetch(client, digest, client.linked_evidence)
         again = await in_thread(verify, tuple(linked.values()), about, own)
         if linked and again.result is not Result.UNVOUCHED:
@@ -208,15 +213,6 @@ async def _fetch(
     return found, missing
 
 
-def _saved_anchors(claims: Claims, trust_store: TrustStore | None) -> TrustAnchors | None:
-    """Load the headers and the checkpoint that earlier audits saved, to check the proofs in `claims`.
-
-    Return None if `trust_store` is None, or if the proofs belong to another network.
-    """
-    genesis = _genesis_for(trust_store, claims)
-    return None if trust_store is None or genesis is None else trust_store.own(genesis)
-
-
 def _genesis_for(trust_store: TrustStore | None, claims: Claims) -> Genesis | None:
     """Search the proofs in `claims` for the genesis of the trust store's network, and return it.
 
@@ -249,6 +245,28 @@ def anchors_cover(own: TrustAnchors, proofs: Iterable[Evidence]) -> bool:
     return headers is not None and all(_is_on(headers, item.anchor) for item in proofs)
 
 
+def is_up_to_date(own: TrustAnchors, proofs: Iterable[Evidence]) -> bool:
+    """Return whether `own` was taken from the node's chain as these proofs show it, or must be updated first."""
+    others = [item for item in proofs if own.node is None or item.anchor.hash != own.node.tip]
+    if not others:
+        return True
+    if own.node is not None and own.node.conflict is not None:
+        return False
+    return anchors_cover(own, others) and not any(own.is_ahead_of(item.anchor.height) for item in others)
+
+
+def may_use_checkpoint(own: TrustAnchors, proofs: Iterable[Evidence]) -> bool:
+    """Return whether a node whose newest proofs were not confirmed may be asked for those under its checkpoint.
+
+    A branch that conflicts with the auditor's checkpoint can have an older one in common with the true chain.
+    """
+    from facechain.consensus.audit.chain_choice import block_ids
+
+    if own.network_id is None or (own.node is not None and own.node.conflict is not None):
+        return False
+    return not own.conflicts_with(block_ids(item.anchor.header for item in proofs))
+
+
 def _is_on(headers: LightClient, anchor: SealedHeader) -> bool:
     node = headers.at(anchor.height)
     return node is not None and node.hash == anchor.hash
@@ -273,9 +291,20 @@ async def search_of(client: NodeApi) -> Search:
 
     Facts that a node of an older release does not report get harmless defaults.
     """
+    from facechain.consensus.audit.chain_choice import TrustAnchors
+
+    return _search(client, await client.status(), TrustAnchors())
+
+
+def _search(client: NodeApi, status: NodeStatus, own: TrustAnchors) -> Search:
+    from facechain.consensus.audit.chain_choice import behind
     from facechain.consensus.audit.not_found_reliability import Search
 
-    status = await client.status()
+    is_behind = own.network_id == status.network_id and own.is_ahead_of(status.height)
+    mempool = status.content.get(
+        "mempool"
+    )  # up to release 0.10.0, a node does not say what kind of statement waits
+    has_statements = isinstance(mempool, dict) and bool(mempool.get("statements"))
     fields = Fields.of("status", status.content)
     clock = {} if fields.is_null("clock") else Fields.of("clock", status.content["clock"]).content
     return Search(
@@ -290,4 +319,7 @@ async def search_of(client: NodeApi) -> Search:
         syncing=status.syncing,
         pruned_below=fields.optional_number("pruned_below") or 0,
         clock_trouble=" ".join(str(clock.get("reason") or "").split()),
+        has_waiting=status.content.get("batches_waiting", has_statements) is True,
+        conflict=None if own.node is None else own.node.conflict,
+        behind=behind(status.height, own.seen) if is_behind and own.seen is not None else None,
     )

@@ -1,7 +1,8 @@
 """Tries the nodes of a batch in order: the node in its link, then its mirrors, then the user's node.
 
-The next node is asked only if the previous one is unreachable, is not a node of the batch's network, or lacks
-the requested data. False evidence or a withdrawal ends the search, because it counts as an answer. No node is
+The next node is asked only if the previous one is unreachable, is not a node of the batch's network, lacks
+the requested data, is behind, or is on another branch.
+False evidence or a withdrawal ends the search, because it counts as an answer. No node is
 contacted before it is needed.
 """
 
@@ -11,8 +12,10 @@ import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, Self, TypeVar
+from typing import TYPE_CHECKING, Final, Self
 
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.audit.revocation import Cause
 from facechain.media.dataset.link import BatchLink
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.connection_errors import has_local_remedy
@@ -30,14 +33,15 @@ from facechain.node.client.base.node_requests import TOKEN_CODE, NotANode
 from facechain.node.client.base.node_url import API_VARIABLE, base_url, without_credentials
 
 from .fetched_batches import BatchSource
+from .untrusted_chain import NoTrustAnchor
 
 if TYPE_CHECKING:
+    from facechain.consensus.audit.batch_evidence import RegisteredBatch
+
     from .node_and_network import NodeAndNetwork
 
-ResultT = TypeVar("ResultT")
-
-NO_ANSWER: Final = (UnreachableError, NotFoundError, RefusedError)
-"""The errors of a node that is gone, has not received the batch's blocks yet, or has pruned them."""
+NO_ANSWER: Final = (UnreachableError, NotFoundError, RefusedError, NoTrustAnchor)
+"""The errors of a node that is gone, has not received the batch's blocks yet, has pruned them, or is on another branch."""
 
 _NAME_ANOTHER: Final = "name another node of the batch's network with --api"
 _REDIRECTS: Final = range(300, 400)
@@ -73,6 +77,7 @@ class BatchNodes:
         """
         self._stack = AsyncExitStack()
         self._opened: dict[str, NodeAndNetwork] = {}
+        self._doubts: list[str] = []
         self._errors: dict[str, ClientError] = {}
         """The error that caused each node to be dropped, by the node's address."""
 
@@ -101,20 +106,35 @@ class BatchNodes:
                 yield self._opened[source.node]
 
     async def first(
-        self, ask: Callable[[NodeAndNetwork], Awaitable[ResultT]]
-    ) -> tuple[NodeAndNetwork, ResultT]:
-        """Call `ask` with each node until one answers, and return that node and its answer.
+        self, ask: Callable[[NodeAndNetwork], Awaitable[RegisteredBatch]]
+    ) -> tuple[NodeAndNetwork, RegisteredBatch]:
+        """Call `ask` with each node until one gives a current answer, and return that node and its answer.
 
-        Raise the error from `failure` if no node answers.
+        Without a current answer, return the newest one from a node that is behind, or else one from a chain that
+        is not trusted. Raise the error from `failure` if no node answers.
         """
+        answers: list[tuple[NodeAndNetwork, RegisteredBatch]] = []
         async for there in self.each():
             try:
-                return there, await ask(there)
+                answers.append((there, await ask(there)))
             except NotPublished:
                 raise
             except NO_ANSWER as error:
                 self.drop(there, error)
-        raise self.failure()
+                continue
+            if there.trusted is None or _doubt(answers[-1][1]) is None:
+                break
+        if not answers:
+            raise self.failure()
+        best = max(
+            answers, key=lambda item: (item[1].result is not Result.UNVOUCHED, item[1].provenance.tip_height)
+        )
+        self._doubts = [
+            f"the node at {there.node.api} did not help: {_doubt(batch)}"
+            for there, batch in answers
+            if there is not best[0]
+        ]
+        return best
 
     def drop(self, there: NodeAndNetwork, error: ClientError) -> None:
         """Stop asking a node, and record `error` as the reason."""
@@ -135,7 +155,7 @@ class BatchNodes:
 
     def passed_over(self) -> list[str]:
         """Return a message for each dropped node that says why it was dropped."""
-        return [_why_dropped(node, error) for node, error in self._errors.items()]
+        return [*(_why_dropped(node, error) for node, error in self._errors.items()), *self._doubts]
 
     def notes(self, there: NodeAndNetwork) -> list[str]:
         """Return messages that say which node answered in place of the first one, and why.
@@ -241,6 +261,13 @@ def _in_turn(trust: NodeAndNetwork, source: BatchSource, *, prefers_own: bool = 
     elif has_node or source.network == trust.trusted:
         nodes.append(own)
     return [replace(source, node=node) for node in dict.fromkeys(nodes)]
+
+
+def _doubt(batch: RegisteredBatch) -> str | None:
+    """Return why another node may give a better answer, if it may."""
+    return next(
+        (item.text for item in batch.reasons if item.cause in {Cause.UNVOUCHED, Cause.NODE_BEHIND}), None
+    )
 
 
 def _is_valid(url: str) -> bool:

@@ -12,17 +12,23 @@ from facechain.node.client.base.responses import Fields
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
 
+    from .trust_store import TrustStore
 
-async def cut_off_warning(client: NodeApi | None) -> str | None:
+
+async def cut_off_warning(client: NodeApi | None, trust_store: TrustStore | None = None) -> str | None:
     """Return a warning with the date of a node's evidence, if the node may have missed blocks.
 
-    The warning is based on the status that the node reports, which is not verified.
+    It may if its status says so, and it has if its chain ends below the checkpoint in `trust_store`.
     """
     with suppress(ClientError):
         if client is not None:
-            status = (await client.status()).content
-            if (cause := why_cut_off(status)) is not None:
-                time = format_iso_time(Fields.of("status", status).number("tip_time_ms"))
+            own = None if trust_store is None else trust_store.own()
+            status = await client.status()
+            causes = [why_cut_off(status.content)]
+            if own is not None and own.network_id == status.network_id and own.is_ahead_of(status.height):
+                causes.append("is behind")
+            if cause := " and ".join(filter(None, causes)):
+                time = format_iso_time(Fields.of("status", status.content).number("tip_time_ms"))
                 return (
                     f"the node at {client.api} {cause}, so its evidence is as of {time}, "
                     "and does not cover later withdrawals"

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
 from typing import Self
@@ -27,7 +27,7 @@ from facechain.node.client.base.node_requests import COMMAND_PATIENCE_SECONDS
 from facechain.node.settings.data_dir import DataDir
 
 from .fetched_batches import BatchSource, FetchedBatches
-from .trust_store import TrustStore, read_network, trust_store
+from .trust_store import TrustStore, read_network
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -43,6 +43,8 @@ class NodeAndNetwork:
     is_network_named: bool = False
     source: BatchSource | None = None
     """Where `client` and `trusted` are from, if they hold for only one batch."""
+    stores: dict[Path, dict[bytes, TrustStore]] = field(default_factory=dict, compare=False, repr=False)
+    """The open trust stores, by folder and network. Copies share them, so that a node's checkpoints are read once."""
 
     @classmethod
     def offline(cls, network: Path | str | None, data_dir: Path | None) -> Self:
@@ -61,7 +63,10 @@ class NodeAndNetwork:
     @cached_property
     def trust_store(self) -> TrustStore | None:
         """The trust store of the trusted network. Its files never make a network trusted."""
-        return None if self.data_dir is None else trust_store(self.trusted, self.data_dir)
+        if self.data_dir is None or self.trusted is None:
+            return None
+        folder = self.data_dir.audits
+        return self.stores.setdefault(folder, {}).setdefault(self.trusted, TrustStore(folder, self.trusted))
 
     @property
     def fetched(self) -> FetchedBatches:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from facechain.node.client.base.api_tokens import ask_node
 from facechain.node.client.base.errors import CheckFailedError, UsageError
 
 from .header_chain import HeaderChain, read_headers
+from .untrusted_chain import refuse_conflict
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -79,7 +80,9 @@ def fetch_with_headers(
         genesis = Genesis.decode(file.genesis)
         if keeper is None or genesis.network_id != keeper.network_id:
             return file, None
-        return file, (await keeper.follow(node, None, genesis)).headers
+        own, anchor = await keeper.follow(node, None, genesis), file.proof.anchor
+        refuse_conflict(own)
+        return file, own.saved_headers if own.final_hash(anchor.height) == anchor.hash else own.usable_headers
 
     return ask_node(api, data_dir, ask)
 
@@ -119,8 +122,11 @@ def judge_role(
     anchor = file.proof.anchor
     checked_height = anchor.height if height is None else height
     client = headers if headers is None or isinstance(headers, LightClient) else headers.client
-    if must_vouch and client is not None and client.at(anchor.height) is None:
-        client = None
+    if must_vouch and client is not None:
+        found = client.at(anchor.height)
+        # A file of headers that the user names must have the block. Stored ones may be of a later branch.
+        if found is None or (found.hash != anchor.hash and client is headers):
+            client = None
     try:
         verdict = verify_role_file(file, network_id=trusted, headers=client)
         held = file.proof.held_at(checked_height)
@@ -149,6 +155,7 @@ def verify_role_proof(
     The proof is checked against the block headers in the file `headers`. Without that file, the headers that
     the auditor has saved in `trust_store` are used.
     """
+    from facechain.consensus.audit.chain_choice import TrustAnchors
     from facechain.consensus.base.errors import DecodeError
     from facechain.consensus.params import Genesis
 
@@ -160,7 +167,9 @@ def verify_role_proof(
                 f"{path} is not a role proof",
                 advice="to verify an image, give both the image and its proof file",
             )
-        saved_headers = None if trust_store is None else trust_store.own(Genesis.decode(file.genesis)).headers
+        own = TrustAnchors() if trust_store is None else trust_store.own(Genesis.decode(file.genesis))
     except DecodeError as error:
         raise UsageError(f"{path}: {error.what}", expected=error.expected, got=error.got) from error
-    return judge_role(file, height=height, trusted=trusted, headers=chain or saved_headers, must_vouch=True)
+    own = own if chain is None else replace(own, headers=chain.client)
+    usable = chain if chain is not None and own.usable_headers is chain.client else own.usable_headers
+    return judge_role(file, height=height, trusted=trusted, headers=usable, must_vouch=True)

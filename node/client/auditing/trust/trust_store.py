@@ -1,16 +1,14 @@
 """The trust store, which keeps a network's newest checkpoint and its latest block headers between audits.
 
-It is updated from a node, which is not trusted: headers and checkpoints are verified by
-`consensus.audit.light_client` and `consensus.audit.checkpoint_chain`.
-
-Keys that once formed a quorum can sign a false chain even after they were revoked. Remembering the newest
-checkpoint limits them to checkpoints from before it.
+Every online check updates it from a node, which is not trusted. `consensus.audit.chain_choice` has the rule by
+which the checkpoint advances, and `consensus.audit.light_client` verifies the headers.
 """
 
 from __future__ import annotations
 
 import time
 from contextlib import suppress
+from dataclasses import replace
 from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -23,16 +21,21 @@ from facechain.node.settings.data_dir import known_network
 if TYPE_CHECKING:
     from facechain.consensus.audit.checkpoint_chain import CheckpointLink, SeenLink
     from facechain.consensus.audit.judgement import TrustAnchors
-    from facechain.consensus.audit.light_client import LightClient, TrustedStart
+    from facechain.consensus.audit.light_client import LightClient
     from facechain.consensus.params import Genesis
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.settings.data_dir import DataDir
+
+    from .node_checkpoints import NodeCheckpoints
 
 HEADERS_KEPT: Final = 1_000
 """How many of the latest headers are stored. They take 160 kB, and ten milliseconds to read."""
 
 HEADERS_FOLLOWED_MAX: Final = 50_000
 """Maximum number of headers that one audit fetches and validates: about 20 MB and ten seconds of work."""
+
+_HEADERS_SKIPPED_MIN: Final = 1_500
+"""If the checkpoint is further above the stored headers than this, starting anew at it saves requests."""
 
 
 class TrustStore:
@@ -46,7 +49,8 @@ class TrustStore:
         self.network_id = network_id
         self._checkpoint_file = folder / f"{network_id.hex()}.link"
         self._headers = folder / f"{network_id.hex()}.headers"
-        self._cached_headers: tuple[tuple[int, int], LightClient] | None = None
+        self._cached_headers: tuple[tuple[int, int], LightClient | None] | None = None
+        self._followed: dict[str, TrustAnchors] = {}
         self._unsaved: dict[Path, bytes] = {}
         """The contents of files that could not be written, for example in a read-only home directory.
 
@@ -57,15 +61,38 @@ class TrustStore:
         """Load what earlier audits verified: the newest checkpoint and, if `genesis` is given, the block headers."""
         from facechain.consensus.audit.judgement import TrustAnchors
 
-        headers = None
+        headers, seen = None, self._read_link()
         if genesis is not None and genesis.network_id == self.network_id:
             headers = self._read_headers(genesis)
-        return TrustAnchors(network_id=self.network_id, headers=headers, seen=self._read_link())
+        if headers is not None and seen is None:
+            headers.final = None  # the user has deleted the checkpoint
+        own = TrustAnchors(
+            network_id=self.network_id,
+            headers=headers,
+            saved_headers=headers,
+            seen=seen,
+            saved_files=str(self._headers.with_suffix(".*")),
+        )
+        return replace(own, headers=own.usable_headers)
 
     def remember(self, seen: SeenLink | None) -> None:
-        """Store the newest verified checkpoint, if it differs from the stored one."""
-        if seen is not None and seen != self._read_link():
+        """Store a verified checkpoint, unless the stored one is as high, as after another audit at the same time."""
+        if seen is None:
+            return
+        stored = self._read_link()
+        if stored is None or seen.height > stored.height:
             self._save(self._checkpoint_file, seen.encode())
+
+    def found_at(self, node: NodeApi) -> TrustAnchors | None:
+        """Return what `follow` last returned for this node, or None if this instance has not asked it."""
+        return self._followed.get(node.api)
+
+    async def at(self, node: NodeApi, digest: bytes | None = None) -> TrustAnchors:
+        """Return what the auditor trusts in a check at this node. The first call updates the store; see `follow`."""
+        found = self.found_at(node)
+        if found is None or found.seen != self._read_link():
+            return await self.follow(node, digest, None)
+        return found
 
     def _save(self, file: Path, content: bytes) -> None:
         """Write a file, or else warn. The present answer does not depend on it."""
@@ -80,49 +107,80 @@ class TrustStore:
     def _read(self, file: Path) -> bytes:
         return self._unsaved.get(file) or file.read_bytes()
 
-    async def follow(self, node: NodeApi, digest: bytes | None, genesis: Genesis) -> TrustAnchors:
-        """Download and validate the node's new block headers, save them, and return all that the auditor now trusts.
+    async def follow(self, node: NodeApi, digest: bytes | None, genesis: Genesis | None) -> TrustAnchors:
+        """Bring the checkpoint and the headers up to a node's chain, and return all that the auditor now trusts.
 
-        If no headers are saved yet, or they are far behind, the download starts at the node's newest
-        checkpoint. A node sends its checkpoints only as part of an image's proof. Starting at a checkpoint
-        therefore requires `digest`, the hash of any registered image. Without a checkpoint, a first download
-        starts at the genesis.
+        A node whose chain conflicts with the checkpoint changes nothing, and the result's `node` says so.
+        `digest` is the hash of any registered image, which only nodes up to release 0.5.0 need.
         """
-        from facechain.consensus.audit.judgement import TrustAnchors
-        from facechain.consensus.audit.light_client import LightClient
+        from facechain.consensus.audit.chain_choice import NodeChain
 
-        from .header_chain import HeaderChain
+        from .node_checkpoints import ask_checkpoints, compare_checkpoints, tip_conflict
 
-        height = (await node.status()).height
-        own = self.own(genesis)
-        headers, seen = own.headers, own.seen
-        if headers is None or height - headers.tip.height > HEADERS_FOLLOWED_MAX:
-            if digest is not None:
-                headers, seen = await _start_at_link(node, digest, genesis, seen)
-            headers = headers or LightClient.from_genesis(genesis)
-        if height - headers.tip.height <= HEADERS_FOLLOWED_MAX:
-            # Headers accepted before a failure remain valid, and the audit reports how far they reach.
-            with suppress(ClientError):
-                chain = HeaderChain(genesis, headers)
-                await chain.follow(node, now_ms=time.time_ns() // 1_000_000, progress=lambda _: None)
-            self._save(self._headers, headers.keep(HEADERS_KEPT).encode())
-            self._cached_headers = self._headers_file_version(), headers
-        self.remember(seen)
-        return TrustAnchors(network_id=self.network_id, headers=headers, seen=seen)
+        before = self._read_link()
+        shown = await ask_checkpoints(node, 0 if before is None else before.height, digest, genesis)
+        own, conflict = self.own(shown.genesis), None
+        if own.seen != before:  # another process was faster, so the proof is for the wrong height
+            shown = replace(shown, descent=None)
+        if shown.genesis.network_id == self.network_id:
+            seen, conflict = await compare_checkpoints(node, shown, own, headers_max=HEADERS_FOLLOWED_MAX)
+            if conflict is None:
+                self.remember(seen)
+                own = await self._follow_headers(node, shown, replace(own, seen=seen))
+            if conflict is None and not _has_tip(own.headers, shown, seen):
+                conflict = await tip_conflict(node, shown.tip, own)
+        own = replace(own, node=NodeChain(height=shown.tip[0], tip=shown.tip[1], conflict=conflict))
+        self._followed[node.api] = own
+        return own
+
+    async def _follow_headers(self, node: NodeApi, shown: NodeCheckpoints, own: TrustAnchors) -> TrustAnchors:
+        """Return `own` with the headers extended to the node's tip. Only headers that have the checkpoint are saved."""
+        from .node_checkpoints import start_at_checkpoint
+
+        height, seen = shown.tip[0], own.seen
+        if _has_tip(own.headers, shown, seen):
+            return own
+        if own.is_ahead_of(height):
+            return replace(own, headers=None)  # only what is known as final can confirm this node's evidence
+        headers = self._load_headers(
+            shown.genesis
+        )  # a copy, because other audits may be using the cached ones
+        is_far = (
+            headers is not None
+            and seen is not None
+            and seen.height - headers.tip.height > _HEADERS_SKIPPED_MIN
+        )
+        if headers is None or is_far or not await _extend(headers, node, height, seen):
+            stored, headers = headers, await start_at_checkpoint(node, shown, seen)
+            if stored is not None and height - headers.tip.height > HEADERS_FOLLOWED_MAX:
+                headers = stored
+                is_extended = await _extend(headers, node, height, seen, may_start_later=True)
+            else:
+                is_extended = await _extend(headers, node, height, seen)
+            if not is_extended:
+                return replace(own, headers=None)
+        self._save(self._headers, headers.keep(HEADERS_KEPT).encode())
+        self._cached_headers = self._headers_file_version(), headers
+        return replace(own, headers=headers, saved_headers=headers)
 
     def _read_headers(self, genesis: Genesis) -> LightClient | None:
+        try:
+            version, cached = self._headers_file_version(), self._cached_headers
+        except (FileNotFoundError, NotADirectoryError):
+            return None
+        if cached is None or cached[0] != version:
+            cached = self._cached_headers = version, self._load_headers(genesis)
+        return cached[1]
+
+    def _load_headers(self, genesis: Genesis) -> LightClient | None:
         from facechain.consensus.audit.light_client import LightClient
         from facechain.consensus.audit.saved_headers import SavedHeaders
         from facechain.consensus.base.errors import ConsensusError
 
         try:
-            version = self._headers_file_version()
-            if self._cached_headers is None or self._cached_headers[0] != version:
-                kept = SavedHeaders.decode(self._read(self._headers))
-                self._cached_headers = version, LightClient.from_kept(genesis, kept)
+            return LightClient.from_kept(genesis, SavedHeaders.decode(self._read(self._headers)))
         except (FileNotFoundError, NotADirectoryError, ConsensusError):
             return None  # a damaged file is rebuilt from the node's headers
-        return self._cached_headers[1]
 
     def _headers_file_version(self) -> tuple[int, int]:
         """Return the inode and modification time of the headers file, which change when it is replaced."""
@@ -147,6 +205,37 @@ class TrustStore:
                 got=error.got,
                 advice="restore the file, or remove it to start again from the genesis",
             ) from error
+
+
+def _has_tip(headers: LightClient | None, shown: NodeCheckpoints, seen: SeenLink | None) -> bool:
+    """Return whether the headers are known to have both the checkpoint and the node's tip."""
+    final = None if seen is None else (seen.height, seen.block_hash)
+    return headers is not None and headers.final == final and headers.hash_at(shown.tip[0]) == shown.tip[1]
+
+
+async def _extend(
+    headers: LightClient, node: NodeApi, height: int, seen: SeenLink | None, *, may_start_later: bool = False
+) -> bool:
+    """Download a node's headers up to its tip at `height`. Return whether the result has the checkpoint `seen`.
+
+    With `may_start_later`, headers are also good that an earlier release saved so far above the checkpoint that
+    nothing can connect the two.
+    """
+    from .header_chain import HeaderChain
+
+    is_required = seen is not None
+    if seen is None:
+        headers.final = None
+    elif not headers.obey_checkpoint(seen.height, seen.block_hash):
+        if not may_start_later or headers.hash_at(seen.height) is not None:
+            return False
+        is_required = False
+    if height - headers.tip.height <= HEADERS_FOLLOWED_MAX:
+        # Headers accepted before a failure remain valid, and the audit reports how far they reach.
+        with suppress(ClientError):
+            chain = HeaderChain(headers.genesis, headers)
+            await chain.follow(node, now_ms=time.time_ns() // 1_000_000, progress=lambda _: None)
+    return seen is None or not is_required or headers.final == (seen.height, seen.block_hash)
 
 
 @cache
@@ -208,69 +297,3 @@ async def fetch_links(node: NodeApi) -> tuple[tuple[CheckpointLink, ...], tuple[
 
     links, path = as_array(unpack(await node.checkpoint_proofs(), max_bytes=MAX_EVIDENCE_BYTES), "links", 2)
     return read_links(links, least=0), read_path(path, "genesis path")
-
-
-async def _start_at_link(
-    node: NodeApi, digest: bytes, genesis: Genesis, seen: SeenLink | None
-) -> tuple[LightClient | None, SeenLink | None]:
-    """Start a light client at the node's newest checkpoint, so that older headers need not be downloaded.
-
-    The checkpoints are taken from the node's proof for the registered image `digest`. Return the light client
-    and the checkpoint. If the checkpoints are missing or invalid, return None and `seen`, the checkpoint that
-    the auditor knew before.
-    """
-    from facechain.consensus.audit.checkpoint_chain import SeenLink, check_links
-    from facechain.consensus.audit.light_client import LightClient
-    from facechain.consensus.audit.proof_file_format import Evidence
-    from facechain.consensus.base.errors import ConsensusError
-
-    try:
-        evidence = Evidence.decode(await node.linked_evidence(digest, 0))
-        links, genesis_path, final = evidence.links, evidence.genesis_path, evidence.checkpoint.entry.value
-        if not links and final:
-            # The image or its status is newer than the checkpoint, so the node has proven it under the tip.
-            links, genesis_path = await fetch_links(node)
-        if not links:
-            return None, seen
-        check_links(genesis, links)
-        newest = seen.accept(genesis, links) if seen else SeenLink.of(genesis, links[-1])
-        start = await _trusted_start(node, links[-1], genesis_path, genesis)
-        return LightClient.from_trusted(genesis, start, links[-1].sealed.hash), newest
-    except (ClientError, ConsensusError):
-        return None, seen
-
-
-async def _trusted_start(
-    node: NodeApi, link: CheckpointLink, genesis_path: tuple[bytes, ...], genesis: Genesis
-) -> TrustedStart:
-    """Fetch what a light client needs in order to start at a checkpoint instead of at the genesis.
-
-    `genesis_path` proves that block 0 is an ancestor of that checkpoint. The headers just before it are fetched,
-    because validating later headers depends on them.
-    """
-    from facechain.consensus.audit.light_client import TrustedStart
-    from facechain.consensus.audit.role_and_header_files import decode_frames
-    from facechain.consensus.base import merkle
-    from facechain.consensus.block import SealedHeader
-    from facechain.consensus.chain import context_headers
-    from facechain.consensus.state_transition import genesis_block
-
-    zero = genesis_block(genesis)[0]
-    height = link.sealed.height
-    lowest = max(0, height - context_headers(genesis.params) + 1)
-    frames = b"" if height == 1 else await node.header_proofs(max(lowest, 1), height - max(lowest, 1))
-    ancestors = [item.sealed.header for item in decode_frames(frames)]
-    first = link.sealed.header
-    path: tuple[bytes, ...] = ()
-    if height > 1:
-        first = SealedHeader.decode(await node.sealed_header((await node.block(1)).hash)).header
-        # Blocks 0 and 1 are siblings in the history tree, so their Merkle paths differ only in the first
-        # hash.
-        path = (merkle.leaf_hash(zero.hash), *genesis_path[1:])
-    return TrustedStart(
-        sealed=link.sealed,
-        ancestors=(zero.header, *ancestors) if lowest == 0 else tuple(ancestors),
-        sub_roots=link.sub_roots,
-        first=first,
-        first_path=path,
-    )

@@ -129,8 +129,12 @@ def headers_of(registered: Registered, count: int) -> LightClient:
 def test_headers_of_ones_own_outweigh_the_evidence() -> None:
     other = start(make_png(9))
     found = judge(claims(plain(), linked=False), SUBJECT, TrustAnchors(headers=headers_of(other, 4)))
-    assert found.result is Result.FAILED
-    assert causes(found) == [Cause.LAYER_FAILED]
+    assert found.result is Result.UNVOUCHED
+    assert "outdated" in found.reasons[0].text
+    named = replace(NETWORK, headers=headers_of(other, 4))
+    assert judge(claims(plain()), SUBJECT, named).result is Result.UNVOUCHED
+    stored = replace(named, saved_headers=named.headers)
+    assert judge(claims(plain()), SUBJECT, stored).result is Result.VERIFIED
 
 
 def test_a_full_node_vouches_for_its_own_chain() -> None:
@@ -153,8 +157,8 @@ def test_the_newest_link_is_handed_on_and_contradictions_are_refused() -> None:
     assert second.height > first.height
     other = start(make_png(9))
     forked = judge(claims(other), SUBJECT, replace(NETWORK, seen=first))
-    assert forked.result is Result.FAILED
-    assert "seen before" in forked.headline
+    assert forked.result is Result.UNVOUCHED
+    assert "the administrators signed both" in forked.reasons[0].text
     assert forked.claims[0].seen == first
 
 

@@ -165,7 +165,8 @@ def test_evidence_is_judged_without_the_node_only_if_what_is_kept_suffices(node,
     vouch(node, 3)
     follow(node, store)
     assert judged(evidence(node)) is not None
-    assert store.own().seen is None
+    assert store.own().seen.height == 3
+    vouch(node, 5)
     assert judged(evidence(node, linked=True)) is None, "it has a link that is to be kept"
     with ApiThread(node.genesis) as other:
         payload, header = picture_batch([PICTURE, make_picture(2)])

@@ -1,0 +1,351 @@
+"""A reader keeps a data directory and fetched folders while the chain splits, heals, lags or is restored."""
+
+import errno
+import json
+import os
+import shutil
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from facechain.cli.main import run
+from facechain.consensus.audit.judgement import Result
+from facechain.consensus.audit.revocation import Cause
+from facechain.consensus.reinstatement import Target
+from facechain.media.dataset.link import BatchLink
+from facechain.node.client import NodeClient
+from facechain.node.client.auditing.trust import trust_store
+from facechain.node.client.base.errors import ClientError
+from facechain.node.client.base.low_level_client import NodeApi
+from facechain.node.settings.data_dir import DataDir, default_data_dir
+from support.chain import ADMIN, SUBMITTER
+from support.forks import GENESIS, NETWORK, Reader, Servers
+from support.pictures import make_picture, picture_batch
+from support.statements import reinstate, withdraw
+from support.submitting import images
+
+OLD, UNKNOWN = make_picture(1), make_picture(99)
+
+
+@pytest.fixture
+def servers(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("old.png").write_bytes(OLD.data)
+    Path("unknown.png").write_bytes(UNKNOWN.data)
+    with Servers(tmp_path) as servers:
+        yield servers
+
+
+@pytest.fixture
+def lab(servers):
+    lab = servers.new()
+    lab.register(1)
+    lab.finalize()
+    return lab
+
+
+@pytest.fixture
+def reader(tmp_path):
+    return Reader(tmp_path / "reader")
+
+
+@pytest.fixture
+def command(reader, capsys):
+    def command(server, line):
+        trust = "--network" if line.startswith("headers") else "--trust-network"
+        code = run([*line.split(), "--api", server.url, "--data-dir", str(reader.folder), trust, NETWORK])
+        return code, " ".join(" ".join(capsys.readouterr()).split())
+
+    return command
+
+
+@pytest.fixture(params=["this release", "0.10.0"])
+def _each_release(request, monkeypatch):
+    """Release 0.10.0 ignores the parameter `height`."""
+    if request.param == "0.10.0":
+        monkeypatch.setattr(NodeApi, "checkpoint_descent", lambda self, _: self.checkpoint_proofs())
+
+
+def causes(audit):
+    return {reason.cause for reason in audit.judgement.reasons}
+
+
+def advice(audit):
+    return " ".join(reason.remedy for reason in audit.judgement.reasons)
+
+
+@pytest.mark.usefixtures("_each_release")
+@pytest.mark.parametrize("picture", [OLD, UNKNOWN], ids=["found", "not found"])
+def test_every_audit_updates_the_checkpoint(lab, reader, picture):
+    reader.audit(lab, OLD)
+    lab.replace_keys()
+    reader.audit(lab, picture)
+    assert (reader.trusted.seen.height, reader.trusted.seen.administrators) == (
+        lab.height - 1,
+        {lab.admin.public},
+    )
+
+
+@pytest.mark.usefixtures("_each_release")
+@pytest.mark.parametrize("kept", [1_000, 3])
+def test_healed_split_gives_a_newcomers_answer(servers, lab, reader, command, monkeypatch, *, kept):
+    monkeypatch.setattr(trust_store, "HEADERS_KEPT", kept)
+    longer = servers.new(lab)
+    lost = longer.register(2)
+    longer.seal(40)
+    outdated = reader.proof(longer, lost)
+    assert command(longer, "headers sync --out chain")[0] == 0
+    lab.finalize()
+    lab.seal()
+    lab.finalize()
+    new = lab.register(3)
+    assert [reader.audit(lab, item).result for item in (OLD, new, lost)] == [
+        "verified",
+        "verified",
+        "not-found",
+    ]
+    found = reader.verify(lost, outdated)
+    assert found.result is Result.UNVOUCHED
+    assert "outdated" in found.judgement.reasons[0].text
+    assert "get a new proof" in advice(found)
+    assert reader.verify(lost, outdated, headers=Path("chain")).result is Result.UNVOUCHED
+    assert lab.block_hash(lab.height).hex() in command(lab, "headers sync --out chain --json")[1]
+    before = Path("chain").read_bytes()
+    assert (command(longer, "headers sync --out chain")[0], Path("chain").read_bytes()) == (8, before)
+
+
+@pytest.mark.parametrize("kept", [1_000, 3])
+def test_conflicting_headers_of_an_earlier_release_are_dropped(servers, lab, reader, kept):
+    fork, other = servers.new(lab), Reader(Path("other"))
+    forged = fork.register(2)
+    fork.seal(40)
+    other.audit(fork, forged)
+    genuine = lab.register(3)
+    lab.finalize()
+    proof = reader.proof(lab, genuine)
+    old_format = replace(other.trusted.headers.keep(kept), final=None)
+    (reader.folder / "audits" / f"{NETWORK}.headers").write_bytes(old_format.encode())
+    assert reader.verify(genuine, proof).result is Result.VERIFIED
+    assert reader.audit(fork, forged).result is Result.UNVOUCHED
+    assert reader.audit(lab, lab.register(4)).result is Result.VERIFIED
+
+
+@pytest.mark.usefixtures("_each_release")
+@pytest.mark.parametrize("blocks", [1, 30])
+@pytest.mark.parametrize("fork", ["restored", "revoked keys", "no checkpoint"])
+def test_only_the_remembered_administrators_get_the_step_that_accepts(
+    servers, lab, reader, command, *, fork, blocks
+):
+    other = servers.new(lab)
+    if fork == "revoked keys":
+        lab.replace_keys()
+    lab.seal(3)
+    lab.finalize()
+    reader.audit(lab, OLD)
+    other.seal(blocks)
+    if fork != "no checkpoint":
+        other.finalize()
+    files = reader.files
+    for line in ("audit old.png", "detect old.png", "audit unknown.png"):
+        code, text = command(other, line)
+        assert (code, "conflicts with" in text, "delete" in text) == (8, True, fork == "restored"), text
+    assert reader.files == files
+    if fork == "restored":
+        named = Path(text.split("delete ")[1].split()[0])
+        for path in named.parent.glob(named.name):
+            path.unlink()
+        assert reader.audit(other, OLD).result is Result.VERIFIED
+
+
+def test_shorter_chain_of_revoked_keys_beyond_the_headers(servers, lab, reader):
+    thief = servers.new(lab)
+    forged = thief.register(2)
+    thief.finalize()
+    proof = Reader(Path("newcomer")).proof(thief, forged)
+    lab.seal(30)
+    lab.replace_keys()
+    reader.audit(lab, OLD)
+    assert reader.audit(thief, forged).result is Result.UNVOUCHED
+    with reader.at(thief) as node:
+        assert node.proof(UNKNOWN.data).absence.result is Result.UNVOUCHED
+    offline = reader.verify(forged, proof)
+    assert (offline.result, causes(offline)) == (Result.VERIFIED, {Cause.DESCENT_UNPROVEN})
+
+
+@pytest.mark.parametrize("blocks", [3, 30])
+def test_every_answer_of_a_lagging_node_says_so(servers, lab, reader, command, blocks):
+    mirror, proof = servers.new(lab), Reader(Path("early")).proof(lab, OLD)
+    lab.seal(blocks)
+    lab.finalize()
+    reader.audit(lab, OLD)
+    codes = {"old.png": 0, "unknown.png": 1, "old.png unknown.png": 1}
+    for line, expected in (
+        (f"{name} {files}{form}", code)
+        for name in ("audit", "detect")
+        for files, code in codes.items()
+        for form in ("", " --json")
+    ):
+        code, text = command(mirror, line)
+        assert (code, "is behind" in text) == (expected, True), line
+        assert "behind" not in command(lab, line)[1]
+    offline = reader.verify(OLD, proof)
+    assert (offline.result, causes(offline)) == (Result.VERIFIED, set())
+
+
+def test_detect_says_how_old_the_evidence_of_a_node_without_peers_is(lab, command):
+    lab.node.connected.clear()
+    assert "its evidence is as of" in command(lab, "detect old.png")[1]
+    assert "has no peers" in json.loads(command(lab, "detect old.png --json")[1])["cut_off"]
+
+
+def test_negative_answer_says_that_submissions_wait(lab, command):
+    assert "waiting" not in command(lab, "audit unknown.png")[1]
+    lab._call(lab.node.put(SUBMITTER, *picture_batch([UNKNOWN], public=False)))
+    sent, never = (command(lab, f"audit {digest.hex()}") for digest in (UNKNOWN.pixel_hash, bytes(32)))
+    assert sent == never
+    for code, text in (sent, command(lab, "detect unknown.png")):
+        assert (code, "waiting for a block" in text) == (1, True)
+
+
+@pytest.mark.parametrize("picture", [OLD, UNKNOWN], ids=["found", "not found"])
+def test_requests_of_a_returning_reader(lab, reader, monkeypatch, picture):
+    """Release 0.10.0 takes 3 requests, 5 after new blocks, and 9 after a long absence, for a registered image."""
+    paths, send = [], NodeApi._send
+    monkeypatch.setattr(NodeApi, "_send", lambda self, *a, **k: paths.append(a[1]) or send(self, *a, **k))
+    monkeypatch.setattr(trust_store, "_HEADERS_SKIPPED_MIN", 10)
+    reader.audit(lab, OLD)
+    for blocks, most in zip((0, 3, 30), (4, 5, 5) if picture is OLD else (3, 4, 4), strict=True):
+        if blocks:
+            lab.seal(blocks)
+            lab.finalize()
+        paths.clear()
+        reader.audit(lab, picture)
+        assert len(paths) <= most, paths
+        assert reader.trusted.seen.height == lab.height - 1
+
+
+class Published:
+    def __init__(self, lab, **options):
+        self.lab = lab
+        self.files = sorted(images(Path("set"), 3, start=10).iterdir())
+        with self.author() as node:
+            self.id = node.submit(Path("set"), key=SUBMITTER, **options).batch
+        lab.seal()
+        lab.finalize()
+
+    def author(self):
+        return NodeClient(self.lab.url, token=self.lab.token)
+
+    def erase(self, number):
+        with self.author() as node:
+            node.erase(self.files[number], key=SUBMITTER)
+        self.lab.seal()
+
+    def link(self, server, *mirrors):
+        return BatchLink(
+            node=server.url,
+            batch=self.id,
+            network=GENESIS.network_id,
+            mirrors=tuple(item.url for item in mirrors),
+        )
+
+    def fetch(self, data_dir, *hosts):
+        with NodeClient(data_dir=data_dir) as node:
+            return node.fetch(self.link(*hosts), Path("copy"))
+
+    @property
+    def in_copy(self):
+        present = {path.read_bytes() for path in Path("copy").rglob("*.png")}
+        return [path.read_bytes() in present for path in self.files]
+
+
+@pytest.fixture(params=[False, True], ids=["numbered", "folder"])
+def published(lab, request):
+    return Published(lab, publish_folder=request.param)
+
+
+@pytest.mark.parametrize("data_dir", ["reader", "another"])
+def test_older_node_brings_no_image_back(servers, lab, published, data_dir):
+    restored = servers.new(lab)
+    lab.put(SUBMITTER, withdraw(Target(statement=published.id, record=0)))
+    published.erase(1)
+    lab.finalize()
+    published.fetch(Path("reader"), lab)
+    for _ in range(2):
+        warnings = " ".join(published.fetch(Path(data_dir), restored).warnings)
+        assert published.in_copy == [False, False, True]
+        assert ("left out" in warnings, "is behind" in warnings) == (True, data_dir == "reader")
+
+
+@pytest.mark.parametrize("record", [0, None])
+def test_only_a_later_reinstatement_brings_an_image_back(servers, lab, published, record):
+    def fetch(server, data_dir="reader"):
+        for path in Path("copy").rglob("*.png"):
+            path.unlink()
+        try:
+            published.fetch(Path(data_dir), server)
+        except ClientError as error:
+            assert (record, error.exit_code) == (None, 7)  # noqa: PT017
+        return published.in_copy[0]
+
+    target = Target(statement=published.id, record=record)
+    assert fetch(lab)
+    lab.put(SUBMITTER, withdraw(target))
+    assert not fetch(lab)
+    lab.put(ADMIN, reinstate(target))
+    assert fetch(lab)
+    between = servers.new(lab)
+    lab.put(SUBMITTER, withdraw(target))
+    assert not fetch(lab)
+    assert not fetch(between)
+    lab.finalize()
+    assert not fetch(lab)
+    assert not fetch(between)
+    assert not fetch(between, "another")
+    assert not fetch(between, "another")
+
+
+@pytest.mark.parametrize("blocks", [0, 30], ids=["behind", "on a fork"])
+def test_other_hosts_of_a_link_are_tried(servers, lab, reader, published, blocks):
+    first = servers.new(lab)
+    if blocks:
+        first.seal(blocks)
+    lab.put(SUBMITTER, withdraw(Target(statement=published.id, record=0)))
+    lab.finalize()
+    reader.audit(lab, OLD)
+    assert published.fetch(reader.folder, first, lab).nodes[0] == lab.url
+    assert published.in_copy == [False, True, True]
+    with NodeClient(data_dir=reader.folder) as node:
+        assert node.audit_batch(Path("copy")).result is Result.VERIFIED
+        assert node.audit_batch(published.link(first, lab)).result is Result.WITHDRAWN
+
+
+def test_program_without_a_data_directory_deletes_only_its_own_files(lab, monkeypatch, tmp_path):
+    monkeypatch.delenv("FACECHAIN_DATA_DIR", raising=False)
+    monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path / "home"))
+    published = Published(lab, publish_folder=True)
+    published.fetch(None, lab)
+    Path("copy", published.files[1].name).unlink()
+    shutil.copy(published.files[1], "copy")
+    published.erase(0)
+    published.erase(1)
+    published.fetch(None, lab)
+    assert published.in_copy == [False, True, True]
+
+
+def test_program_with_a_read_only_home_submits_and_fetches(lab, monkeypatch, tmp_path):
+    monkeypatch.delenv("FACECHAIN_DATA_DIR", raising=False)
+    monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path / "closed"))
+    monkeypatch.setenv("FACECHAIN_API", lab.url)
+    usual = DataDir(root=default_data_dir()).create()
+    usual.run_file.write_text(json.dumps({"pid": os.getpid(), "api": lab.url.removeprefix("http://")}))
+    mkdir = os.mkdir
+
+    def refuse(path, *rest, **options):  # permissions do not hold for root
+        if "closed" in str(path):
+            raise OSError(errno.EROFS, "Read-only file system", path)
+        mkdir(path, *rest, **options)
+
+    monkeypatch.setattr(os, "mkdir", refuse)
+    assert Published(lab, publish_folder=True).fetch(None, lab).is_complete
