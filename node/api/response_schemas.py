@@ -435,7 +435,7 @@ batches_waiting=FLAG,
         "get_batch_losses": record(
             batches=some(record("waits_to_replace", id=HEX, title=maybe(TEXT), images=NUMBER, waits_to_replace=FLAG))
         ),
-        "get_batch_withdrawals": record(batch=HEX, withdrawn=some(NUMBER), erased=some(NUMBER)),
+        "get_batch_withdrawals": record(batch=HEX, withdrawn=some(NUMBER), erased=some(NUMBER), withdrawn_before=some(NUMBER)),
         "get_batch_grants": record(
             truncated=FLAG,
             batch=HEX,
@@ -455,8 +455,8 @@ batches_waiting=FLAG,
             height=NUMBER,
             images=some(
                 record(
-                    "first", "file", "attached_by", file=maybe(record(state=TEXT, author=HEX)),
-                    attached_by=some(HEX),
+                    "first", "file", "attached_by", "deciding_batch", file=maybe(record(state=TEXT, author=HEX)),
+                    attached_by=some(HEX), deciding_batch=maybe(HEX),
                     hash=HEX,
                     result=maybe(TEXT),
                     headline=maybe(TEXT),

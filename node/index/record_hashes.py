@@ -6,6 +6,7 @@ those, and so withholds the same files as any other node.
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import Final
 
 from facechain.consensus.payloads import ImageBatch
@@ -18,6 +19,9 @@ from .errors import RowDamaged
 
 PRUNED_BLOCKS_AT_ONCE: Final = 256
 """How many blocks' hashes one pass over the index recovers, so that many small batches do not each cost a pass."""
+ROWS_PER_LOOK_UP: Final = 500
+"""A pass over this many rows of the index takes about as long as looking up one hash."""
+CHUNKS_AT_ONCE: Final = 32
 
 
 def pixel_hash_at(chain: ChainReader, at: RecordPlace) -> bytes:
@@ -30,9 +34,41 @@ def file_hash_at(chain: ChainReader, at: RecordPlace) -> bytes:
     return _hash_at(chain, Table.FILE_RUNS, at)
 
 
+def certainly_oldest(chain: ChainReader, place: Place) -> bytes | None:
+    """Return a byte for each image of a batch, which is 1 if nothing else up to its block has its pixel hash.
+
+    This takes one pass over the index. Return None if looking up each image would be faster.
+    """
+    import numpy as np  # noqa: PLC0415 - a node starts without NumPy
+
+    table = Table.PIXEL_RUNS
+    # The first 8 bytes are enough: a chance match only gives a 0.
+    prefixes = np.frombuffer(_column(chain, table, place), ">u8")[:: HASH_BYTES // 8].astype(np.uint64)
+    runs = [run for run in checked_live_runs(chain.reader, table) if run.first <= place.height]
+    if sum(run.rows for run in runs) > ROWS_PER_LOOK_UP * len(prefixes):
+        return None
+    wanted, positions = np.unique(prefixes, return_inverse=True)
+    counts = np.zeros(len(wanted), np.intp)
+    for run in runs:
+        chunks = (value for _, value in chunk_rows(chain.reader, table, run))
+        while data := b"".join(islice(chunks, CHUNKS_AT_ONCE)):
+            rows = np.frombuffer(data, ">u8", len(data) // ROW_BYTES * (ROW_BYTES // 8)).reshape(
+                -1, ROW_BYTES // 8
+            )
+            found = rows[:, 0][rows[:, HASH_BYTES // 8] <= place.height].astype(np.uint64)
+            if len(found):
+                some = slice(wanted.searchsorted(found[0]), wanted.searchsorted(found[-1], "right"))
+                counts[some] += found.searchsorted(wanted[some], "right") - found.searchsorted(wanted[some])
+    return bytes((counts[positions] == 1).tobytes())
+
+
+def _column(chain: ChainReader, table: Table, place: Place) -> bytes:
+    key = table, chain.block_hash(place.height), place.index
+    return chain.cached(key, lambda: _hashes_of_batch(chain, table, place), len)
+
+
 def _hash_at(chain: ChainReader, table: Table, at: RecordPlace) -> bytes:
-    key = table, chain.block_hash(at.height), at.statement
-    hashes = chain.cached(key, lambda: _hashes_of_batch(chain, table, at.place), len)
+    hashes = _column(chain, table, at.place)
     if not (found := hashes[at.record * HASH_BYTES : (at.record + 1) * HASH_BYTES]):
         raise RowDamaged(f"record {at.record} of statement {at.statement} of block {at.height}")
     return found

@@ -10,9 +10,9 @@ Calls read the store, so make them in an executor.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import takewhile
+from itertools import count, takewhile
 from threading import Lock
 from typing import Final, NamedTuple
 
@@ -22,7 +22,7 @@ from facechain.consensus.statement import ABSENT, Statement, StatementHeader
 from facechain.consensus.withhold_or_erase_requests import FileState, Publication
 from facechain.node.bounded_dict import put_bounded
 from facechain.node.index.chain_index import ChainReader, Place, RecordPlace
-from facechain.node.index.record_hashes import file_hash_at, pixel_hash_at
+from facechain.node.index.record_hashes import certainly_oldest, file_hash_at, pixel_hash_at
 
 from .batch_removals import BatchRemovals, covers, withdrawing_stages
 from .key_successors import with_successors
@@ -31,6 +31,10 @@ from .revocation_status import REGISTRATIONS_MAX
 CLAIMS_MAX: Final = 64
 """Maximum number of a file's registrations that are read, oldest first, to decide whether it may be served."""
 BATCHES_KEPT: Final = 4_096
+SINGLE_LOOK_UPS: Final = 32
+"""After this many lookups of a batch's pixel hashes, the whole batch is probably wanted, and is looked up at once."""
+
+_STATES: Final = {item: FileState(item) for item in Publication}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -89,6 +93,7 @@ class _BatchStatus:
     stages: tuple[bytes, ...]
     is_oldest: bytearray
     """For each image, 1 once it is known to be the oldest registration of its pixels, which no later block changes."""
+    look_ups: Iterator[int] = field(default_factory=count)
     tip: bytes = b""
     """Hash of the chain's tip when `removals` were read."""
     removals: BatchRemovals = field(default_factory=BatchRemovals)
@@ -142,6 +147,8 @@ class FileStates:
         if _is_erased(claims):
             return FileStatus(state=FileState.ERASED, author=author, place=place, must_delete=True)
         same_pixels = self._with_pixels_of(chain, first)
+        if len(claims) == 1 and not (same_pixels or waiting or first.is_withdrawn):  # as for most files
+            return FileStatus(state=_STATES[first.batch.choice.publication], author=author, place=place)
         if withdrawing := _withdrawing(first, same_pixels):
             status = _withdrawn_status(claims, withdrawing)
         else:
@@ -214,6 +221,10 @@ class FileStates:
         """Return the registrations of the pixels that `first` claims, or none if no other one can matter."""
         if first.batch.is_oldest[first.at.record] and not first.is_disputed:
             return []
+        if next(first.batch.look_ups) == SINGLE_LOOK_UPS and (
+            known := certainly_oldest(chain, first.at.place)
+        ):
+            first.batch.is_oldest[:] = known
         places = chain.claims_of_pixels(pixel_hash_at(chain, first.at), limit=CLAIMS_MAX)
         is_oldest = first.batch.is_oldest[first.at.record] = places[:1] == (first.at,)
         if is_oldest and not first.is_disputed:
@@ -268,9 +279,7 @@ def _is_erased(of_file: Sequence[_Claim]) -> bool:
 
 def _most_open(author: bytes, choices: Sequence[BatchChoice]) -> FileState:
     chosen = [item.publication for item in choices if item.author == author]
-    if Publication.PUBLISHED in chosen:
-        return FileState.PUBLISHED
-    return FileState(max(chosen, key=lambda item: item.openness))
+    return _STATES[max(chosen, key=lambda item: item.openness)]
 
 
 def _deciding(same_pixels: Sequence[_Claim]) -> _Claim:

@@ -158,7 +158,10 @@ class UploadRules:
 
     def is_worth_keeping(self, upload: Upload) -> bool:
         """Return whether a backup should have an upload. It keeps a withdrawn file, which can be reinstated."""
-        return self.state(upload) in {Holding.LOST, Holding.WITHDRAWN}
+        state = self.state(upload)
+        if state is Holding.ERASED and upload.batch is None and not self._rule.hides(upload.digest):
+            return not self._rule.states.must_delete(self._chain, upload.digest)
+        return state in {Holding.LOST, Holding.WITHDRAWN}
 
     def list_of(self, batch: bytes | None) -> Upload | None:
         """Return the file list of a batch, if it has one."""

@@ -150,6 +150,23 @@ async def test_only_the_oldest_claim_can_be_erased_or_withdrawn(tmp_path):
             ]
 
 
+async def test_a_later_file_with_erased_pixels_is_refused_but_stays_on_disk(tmp_path):
+    authors = Authors()
+    batch = authors.batch(SUBMITTER, [FIRST])
+    later, waiting = (
+        authors.batch(SUBMITTER, [replace(item, pixel_hash=FIRST.pixel_hash)]) for item in (SECOND, THIRD)
+    )
+    async with live_node(tmp_path, authors.genesis) as node:
+        await authors.mine(node, batch, later)
+        assert [await offer(node, picture) for picture in (FIRST, SECOND)] == [200, 200]
+        await authors.mine(node, authors.erasure(ADMIN, batch))
+        await node.until(lambda: not on_disk(tmp_path, FIRST))
+        await node.node.submit([waiting])
+        assert [await offer(node, picture) for picture in (SECOND, THIRD)] == [410, 410]
+        assert on_disk(tmp_path, SECOND)
+        assert not await shows(node, SECOND)
+
+
 async def test_the_manifest_of_an_erased_file_is_no_longer_found(tmp_path):
     with marker() as signing:
         picture = describe(signing.mark(make_picture(5, side=128).data).data)
