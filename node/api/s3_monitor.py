@@ -7,12 +7,14 @@ import logging
 import time
 from typing import Final
 
-from facechain.node.image_store.storage.s3_bucket import StorageUnavailable
+from facechain.node.image_store.storage.s3_bucket import S3Bucket, StorageUnavailable
 from facechain.node.image_store.storage.uploaded import UploadedFiles
 
 STEP_SECONDS: Final = 2.0
 PROBE_SECONDS: Final = 60.0
 """Seconds between health checks of the S3 bucket while it works. A failing bucket is checked much more often."""
+COMPARE_SECONDS: Final = 86_400.0
+"""Seconds between comparisons of the node's list with the bucket, which may have lost objects."""
 
 _log = logging.getLogger(__name__)
 
@@ -21,10 +23,33 @@ async def maintain_bucket(files: UploadedFiles) -> None:
     """Monitor the S3 bucket until cancelled. Return at once if the node has no bucket.
 
     Between health checks, finish pending writes and deletions, and move local image files into the bucket.
+    Compare the list of uploads with the bucket at once, and then daily.
     """
     if files.remote is None:
         return
-    bucket, probe_at = files.remote.bucket, 0.0
+    async with asyncio.TaskGroup() as tasks:
+        tasks.create_task(_keep_comparing(files), name="compare-bucket")
+        await _keep_maintaining(files, files.remote.bucket)
+
+
+async def _keep_comparing(files: UploadedFiles) -> None:
+    retry_seconds = STEP_SECONDS
+    while True:
+        steps = files.compare_with_bucket()
+        try:
+            while await asyncio.to_thread(next, steps, False):  # noqa: FBT003 - the value when no step is left
+                pass
+        except Exception as error:  # noqa: BLE001 - a bucket problem must not stop the node
+            _log.warning("the bucket could not be listed; trying again in %g s: %s", retry_seconds, error)
+            await asyncio.sleep(retry_seconds)
+            retry_seconds = min(2 * retry_seconds, COMPARE_SECONDS / 24)
+        else:
+            retry_seconds = STEP_SECONDS
+            await asyncio.sleep(COMPARE_SECONDS)
+
+
+async def _keep_maintaining(files: UploadedFiles, bucket: S3Bucket) -> None:
+    probe_at = 0.0
     while True:
         try:
             if not bucket.is_available or time.monotonic() >= probe_at:

@@ -7,7 +7,10 @@ deletes the object. The class is thread-safe. Calls block, so make them in an ex
 from __future__ import annotations
 
 import logging
+import struct
 import threading
+import time
+from collections.abc import Generator
 from pathlib import Path
 from typing import Final
 
@@ -19,13 +22,30 @@ from .s3_index import HEAD_BYTES, BucketIndex, ObjectState
 FILES_PER_STEP: Final = 64
 """Maximum number of files that one step of background work on the S3 bucket handles, such as pending deletions."""
 
+_ENTRY: Final = struct.Struct("32sQ")
+
 _log = logging.getLogger(__name__)
+
+
+class BucketListing:
+    """The hashes and sizes of a bucket's objects, packed so that a million take 40 MB."""
+
+    def __init__(self) -> None:
+        self.began_s = time.time()
+        self._entries = [bytearray() for _ in range(256)]
+
+    def add(self, digest: bytes, size_bytes: int) -> None:
+        self._entries[digest[0]] += _ENTRY.pack(digest, size_bytes)
+
+    def sizes(self, first: int) -> dict[bytes, int]:
+        """Return the size of each object whose hash starts with the byte `first`."""
+        return dict(_ENTRY.iter_unpack(self._entries[first]))
 
 
 class BucketFiles:
     """Stores image files in an S3 bucket.
 
-    Only the methods `get`, `write` and `maintain` use the network, so only they can raise StorageUnavailable.
+    Only the methods `get`, `write`, `listing` and `maintain` use the network, so only they can raise StorageUnavailable.
     """
 
     def __init__(self, url: str, index: Path) -> None:
@@ -72,6 +92,17 @@ class BucketFiles:
             self.index.begin_write(digest, data)
             self.bucket.write(digest, data)
             self.index.confirm_write(digest)
+
+    def listing(self) -> Generator[bool, None, BucketListing]:
+        """List the whole bucket, and yield True after each page. This changes nothing."""
+        found, token = BucketListing(), None
+        while True:
+            files, token = self.bucket.page(token)
+            for file in files:
+                found.add(*file)
+            if token is None:
+                return found
+            yield True
 
     def maintain(self) -> bool:
         """Do a small step of background work on the S3 bucket, and return whether more remains.

@@ -152,6 +152,17 @@ class BucketIndex:
                 self.count -= 1
                 self.size_bytes -= size
 
+    def recheck(self, files: Iterable[tuple[bytes, int]]) -> None:
+        """Treat files, given as (hash, size), as absent until a download has confirmed them. Deletions stay."""
+        with self._transaction() as database:
+            for digest, size in files:
+                if not database.execute("SELECT 1 FROM files WHERE digest = ?", (digest,)).fetchone():
+                    database.execute(
+                        "INSERT INTO files VALUES (?, 1, ?, ?, NULL)", (digest, size, time.time())
+                    )
+                database.execute("UPDATE files SET state = 1 WHERE digest = ? AND state = 0", (digest,))
+            self.count, self.size_bytes = database.execute("SELECT count, size FROM totals").fetchone()
+
     def add_listed(self, files: Iterable[tuple[bytes, int]]) -> None:
         """Add the (hash, size) pairs that listing the S3 bucket returned. Files already in the index are unchanged."""
         with self._transaction() as database:

@@ -118,6 +118,28 @@ class UploadedFiles(HashedFiles):
         self.listed.mark_complete()
         self._surveyed.set()
 
+    def compare_with_bucket(self) -> Iterator[bool]:
+        """Mark the files as lost that the bucket lacks, or has with another size. Yield True after each short step.
+
+        Nothing changes until the listing is complete. A listing may be wrong, so `maintain` then asks for each such
+        file, and also for each lost file that the bucket lists again. Raises StorageUnavailable.
+        """
+        if self.remote is None or not self.remote.index.is_listed():  # `maintain` is listing it now
+            return
+        index, listing = self.remote.index, (yield from self.remote.listing())
+        for first in range(256):
+            sizes = listing.sizes(first)
+            stored = index.stored(first, before_s=listing.began_s)
+            absent = [digest for digest in stored if sizes.get(digest) != index.size_of(digest)]
+            with self._lock:
+                absent = [digest for digest in absent if digest in self.remote]  # it may be erased by now
+                back = [digest for digest in self.awaited(sizes) if digest not in self.remote]
+                for digest in set(absent) - self._local.among(absent):
+                    self.listed.add(digest, Location.LOST)
+                self.listed.save()
+                index.recheck((digest, sizes.get(digest, 0)) for digest in (*absent, *back))
+            yield True
+
     def _found(self, first: int) -> dict[bytes, int]:
         """Return the `Location` of each stored file whose hash starts with the byte `first`."""
         in_bucket = () if self.remote is None else self.remote.index.stored(first, before_s=math.inf)
@@ -336,6 +358,8 @@ class UploadedFiles(HashedFiles):
         digests = list(digests)
         self.attached.remove_unfinished_images(digests)
         with self._lock:
+            if self.remote is not None:  # the bucket may have a file that counts as lost
+                self.remote.index.recheck((digest, 0) for digest in self.awaited(digests))
             self.listed.forget(digests)  # first, so that no crash makes a deleted file count as lost
             removed = sum(map(self._remove_local, digests))
             for digest in digests:
@@ -350,7 +374,10 @@ class UploadedFiles(HashedFiles):
         """
         if self.remote is None:
             return False
-        if self.remote.maintain():
+        doubted = self.awaited(self.remote.index.unsettled(FILES_PER_STEP))
+        has_more = self.remote.maintain()
+        self._correct(doubted)
+        if has_more:
             return True
         paths = [
             Path(path) for path, _ in islice(self._local.files(), FILES_PER_STEP if self.listed.count else 0)
