@@ -47,7 +47,7 @@ class SetProgress:
 
 
 class _InterruptedError(Exception):
-    """Ends an attempt that has used up its time while other work is waiting."""
+    """Ends an attempt that has used up its time while other work or other peers are waiting."""
 
 
 class Attempt:
@@ -143,9 +143,14 @@ class Attempt:
             if (chosen := self._choose(wanted, lacking)) is None:
                 self._obstacles.add(self._why_nobody_is_left())
                 return
-            if self._has_used_its_time() and self._must_yield():
-                raise _InterruptedError
             source, asked = chosen
+            if self._has_used_its_time():
+                if source.doubt and source.peer in lacking and len(self._sources) > 1:
+                    # The next attempt asks all peers again, and begins with the later files.
+                    self._slow_peer = source.peer
+                    raise _InterruptedError
+                if self._must_yield():
+                    raise _InterruptedError
             not_there = await self._give_turn(source, writer, group, asked)
             lacking.setdefault(source.peer, set()).update(not_there)
             if source.is_slow and len(not_there) < len(asked) and source.peer not in self._failed:
@@ -164,28 +169,36 @@ class Attempt:
     def _choose(
         self, files: Sequence[SoughtFile], lacking: Mapping[PeerId, set[bytes]]
     ) -> tuple[SetSource, list[SoughtFile]] | None:
-        """Return the fastest peer that may have some of the files, together with those files.
+        """Return the next peer that may have some of the files, together with those files.
 
-        If a file once had a wrong hash, its download restarts whenever the peer changes. For such files, a
-        peer that the operator has named is preferred. Next comes the peer that began the file, unless that
-        peer is slow.
+        Speed counts last, because anybody can quickly send bytes that cannot be checked yet.
         """
-        failed = [file.digest for file in files if self._unfinished.has_failed(file.digest)]
-        senders = set(map(self._unfinished.sender, failed))
 
-        def rank(source: SetSource) -> tuple[bool, bool, float]:
-            if failed:
-                return source.is_named, source.peer in senders and not source.is_slow, source.bytes_per_second
-            return True, source.peer != self._slow_peer, source.bytes_per_second
+        def rank(source: SetSource) -> tuple[bool, int, bool, float]:
+            is_preferred = source.is_named and not source.is_slow
+            return source.peer != self._slow_peer, -source.doubt, is_preferred, source.bytes_per_second
 
         for source in sorted(self._sources.values(), key=rank, reverse=True):
             if not source.is_ready:
                 self._failed.add(source.peer)
             if source.peer in self._failed:
                 continue
-            if asked := [file for file in files if file.digest not in lacking.get(source.peer, ())]:
+            unknown = (file for file in files if file.digest not in lacking.get(source.peer, ()))
+            if asked := [file for file in unknown if not self._is_left_to_another(file.digest, source)]:
                 return source, asked
         return None
+
+    def _is_left_to_another(self, digest: bytes, source: SetSource) -> bool:
+        """Return whether `source` must let another peer finish a file.
+
+        If a file once had a wrong hash, its download restarts whenever the peer changes. So the peer that began
+        it keeps it, unless that peer is slow. A named peer always goes before an unnamed one.
+        """
+        peer = self._unfinished.sender(digest) if self._unfinished.has_failed(digest) else None
+        sender = None if peer is None or peer in self._failed else self._sources.get(peer)
+        if sender is None or sender is source or not sender.is_ready:
+            return False
+        return sender.is_named if sender.is_named != source.is_named else not sender.is_slow
 
     async def _give_turn(
         self, source: SetSource, writer: SetWriter, group: FileGroup, files: Sequence[SoughtFile]
@@ -194,12 +207,16 @@ class Attempt:
         resumed = await asyncio.to_thread(writer.resumed, group.batch, files, source.peer)
         image_bytes_max = self._contents.folders.policy.image_bytes_max
         download = SetDownload(group.batch, resumed, image_bytes_max=image_bytes_max)
+        checked_before = writer.checked_bytes
         try:
             received_bytes = await source.take_turn(download, partial(writer.store, group, peer=source.peer))
         except (DecodeError, ForgedFileError) as error:
             self._perform([Punish(source.peer, BAD_FILE, str(error))])
             self._failed.add(source.peer)
             return set()
+        if received_bytes:
+            is_checked = 2 * (writer.checked_bytes - checked_before) >= received_bytes
+            source.unchecked_turns = 0 if is_checked else source.unchecked_turns + 1
         if not received_bytes and not download.lacking:
             self._failed.add(source.peer)
             source.rest()

@@ -66,6 +66,8 @@ class SetWriter:
         self._unfinished, self._attached = unfinished, contents.folders.uploaded.attached
         self._is_list_added_up = False
         self._lost: set[bytes] = set()
+        self.checked_bytes = 0
+        """The total size of the files that peers have completed with the right hash."""
         self.stored: set[bytes] = set()
         """The files of the current group that are on disk now."""
         self.refused: set[bytes] = set()
@@ -148,6 +150,8 @@ class SetWriter:
         for piece in pieces:
             if not piece.is_whole:
                 self._store_piece(group.batch, piece, peer)
+            if piece.is_last and piece.digest in self.stored:
+                self.checked_bytes += piece.size_bytes
 
     def _allowed(self, group: FileGroup, pieces: Sequence[FilePiece]) -> set[bytes]:
         with self._contents.rule(self._batch) as rule:

@@ -31,6 +31,8 @@ REPLY_SECONDS: Final = 30.0
 While a slow transfer is making progress, this is extended by the time that one piece takes at the minimum
 rate.
 """
+NAMED_UNCHECKED_TURNS: Final = 6
+"""After so many turns within one large file, even a named peer lets the others have a turn."""
 REST_SECONDS: Final = 120.0
 LIMITED_PAUSE_SECONDS: Final = 0.2
 """The pause after a peer has answered that its rate limit is reached."""
@@ -68,6 +70,8 @@ class SetSource:
         self._window, self._fastest_seconds = 1, math.inf
         self._rests_until = 0.0
         self.is_connected = True
+        self.unchecked_turns = 0
+        """The number of consecutive turns in which most of the peer's bytes completed no file."""
         self.bytes_per_second = math.inf if is_named else float(UNTRIED_BYTES_PER_SECOND)
 
     @property
@@ -88,6 +92,11 @@ class SetSource:
     @property
     def is_slow(self) -> bool:
         return self.bytes_per_second < UNTRIED_BYTES_PER_SECOND
+
+    @property
+    def doubt(self) -> int:
+        """Rises while the peer's bytes cannot be checked, more slowly for a named peer. Lower is asked first."""
+        return self.unchecked_turns // (NAMED_UNCHECKED_TURNS if self.is_named else 1)
 
     def on_reply(self, reply: SetFiles) -> None:
         if not self._open:
