@@ -35,7 +35,7 @@ def bibtex(
         "title": f"{{{title.translate(_LATEX)}}}",
         "year": str(year),
         "note": f"Data set, version {version}",
-        "url": quote(url, safe=":/?=[]%+#,", errors="replace"),
+        "url": quote(url, safe=":/?=[]%+#,&", errors="replace"),
     }
     if prints_url:
         fields["howpublished"] = f"\\url{{{fields['url']}}}"

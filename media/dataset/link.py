@@ -1,7 +1,8 @@
 """Writes and reads the link to a batch, which is the address of its page in a node's explorer.
 
 A link has all that is needed to fetch and audit the batch: a node, the batch's id and the network's id.
-It may also name mirrors. They follow a `#`, which browsers do not send and earlier releases ignore.
+It may also name mirrors. They follow a `#`, which browsers do not send and earlier releases ignore. In a
+citation they follow a `&`, because LaTeX stops at a `#`.
 
 Source: ``docs/formats.md``, section "Link".
 """
@@ -23,6 +24,8 @@ The limit keeps links short, and stops a link from making a reader contact many 
 """
 
 _MIRRORS: Final = "mirrors="
+_BEFORE_MIRRORS: Final = re.compile(r"(?:[\\#&?]|amp;|%23|%26|%5[Cc]){1,8}(?=mirrors(?:=|%3[Dd]))")
+"""What may stand before the mirrors. LaTeX doubles a `#` or leaves its backslash, and PDF viewers encode both."""
 _ID: Final = "[0-9a-fA-F]{64}"
 _PAGE: Final = re.compile(f"(?P<prefix>.*)/(?:statement|gallery)/(?P<batch>{_ID})/?")
 _NODE: Final = re.compile(
@@ -55,6 +58,11 @@ class BatchLink:
         others = [mirror for mirror in self.mirrors if mirror != self.node.rstrip("/")]
         return f"{self}#{_MIRRORS}{','.join(others)}" if others else str(self)
 
+    @property
+    def cited(self) -> str:
+        """The link with its mirrors, in the form that LaTeX accepts in a bibliography."""
+        return self.with_mirrors.replace(f"#{_MIRRORS}", f"{'?' if self.network is None else '&'}{_MIRRORS}")
+
 
 def is_public_address(url: str) -> bool:
     """Return whether a node's URL suits links: it has no password, no query, and nothing that a shell would run."""
@@ -82,23 +90,28 @@ def is_web_address(text: str) -> bool:
 
 def parse_link(text: str) -> BatchLink:
     """Read a link, ignoring the page's other parameters. Raise ValueError with the cause if it is invalid."""
-    parts = urlsplit(text.strip(_AROUND))
+    address, *rest = _BEFORE_MIRRORS.split(text.strip(_AROUND), maxsplit=1)
+    mirrors, _, later_query = "".join(rest).partition("#")[0].partition("&")
+    parts = urlsplit(address)
     page = _PAGE.fullmatch(parts.path)
     if page is None or not is_web_address(text):
         raise ValueError("it does not lead to /statement/ and an id of 64 hex digits")
-    networks = {value.lower() for value in parse_qs(parts.query, keep_blank_values=True).get("network", ())}
+    networks = {
+        value.lower()
+        for value in parse_qs(f"{parts.query}&{later_query}", keep_blank_values=True).get("network", ())
+    }
     if len(networks) > 1 or not all(re.fullmatch(_ID, value) for value in networks):
         raise ValueError("its network is not one id of 64 hex digits")
     return BatchLink(
         node=f"{parts.scheme}://{parts.netloc}{page['prefix']}",
         batch=bytes.fromhex(page["batch"]),
         network=bytes.fromhex(networks.pop()) if networks else None,
-        mirrors=_mirrors_in(parts.fragment),
+        mirrors=_mirrors_in(mirrors),
     )
 
 
 def _mirrors_in(fragment: str) -> tuple[str, ...]:
-    """Return the mirrors listed in a link's fragment, the text after `#`, or () if it lists none.
+    """Return the mirrors in the fragment of a link that starts with `mirrors=`, or () if it lists none.
 
     The fragment may be percent-encoded, because some mail programs do that.
     """

@@ -165,7 +165,7 @@ def _registration(snapshot: ChainSnapshot, data: Mapping[str, Any], link: BatchL
         author=names_of(snapshot.chain, snapshot.state).get(bytes.fromhex(data["author"]), data["author"]),
         time_ms=data["time_ms"],
         link=str(link),
-        cited_link=link.with_mirrors,
+        cited_link=link.cited,
         version=data["version"],
     )
 

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from typing import Final
 
 from aiohttp import web
 
-from facechain.media.dataset.link import BatchLink
+from facechain.media.dataset.link import BatchLink, parse_link
 from facechain.node.api.base.error_responses import bad_request
 from facechain.node.api.base.limits import DATA_SETS_PER_PAGE, DATA_SETS_PER_PAGE_MAX, SEARCH_CHARACTERS_MAX
 from facechain.node.api.base.parameters import optional_uint, query_uint
@@ -42,8 +43,13 @@ def link_to(request: web.Request, batch: bytes) -> BatchLink:
 
 
 def search_words(request: web.Request) -> str:
-    """Return the query parameter `q`. Raises `ApiProblem` 400 if it is too long."""
+    """Return the query parameter `q`, or the batch's id if it is a link. Raises `ApiProblem` 400 if it is too long."""
     words = request.query.get("q", "").strip()
+    with suppress(ValueError):
+        link = parse_link("".join(words.split()))  # a PDF breaks a link into lines
+        if link.network in {None, context_of(request).node.chain.genesis.network_id}:
+            return link.batch.hex()
+        return str(link)[:SEARCH_CHARACTERS_MAX]  # the same id means another batch here
     if len(words) > SEARCH_CHARACTERS_MAX:
         raise bad_request("q", expected=f"at most {SEARCH_CHARACTERS_MAX} characters", got=len(words))
     return words

@@ -255,7 +255,8 @@ def test_mirrors_are_in_the_receipt_the_page_and_the_citation_but_not_in_a_card(
             page = html.unescape(re.sub("</?span[^>]*>", "", answer.read().decode()))
         assert f'facechain fetch "{link}"' in page
         assert f"url = {{{link}}},\n" in page
-        assert f"howpublished = {{\\url{{{link}}}}}\n" in page
+        cited = link.replace("#", "&amp;")
+        assert f"howpublished = {{\\url{{{cited}}}}}\n" in page
         fetch(capsys, link)
         assert run(["audit", link]) == run(["verify", "test-people", "--trust-network", link]) == 0
     assert not [path for path in Path("test-people").glob("*.*") if b"library.example" in path.read_bytes()]
