@@ -46,6 +46,7 @@ class PeerAdmission:
         max_inbound: int,
         allow: Sequence[PeerPattern] = (),
         deny: Sequence[PeerPattern] = (),
+        mirrors: Sequence[PeerPattern] = (),
     ) -> None:
         """Set up admission control for at most `max_inbound` inbound peers.
 
@@ -58,6 +59,7 @@ class PeerAdmission:
         self.counts = PeerCounts()
         self._clock_ms = clock_ms
         self._allow = tuple(allow)
+        self._mirrors = tuple(mirrors)
         self._deny = tuple(deny)
         self._keys: OrderedDict[Endpoint, bytes] = OrderedDict()
         self.on_ban: Callable[[], None] = lambda: None
@@ -124,6 +126,22 @@ class PeerAdmission:
         if dialed is not None and self.book.is_manual(dialed):
             return True
         return any(key == node_key and self.book.is_manual(endpoint) for endpoint, key in self._keys.items())
+
+    def is_in_settings(self, host: str, node_key: bytes, dialed: Endpoint | None = None) -> bool:
+        """Return whether the operator has named a peer in `peers`, `allow` or `mirror_peers`."""
+        return self.is_protected(host, node_key, dialed) or any(
+            item.matches(host, node_key) for item in self._mirrors
+        )
+
+    def refusal_of_closed_node(self, host: str, node_key: bytes) -> Refusal | None:
+        """Return why a node whose API is closed to visitors keeps its genesis from a peer, or None if it does not."""
+        # A new node does not run yet, so an entry in `peers` can only be recognised by its address.
+        if self.is_in_settings(host, node_key) or any(entry.host == host for entry in self.book.manual()):
+            return self.refusal_of(host, node_key)
+        return self.refusal_of(host, node_key) or (
+            DisconnectReason.BANNED,
+            "it is closed to visitors, so get the genesis file from its operator and add --genesis FILE, or have your node named in its mirror_peers",
+        )
 
     # Eviction.
 

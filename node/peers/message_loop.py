@@ -86,7 +86,6 @@ class MessageLoop:
         self._door = door
         self._clock_ms = clock_ms
         self._own_key = own_key
-        self._mirror_peers = () if folders is None else folders.policy.peers
         self._recent = RecentStatements()
         self.sync = _synchronizer(runner.chain, self.find_statement)
         self.relay = Relay(
@@ -277,7 +276,9 @@ class MessageLoop:
             self.perform(self.relay.on_connected(link.id, waiting, blocks_only=link.blocks_only))
             if not link.blocks_only:
                 host = link.connection.remote[0]
-                is_named = partial(self._is_named, link)
+                is_named = partial(
+                    self._door.is_in_settings, link.connection.remote[0], link.node_key, link.dialed
+                )
                 self.images.on_connected(link.id, version=version, address=host, is_named=is_named)
             while True:
                 message = await link.connection.receive()
@@ -294,13 +295,6 @@ class MessageLoop:
         finally:
             writer.cancel()
             await asyncio.wait((writer,))
-
-    def _is_named(self, link: PeerLink) -> bool:
-        """Return whether the operator has named a peer in `peers`, `allow` or `mirror_peers`."""
-        host = link.connection.remote[0]
-        if self._door.is_protected(host, link.node_key, link.dialed):
-            return True
-        return any(item.matches(host, link.node_key) for item in self._mirror_peers)
 
     def _on_writer_done(self, link: PeerLink, writer: asyncio.Task[None]) -> None:
         """Close the connection if its writer task crashed, so that the peer does not wait forever."""

@@ -22,6 +22,7 @@ from facechain.node.image_store.storage.comparison_thumbnails import References
 from facechain.node.image_store.storage.mirror_policy import MirrorPolicy
 from facechain.node.image_store.storage.s3_files import BucketFiles
 from facechain.node.settings.config import NodeConfig
+from facechain.node.settings.exposure import is_closed
 from facechain.node.store.errors import StoreError
 from facechain.node.store.interface import Store
 from facechain.node.wire.address_groups import canonical_host
@@ -83,6 +84,7 @@ class NetworkingService:
             max_inbound=config.max_inbound,
             allow=config.allow,
             deny=config.deny,
+            mirrors=config.mirror_peers,
         )
         runner.chain.erasures.keep_in(config.layout.erasures)
         self.images = _open_image_folders(config, runner)
@@ -110,6 +112,7 @@ class NetworkingService:
     def listener(self, local: LocalNode) -> Listener:
         """Return the listener for inbound peers, a context manager that accepts connections while entered."""
         listen = self._config.listen
+        refusal = self.door.refusal_of_closed_node if is_closed(self._config) else self.door.refusal_of
         return Listener(
             host=listen.host,
             port=listen.port,
@@ -120,7 +123,7 @@ class NetworkingService:
             admits_host=self.door.admits_host,
             make_room=self.hub.make_room,
             limits=self._limits,
-            genesis=GenesisOffer(encoded=self._runner.chain.genesis.encode(), refusal=self.door.refusal_of),
+            genesis=GenesisOffer(encoded=self._runner.chain.genesis.encode(), refusal=refusal),
         )
 
     async def run(self, local: LocalNode) -> None:

@@ -11,7 +11,6 @@ import random
 import socket
 from collections.abc import Container
 from dataclasses import replace
-from ipaddress import ip_address
 from typing import Final
 
 from facechain.media.files.atomic_write import write_file
@@ -41,7 +40,7 @@ def avoid_taken_ports(config: NodeConfig, named: Container[str]) -> NodeConfig:
     if has_opened_ports(config.layout) or config.layout.ports_file.exists():
         return config
     note_start(config.layout, None)  # if this start fails, the next one is still the first
-    if not any(_is_loopback(peer.host) for peer in config.peers):
+    if not any(peer.from_this_machine().is_loopback for peer in config.peers):
         return config
     chosen = config
     if "listen" not in named:
@@ -70,11 +69,3 @@ def _is_taken(address: Endpoint) -> bool:
     except OSError as error:
         return error.errno == errno.EADDRINUSE
     return False
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        address = ip_address(host)
-    except ValueError:
-        return host.lower().rpartition(".")[2] == "localhost"
-    return address.is_loopback or address.is_unspecified

@@ -64,6 +64,14 @@ class Endpoint:
         lacks_port = host.endswith("]") or (":" not in host and not host.isdigit())
         return cls.parse(f"{host}:{PEER_PORT}" if lacks_port else host)
 
+    @property
+    def is_loopback(self) -> bool:
+        """Whether only this machine can reach the address."""
+        try:
+            return ip_address(self.host).is_loopback
+        except ValueError:
+            return self.host.lower().rpartition(".")[2] == "localhost"
+
     def from_this_machine(self) -> Self:
         """Return the address at which this machine reaches a server that listens on this one, which may be a wildcard."""
         loopback = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 - nothing listens here

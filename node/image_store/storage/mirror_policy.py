@@ -9,7 +9,7 @@ from typing import Self
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.proofs.key_successors import with_successors
 from facechain.node.settings.config import UPLOADED_IMAGES_MIB, NodeConfig
-from facechain.node.settings.value_types import PeerPattern
+from facechain.node.settings.exposure import is_closed
 from facechain.node.wire.limits import MAX_HTTP_BODY_BYTES
 
 
@@ -20,8 +20,6 @@ class MirrorPolicy:
     is_mirror: bool = False
     authors: tuple[bytes, ...] = ()
     """If not empty, a mirror keeps only the sets of these keys and their successors."""
-    peers: tuple[PeerPattern, ...] = ()
-    """The setting `mirror_peers`: mirrors that this node serves as it serves its configured `peers`."""
     quota_bytes: int = UPLOADED_IMAGES_MIB << 20
     image_bytes_max: int = MAX_HTTP_BODY_BYTES
     is_public: bool = True
@@ -35,10 +33,9 @@ class MirrorPolicy:
         return cls(
             is_mirror=config.mirror,
             authors=tuple(map(bytes.fromhex, config.mirror_authors)),
-            peers=config.mirror_peers,
             quota_bytes=config.uploaded_images_mib << 20,
             image_bytes_max=config.max_image_mib << 20,
-            is_public=not config.api_read_token and not config.api_detect_only,
+            is_public=not is_closed(config),
         )
 
     def kept_authors(self, chain: ChainReader) -> Callable[[bytes], bool]:

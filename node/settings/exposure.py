@@ -1,0 +1,48 @@
+"""Says who can get a node's published files, for its log and for `doctor`.
+
+The peer port hands out files too, so neither a token nor an API on loopback keeps them private.
+"""
+
+from __future__ import annotations
+
+from .config import NodeConfig
+from .value_types import Endpoint
+
+
+def is_closed(config: NodeConfig) -> bool:
+    """Return whether the API keeps published files from visitors."""
+    return config.api_read_token or config.api_detect_only
+
+
+def who_gets_files(config: NodeConfig, *, peer: Endpoint, api: Endpoint) -> str:
+    """Return a sentence that names everybody who can get the files of a node that listens at these addresses."""
+    visitors = _who_reaches(api)
+    if config.api_detect_only:
+        visitors = "nobody"
+    elif config.api_read_token:
+        visitors = "anybody with a token"
+    elif config.public_url:
+        visitors += f" or {config.public_url}"
+    peers = "the nodes that this one connects to"
+    if config.allow:
+        peers = "only the nodes in the setting allow"
+    elif config.max_inbound:
+        peers = f"{_who_reaches(peer)}, and {peers}"
+    return f"who can get the published files: as a peer, {peers}; through the API, {visitors}"
+
+
+def open_port_warning(config: NodeConfig) -> tuple[str, str] | None:
+    """Return the finding and its cure, if the API is closed to visitors while any peer gets the images."""
+    if not is_closed(config) or config.allow or not config.max_inbound:
+        return None
+    setting = "api_read_token" if config.api_read_token else "api_detect_only"
+    return (
+        f"{setting} closes only the API: any node of this network that reaches the peer port gets the published images",
+        "list your peers in the setting allow, or set max_inbound = 0 if you have none",
+    )
+
+
+def _who_reaches(address: Endpoint) -> str:
+    if address.is_loopback:
+        return f"anybody on this machine, at {address}"
+    return f"anybody who can reach {address}"
