@@ -112,7 +112,7 @@ if TYPE_CHECKING:
     "--upload-only",
     is_flag=True,
     help="Give the node the files that it lacks of a batch that is already registered, from a fetched copy or the "
-    "author's folder. This needs no key, and signs nothing.",
+    "author's folder. This needs no key, and signs nothing. With --no-objects, it sends only the file list.",
 )
 @click.option(
     "--key",
@@ -204,7 +204,8 @@ def submit(
     )
     if upload_only:
         copy = _check_upload_only(batch, options, resume=resume)
-        return upload_files(copy, target, attach=attach, register=register, dry_run=dry_run, as_json=as_json)
+        send = partial(upload_files, copy, target, attach=attach, register=register)
+        return send(dry_run=dry_run, as_json=as_json, list_only=no_objects, yes=yes)
     _check_mode(batch, options, reading, resume=resume, dry_run=dry_run, replaces=replaces)
     options["replaces"] = read_predecessor(replaces, target)
     if batch is None:
@@ -269,10 +270,9 @@ def _check_upload_only(batch: Path | None, options: DraftOptions, *, resume: boo
         raise UsageError(
             "--upload-only needs --batch with a copy of the files, and cannot be used with --resume"
         )
-    if options["private"] or options["unpublished"] or not options["upload"]:
+    if options["private"] or options["unpublished"]:
         raise UsageError(
-            "--upload-only makes files public, so it cannot be used with --private, --unpublished, --encrypt or "
-            "--no-objects",
+            "--upload-only makes files public, so it cannot be used with --private, --unpublished or --encrypt",
             advice="to send the files of an encrypted or unpublished batch again, leave out --upload-only",
         )
     if typed := [f"--{name}" for name in ("title", "terms", "replaces", "model") if is_typed(name)]:

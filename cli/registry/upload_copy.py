@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 
 from facechain.cli.common.output import emit, facts, say
 from facechain.cli.common.progress import bars
-from facechain.cli.errors import ExitCode
+from facechain.cli.common.questions import can_ask, confirm
+from facechain.cli.errors import ExitCode, RefusedError
 
 if TYPE_CHECKING:
     from facechain.cli.common.submit_image_batch import SubmissionTarget
@@ -24,6 +25,8 @@ def upload_files(
     register: Sequence[str],
     dry_run: bool,
     as_json: bool,
+    list_only: bool,
+    yes: bool,
 ) -> ExitCode:
     """Upload the files of the copy at `path`, print what the node has of each batch, and return the exit code."""
     from facechain.node.client.base.api_tokens import ask_node
@@ -31,16 +34,34 @@ def upload_files(
     from facechain.node.client.submitting.copy_upload import upload_copy
     from facechain.node.client.submitting.outbox import Outbox
 
+    shown: list[str] = []
+
+    def ask(warnings: Sequence[str]) -> None:
+        shown.extend(warnings)
+        for warning in warnings:
+            say(f"warning: {warning}")
+        if not (yes or as_json or dry_run) and can_ask() and not confirm("Publish these files?"):
+            raise RefusedError("nothing was uploaded, because you answered no")
+
     async def upload(client: NodeApi) -> UploadedCopy:
         client, outbox = persistent_for(client, target.timeout), Outbox.of(target.data_dir)
         return await upload_copy(
-            client, outbox, path, attach=attach, register=register, dry_run=dry_run, on_progress=progress
+            client,
+            outbox,
+            path,
+            attach=attach,
+            register=register,
+            dry_run=dry_run,
+            on_progress=progress,
+            list_only=list_only,
+            before_publishing=ask,
         )
 
     with bars() as progress:
         result = ask_node(target.api, target.data_dir, upload)
     for warning in result.warnings:
-        say(f"warning: {warning}")
+        if warning not in shown:
+            say(f"warning: {warning}")
     for other in result.others:
         if other.lacking or other.refused:
             say(f"warning: another batch with these images still lacks files on this node: {other.link}")
@@ -48,12 +69,13 @@ def upload_files(
             say(
                 f"note: another batch with these images {'would get' if dry_run else 'got'} files too: {other.link}"
             )
-    lines = [line for batch in result.batches for line in ("", *_lines(batch, path, dry_run=dry_run))]
+    what = "the file list" if list_only else "the whole batch"
+    lines = [line for batch in result.batches for line in ("", *_lines(batch, path, what, dry_run=dry_run))]
     emit(result.to_json() | {"dry_run": dry_run}, as_json=as_json, lines=lines[1:])
     return result.exit_code
 
 
-def _lines(batch: UploadedBatch, path: Path, *, dry_run: bool) -> Iterator[str]:
+def _lines(batch: UploadedBatch, path: Path, what: str, *, dry_run: bool) -> Iterator[str]:
     from facechain.media.files.image_finder import join_names
     from facechain.media.files.listed_paths import OWN_LIST
 
@@ -62,9 +84,9 @@ def _lines(batch: UploadedBatch, path: Path, *, dry_run: bool) -> Iterator[str]:
     elif batch.exit_code is not ExitCode.OK:
         yield f"INCOMPLETE: the node {'would still lack' if dry_run else 'still lacks'} files of this batch"
     elif dry_run:
-        yield "DRY RUN: the node would have the whole batch"
+        yield f"DRY RUN: the node would have {what}"
     else:
-        yield "UPLOADED: the node has the whole batch, and nothing was signed"
+        yield f"UPLOADED: the node has {what}, and nothing was signed"
     rows: list[tuple[str, object]] = [] if batch.title is None else [("title", batch.title)]
     rows.append(("to send" if dry_run else "sent", f"{batch.uploaded:,} of {_total(batch):,} files"))
     rows += [("left out", what) for what in batch.gone]

@@ -7,7 +7,7 @@ is signed, nothing is written to the outbox or the copy, and the batch keeps its
 from __future__ import annotations
 
 import io
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, suppress
 from dataclasses import asdict, dataclass, replace
 from functools import partial
@@ -23,7 +23,7 @@ from facechain.media.errors import FileRejected
 from facechain.media.files.image_finder import join_names
 from facechain.media.files.listed_paths import OWN_LIST
 from facechain.node.client.base.asyncio_bridge import in_thread
-from facechain.node.client.base.errors import ExitCode, NotFoundError, RefusedError
+from facechain.node.client.base.errors import ExitCode, NotFoundError, RefusedError, UsageError
 from facechain.node.client.base.links import batch_link
 from facechain.node.client.batch.hashed_copy import HashedCopy, open_copy
 
@@ -31,7 +31,7 @@ from .attachment_upload import CHECKED_BYTES, send_attachments
 from .batch_parts import registered_parts
 from .copied_batches import BatchSearch, CopiedBatch
 from .file_upload import ImageUpload, Progress, unserved_files
-from .upload_result import UploadState
+from .upload_result import UploadResult, UploadState
 
 if TYPE_CHECKING:
     from facechain.media.dataset.file_list import ListedFile
@@ -113,6 +113,8 @@ async def upload_copy(
     register: Sequence[str] = (),
     dry_run: bool = False,
     on_progress: Progress = lambda *_: None,
+    list_only: bool = False,
+    before_publishing: Callable[[Sequence[str]], object] = lambda _warnings: None,
 ) -> UploadedCopy:
     """Upload those files of a folder or archive that belong to a published batch, and that the node lacks.
 
@@ -120,6 +122,9 @@ async def upload_copy(
     2. Leave out the batches that must not get them.
     3. Choose the batches that the folder is a copy of.
     4. Upload the files of those, and of the others whose images are all in the folder.
+
+    With `list_only`, only file lists are uploaded. Otherwise `before_publishing` gets the warnings about batches
+    whose files would become public for the first time. If it raises an error, nothing is uploaded.
 
     Raises:
         NotFoundError: no batch on the node's chain has these images.
@@ -139,23 +144,85 @@ async def upload_copy(
         # 3. Choose.
         own = _covering(allowed, copy)
         others = [batch for batch in allowed if batch not in own and copy.images.issuperset(batch.images)]
-        if await in_thread(any, map(_packed_images, own)):
+        if list_only:
+            own, others = _with_lists(own), []
+        else:
+            others, first_uploads = await _first_uploads(client, copy, own, others)
+            warnings += first_uploads
+            if first_uploads:
+                before_publishing(first_uploads)
+        if not list_only and await in_thread(any, map(_packed_images, own)):
             warnings.append(
                 "the shards and the images in them are not uploaded, because nodes keep no shards"
             )
         # 4. Upload.
-        repair = partial(_BatchRepair, client, copy, dry_run=dry_run, on_progress=on_progress)
-        results = [await repair(batch).run() for batch in (*own, *others)]
-        # An earlier version, which the node has only now, may give a batch the right to a withheld attachment.
-        for at, first in enumerate(results[: len(own)] if others and not dry_run else ()):
-            if first.gone:
-                again = await repair(own[at]).run()
-                results[at] = replace(
-                    again, uploaded=again.uploaded + again.held - first.held, held=first.held
-                )
+        repair = partial(
+            _BatchRepair, client, copy, dry_run=dry_run, list_only=list_only, on_progress=on_progress
+        )
+        results = await _repair_all(repair, own, others, dry_run=dry_run)
     return UploadedCopy(
         batches=tuple(results[: len(own)]), others=tuple(results[len(own) :]), warnings=tuple(warnings)
     )
+
+
+async def _repair_all(
+    repair: Callable[[CopiedBatch], _BatchRepair],
+    own: Sequence[CopiedBatch],
+    others: Sequence[CopiedBatch],
+    *,
+    dry_run: bool,
+) -> list[UploadedBatch]:
+    results = [await repair(batch).run() for batch in (*own, *others)]
+    # An earlier version, which the node has only now, may give a batch the right to a withheld attachment.
+    for at, first in enumerate(results[: len(own)] if others and not dry_run else ()):
+        if first.gone:
+            again = await repair(own[at]).run()
+            results[at] = replace(again, uploaded=again.uploaded + again.held - first.held, held=first.held)
+    return results
+
+
+def _with_lists(batches: Sequence[CopiedBatch]) -> list[CopiedBatch]:
+    if found := [batch for batch in batches if any(file.path == OWN_LIST for file in batch.recorded)]:
+        return found
+    raise UsageError(
+        "--no-objects uploads only the file list, and this batch has none",
+        advice="leave out --no-objects only if its images are meant to be public",
+    )
+
+
+async def _first_uploads(
+    client: NodeApi, copy: HashedCopy, own: Sequence[CopiedBatch], others: Sequence[CopiedBatch]
+) -> tuple[list[CopiedBatch], list[str]]:
+    """Return the `others` that were not kept back, and a warning for each batch that the upload may publish."""
+    sets = (await client.status()).content.get("data_sets") or {}
+    named = {item["id"]: item for item in sets.get("others", ())}
+    kept, warnings = list(others), []
+    for batch in (*own, *others):
+        if not await _was_kept_back(client, batch, named.get(batch.parts[0].hex(), {})):
+            continue
+        lists = await _BatchRepair(client, copy, batch, dry_run=True, list_only=True).run()
+        if batch in others and (batch.saved is not None or lists.held):
+            kept.remove(batch)
+            continue
+        if count := (await _BatchRepair(client, copy, batch, dry_run=True).run()).uploaded - lists.uploaded:
+            warnings.append(
+                f"batch {lists.batch.hex()} {'may have been' if batch.saved is None else 'was'} submitted with "
+                f"--no-objects, and this upload makes {count:,} of its files public; to put back only a file list, "
+                "add --no-objects"
+            )
+    return kept, warnings
+
+
+async def _was_kept_back(client: NodeApi, batch: CopiedBatch, on_node: Mapping[str, Any]) -> bool:
+    """Return whether a batch's files were never uploaded. Without the author's outbox, that is only likely."""
+    if batch.saved is not None and (receipt := await in_thread(batch.saved.receipt)):
+        return UploadResult.from_json(receipt["objects"]).files_state is UploadState.KEPT_BACK
+    if on_node.get("never_uploaded"):
+        return True
+    if on_node.get("state") == "lost":
+        return False
+    missing = await client.missing_objects(batch.images)
+    return missing is None or set(batch.images) <= set(missing)
 
 
 async def _no_batch(client: NodeApi, copy: HashedCopy) -> NotFoundError:
@@ -249,10 +316,17 @@ class _BatchRepair:
     """Uploads and counts the files of one batch that the copy has and the node lacks."""
 
     def __init__(
-        self, client: NodeApi, copy: HashedCopy, batch: CopiedBatch, *, dry_run: bool, on_progress: Progress
+        self,
+        client: NodeApi,
+        copy: HashedCopy,
+        batch: CopiedBatch,
+        *,
+        dry_run: bool,
+        list_only: bool = False,
+        on_progress: Progress = lambda *_: None,
     ) -> None:
         self._client, self._copy, self._batch = client, copy, batch
-        self._dry_run, self._on_progress = dry_run, on_progress
+        self._dry_run, self._list_only, self._on_progress = dry_run, list_only, on_progress
         self._uploaded = self._held = 0
         self._gone: list[str] = []
         self._lacking: list[str] = []
@@ -262,13 +336,16 @@ class _BatchRepair:
         """Upload the batch. The file list goes first, so that no reader gets the images without their paths."""
         batch, is_list_new = self._batch, False
         for file in batch.recorded:
+            if self._list_only and file.path != OWN_LIST:
+                continue
             if (state := batch.gone.get(file.path)) is not None:
                 what = "the file list with its attachments" if file.path == OWN_LIST else file.path
                 self._gone.append(f"{what} ({'withdrawn' if state is UploadState.WITHDRAWN else 'erased'})")
             elif await self._send_attachments([file]) and file.path == OWN_LIST:
                 is_list_new = True
-        await self._send_images()
-        if OWN_LIST not in batch.gone:
+        if not self._list_only:
+            await self._send_images()
+        if not self._list_only and OWN_LIST not in batch.gone:
             await self._send_attachments(batch.listed, can_ask=not (is_list_new and self._dry_run))
         name = await self._link_id()
         return UploadedBatch(

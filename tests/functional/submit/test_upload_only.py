@@ -185,7 +185,7 @@ def test_unknown_and_unpublished_images_are_refused(capsys, monkeypatch):
     publish(capsys, FACES, "--unpublished")
     code, error = failure(capsys, *command)
     assert (code, "is unpublished" in error, stored()) == (5, True, {})
-    for option in ("--resume", "--no-objects", "--encrypt"):
+    for option in ("--resume", "--encrypt"):
         assert failure(capsys, *command, option)[0] == 3
     monkeypatch.delenv("FACECHAIN_API_TOKEN")
     assert "token" in failure(capsys, *command)[1]
