@@ -9,7 +9,8 @@ import click
 
 from facechain.cli.common.options import api_option, data_dir_option, examples, json_option
 from facechain.cli.common.output import emit, say
-from facechain.cli.errors import NotFoundError, UsageError
+from facechain.cli.common.questions import can_ask, confirm, yes_option
+from facechain.cli.errors import CommandError, NotFoundError, RefusedError, UsageError
 
 if TYPE_CHECKING:
     from facechain.node.client.administering.hiding import HidingTarget
@@ -26,9 +27,15 @@ def picture() -> None:
     epilog=examples("facechain node picture hide 9d3e…01", "facechain node picture hide face.png"),
 )
 @click.argument("image", metavar="IMAGE|HASH|BATCH")
+@click.option(
+    "--delete",
+    is_flag=True,
+    help="Also delete this node's copies for good. A batch's images stay on disk while another batch has them.",
+)
+@yes_option
 @api_option
 @data_dir_option
-def hide_command(*, image: str, api: str, data_dir: DataDir) -> None:
+def hide_command(*, image: str, api: str, data_dir: DataDir, delete: bool = False, yes: bool = False) -> None:
     """Stop this node from showing an image, a batch or a statement's text.
 
     Name an image or attachment by its file or hash. Name a batch by its link, or by the id of its group or of
@@ -39,14 +46,35 @@ def hide_command(*, image: str, api: str, data_dir: DataDir) -> None:
     A running node applies this at once. The registration stays on the chain, signed statements and proofs are
     still served, and other nodes are not affected. To delete a file from all nodes, use `facechain erase`.
     """
-    from facechain.node.image_store.storage.operator_hidden import hide, hide_statement
+    from facechain.node.image_store.storage.operator_hidden import DELETED, hide, hide_statement
 
     target = _find(image, api, data_dir)
+    _warn_of_other_sets(target, api, data_dir)
+    if delete and not yes and can_ask() and not confirm("This node may have the only copy. Delete it?"):
+        raise RefusedError("nothing was hidden or deleted, because you answered no")
     for digest in target.files:
         hide(data_dir.hidden_pictures, digest)
     for statement in target.statements:
         hide_statement(data_dir.hidden_pictures, statement)
+    for name in (*target.files, *target.statements) if delete else ():
+        hide(data_dir.hidden_pictures / DELETED, name)
     _report("hidden", target)
+    if delete:
+        say("the node now deletes its copies; earlier backups keep theirs")
+
+
+def _warn_of_other_sets(target: HidingTarget, api: str, data_dir: DataDir) -> None:
+    from facechain.node.client.administering.hiding import thinned_sets
+    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.node.image_store.storage.operator_hidden import HiddenStatements
+
+    hidden = HiddenStatements(data_dir.hidden_pictures).ids()
+    try:
+        warnings = ask_node(api, data_dir, lambda client: thinned_sets(client, target, hidden))
+    except CommandError as error:
+        warnings = [f"it is not known whether other batches lose files: {error.message}"]
+    for warning in warnings:
+        say(f"warning: {warning}")
 
 
 @picture.command(name="show", epilog=examples("facechain node picture show 9d3e…01"))
@@ -60,7 +88,12 @@ def show_command(*, image: str, api: str, data_dir: DataDir) -> None:
     """
     from facechain.node.client.administering.hiding import HidingTarget, hash_of_file
     from facechain.node.client.base.hash_parsing import hash_unless_file
-    from facechain.node.image_store.storage.operator_hidden import HiddenImages, show_again, show_statement
+    from facechain.node.image_store.storage.operator_hidden import (
+        DELETED,
+        HiddenImages,
+        show_again,
+        show_statement,
+    )
 
     digest = hash_of_file(Path(image)) if Path(image).is_file() else hash_unless_file(image)
     try:
@@ -73,6 +106,8 @@ def show_command(*, image: str, api: str, data_dir: DataDir) -> None:
         if digest is None or not (digest in hidden or digest in hidden.statements.ids()):
             raise
         target = HidingTarget(files=(digest,)) if digest in hidden else HidingTarget(statements=(digest,))
+    for name in HiddenImages(data_dir.hidden_pictures).to_delete() & {*target.files, *target.statements}:
+        show_again(data_dir.hidden_pictures / DELETED, name)
     for digest in target.files:
         show_again(data_dir.hidden_pictures, digest)
     for statement in target.statements:

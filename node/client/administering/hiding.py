@@ -3,19 +3,25 @@
 from __future__ import annotations
 
 import hashlib
+from collections import Counter, defaultdict
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from facechain.media.dataset.given_up import given_up_marker
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError, NotFoundError, UsageError
 from facechain.node.client.submitting.batch_parts import all_parts
+from facechain.node.client.submitting.shared_images import BATCHES_NAMED_MAX, registered_files
 from facechain.node.client.submitting.statement_signing import status_if_held
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
+
+LOOK_UPS_MAX: Final = 256
+"""Most files whose registrations are read. One is usually enough to find a batch that shares thousands."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -102,3 +108,41 @@ async def find_target(client: NodeApi, digest: bytes) -> HidingTarget:
     # The group's id leads to the oldest registration of these images, which may be another one.
     is_named_by_group = digest == group or await all_parts(client, group) == parts
     return HidingTarget(statements=(group, *parts) if is_named_by_group else parts)
+
+
+async def thinned_sets(client: NodeApi, target: HidingTarget, hidden: Collection[bytes]) -> list[str]:
+    """Return a warning for each other batch that loses files with `target`, unless it is `hidden` already."""
+    files = set(target.files)
+    for part in target.statements:
+        with suppress(NotFoundError):  # a group's id, or a pruned part
+            files.update(await registered_files(client, part))
+    found = await client.find(sorted(files)) if files else ()
+    claims, seen, look_ups = defaultdict[bytes, list[tuple[int, bytes, bytes]]](list), set[bytes](), 0
+    for image in found:
+        if len(claims[image.hash]) >= image.claims or look_ups >= LOOK_UPS_MAX:
+            continue
+        look_ups += 1
+        for item in await client.file_registrations(image.hash):
+            if item.batch is not None and item.batch not in seen:
+                seen.add(item.batch)
+                with suppress(NotFoundError):
+                    for digest in filter(files.__contains__, await registered_files(client, item.batch)):
+                        claims[digest].append((item.height, item.author, item.batch))
+    losses = Counter[bytes]()
+    for image in found:
+        places = sorted(claims[image.hash], key=lambda claim: claim[0])
+        deciding = {part for _, author, part in places if author == places[0][1]}
+        if image.hash in target.files or not deciding.isdisjoint(target.statements):
+            losses.update({*image.attached_by, *(part for _, _, part in places)})
+    by_set = Counter[bytes]()
+    for part in losses.keys() - {*hidden, *target.statements}:
+        by_set[(await all_parts(client, part) or (part,))[0]] += losses[part]
+    warnings = [
+        f"batch {batch.hex()} loses {count:,} of its files on this node, and is no longer whole here"
+        for batch, count in by_set.most_common(BATCHES_NAMED_MAX)
+    ]
+    return (
+        warnings
+        if len(warnings) == len(by_set)
+        else [*warnings, f"{len(by_set):,} batches lose files in all"]
+    )

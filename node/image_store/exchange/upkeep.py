@@ -22,6 +22,7 @@ from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.chain.tip_change_types import ChainUpdate
 from facechain.node.image_store.due.catalogue import SetCatalogue
 from facechain.node.image_store.due.holdings import FileCounts, SetCount, SetHoldings
+from facechain.node.image_store.due.operator_deletion import delete_marked
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.rehashing import BYTES_PER_SECOND, STEP_BYTES, rehash
 from facechain.node.index.lazy_block import blocks_in_memory
@@ -116,6 +117,10 @@ class ImageUpkeep:
             tasks.create_task(self._keep_rehashing(), name="rehash files")
             recoveries = _repeat(self.recover, lambda: (uploaded.listed.lost_count, on_demand.connected_at))
             tasks.create_task(recoveries, name="recover uploads")
+            deletions = _repeat(
+                self.delete_hidden, self._folders.hidden.changed_ns, idle_factor=SURVEY_IDLE_FACTOR
+            )
+            tasks.create_task(deletions, name="delete hidden files")
             await _repeat(self.count, self._changes)
 
     async def _keep_rehashing(self) -> None:
@@ -141,6 +146,12 @@ class ImageUpkeep:
     async def survey(self) -> None:
         """Compare the list of uploads with the files."""
         steps = itertools.chain(self._folders.uploaded.survey(), self._folders.uploaded.attached.survey())
+        while await asyncio.to_thread(_advance, steps):
+            pass
+
+    async def delete_hidden(self) -> None:
+        """Delete what the operator has hidden with `--delete`."""
+        steps = delete_marked(self._mirror.contents)
         while await asyncio.to_thread(_advance, steps):
             pass
 

@@ -20,6 +20,8 @@ FOLDER_MODE: Final = 0o700
 _NAME: Final = re.compile(r"[0-9a-f]{64}")
 STATEMENTS: Final = "statements"
 """The folder for the markers of statements, inside that for the markers of images."""
+DELETED: Final = "deleted"
+"""The folder for second markers of those hidden files and batches that the node must also delete."""
 LISTED_FROM: Final = 256
 """To check at least this many files, the node lists the whole folder of markers once.
 
@@ -92,10 +94,16 @@ class HiddenImages:
     def changed_ns(self) -> list[int]:
         """Return the times at which the folders of markers were last changed."""
         found = []
-        for folder in () if self._folder is None else (self._folder, self._folder / STATEMENTS):
+        for folder in (
+            () if self._folder is None else (self._folder, self._folder / STATEMENTS, self._folder / DELETED)
+        ):
             with suppress(OSError):
                 found.append(folder.stat().st_mtime_ns)
         return found
+
+    def to_delete(self) -> set[bytes]:
+        """Return the file hashes and the ids that the operator has hidden with `--delete`."""
+        return set(() if self._folder is None else _markers(self._folder / DELETED))
 
     def all(self) -> list[bytes]:
         """Return the hashes of the files that the operator has hidden one by one."""

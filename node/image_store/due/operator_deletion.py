@@ -1,0 +1,48 @@
+"""Deletes this node's copies of what its operator has hidden with `--delete`.
+
+The files stay hidden, so they are neither fetched again nor reported as lost. The deletion is repeated from time
+to time, because a restore or an upload may bring them back. Calls block, so make them in an executor.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator
+from typing import Final
+
+from .block_images import batch_files
+from .contents import SetContents
+
+FILES_PER_STEP: Final = 256
+
+_log = logging.getLogger(__name__)
+
+
+def delete_marked(contents: SetContents) -> Iterator[None]:
+    """Delete the marked files and batches in short steps. An image stays while an unmarked batch has it too."""
+    folders, attached = contents.folders, contents.folders.uploaded.attached
+    marked, before = folders.hidden.to_delete(), folders.uploaded.size_bytes
+    files, parts = set(filter(folders.hidden.has_marker, marked)), marked & folders.hidden.statements.ids()
+    deleted = folders.erase(files) if files else 0
+    for batch in attached.batches() if marked else ():
+        if batch in parts:
+            deleted += attached.remove((batch,))
+        elif here := [
+            item for item in files if attached.size_of(batch, item) or attached.unfinished_bytes(batch, item)
+        ]:
+            deleted += attached.remove_files(batch, here)
+        yield
+    for part in parts:
+        with contents.rule() as rule:
+            found = rule.chain.statement(part)
+        images = [] if found is None else batch_files(found[1])
+        for start in range(0, len(images), FILES_PER_STEP):
+            stored = folders.among(images[start : start + FILES_PER_STEP])
+            with contents.rule() as rule:
+                unshared = [digest for digest in stored if parts.issuperset(rule.sets_registering(digest))]
+            deleted += folders.erase(unshared) if unshared else 0
+            yield
+    if deleted:
+        _log.info(
+            "deleted hidden files, which frees %.1f MiB", max(before - folders.uploaded.size_bytes, 0) / 2**20
+        )
