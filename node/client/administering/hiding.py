@@ -117,7 +117,7 @@ async def thinned_sets(client: NodeApi, target: HidingTarget, hidden: Collection
         with suppress(NotFoundError):  # a group's id, or a pruned part
             files.update(await registered_files(client, part))
     found = await client.find(sorted(files)) if files else ()
-    claims, seen, look_ups = defaultdict[bytes, list[tuple[int, bytes, bytes]]](list), set[bytes](), 0
+    claims, seen, look_ups = defaultdict[bytes, list[tuple[int, bytes | None, bytes]]](list), set[bytes](), 0
     for image in found:
         if len(claims[image.hash]) >= image.claims or look_ups >= LOOK_UPS_MAX:
             continue

@@ -9,6 +9,7 @@ import shutil
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from pathlib import Path
+from urllib.parse import quote
 from urllib.request import urlopen
 
 import pytest
@@ -254,8 +255,15 @@ def test_mirrors_are_in_the_receipt_the_page_and_the_citation_but_not_in_a_card(
         with urlopen(receipt.link) as answer:
             page = html.unescape(re.sub("</?span[^>]*>", "", answer.read().decode()))
         assert f'facechain fetch "{link}"' in page
-        assert f"url = {{{link}}},\n" in page
-        cited = link.replace("#", "&amp;")
+        cited = link.replace("#", "&")
+        assert f"url = {{{cited}}},\n" in page
+        elsewhere = cited.replace(host.url, "https://gone.example").replace("?", "\n?")
+        for address in (cited, *(f"{host.url}/{box}?q={quote(elsewhere)}" for box in ("search", "datasets"))):
+            with urlopen(address) as answer:
+                assert b"Test people" in answer.read()
+        foreign = re.sub(r"network=\w+", f"network={'0' * 64}", cited)
+        with urlopen(f"{host.url}/datasets?q={quote(foreign)}") as answer:
+            assert b"Test people" not in answer.read()
         assert f"howpublished = {{\\url{{{cited}}}}}\n" in page
         fetch(capsys, link)
         assert run(["audit", link]) == run(["verify", "test-people", "--trust-network", link]) == 0

@@ -2,9 +2,8 @@
 
 import asyncio
 import json
-import random
+import re
 import shutil
-from contextlib import suppress
 from dataclasses import replace
 
 import pytest
@@ -16,102 +15,24 @@ from facechain.consensus.payloads import Retract
 from facechain.media.dataset.attachments import ATTACHMENTS_RECORD
 from facechain.media.dataset.file_list import ListedFile, encode_list
 from facechain.node.image_store.exchange import upkeep
-from facechain.node.image_store.exchange.sets import mirror, serving, set_writer
+from facechain.node.image_store.exchange.sets import attempt, serving, set_writer, sources
 from facechain.node.image_store.storage.operator_hidden import hide, hide_statement
+from facechain.node.keys.keystore import Keystore
 from facechain.node.maintenance.doctor_set_checks import set_rows
-from facechain.node.maintenance.doctor_status_checks import examine_status
 from facechain.node.settings.value_types import PeerPattern
 from facechain.node.wire.errors import DisconnectReason
 from facechain.node.wire.limits import MAX_FILE_BYTES, MAX_SET_REQUESTS
 from facechain.node.wire.limits import MAX_FILE_CHUNK_BYTES as CHUNK
 from facechain.node.wire.messages import IMAGES, GetSetFiles, SetFiles
+from support import mirrors
 from support.chain import ADMIN, STRANGER, SUBMITTER, keys
-from support.file_requests import Authors, ask, offer, on_disk, path, put, register
-from support.live import live_node
+from support.file_requests import ask, offer, on_disk, path, put, register
+from support.mirrors import LARGE, PICTURES, TABLE, counted, findings, folder_of, kept, publish, read
 from support.peer import gone, peer_of, receive
-from support.pictures import make_picture, noise_picture
+from support.pictures import noise_picture
 from support.statements import revoke, rotation
 
-PICTURES = [make_picture(number) for number in range(8)]
-TABLE = b"person,age\nann,30\n"
-LARGE = random.Random(1).randbytes(MAX_FILE_BYTES + 3 * CHUNK + 7)
-
-
-@pytest.fixture(autouse=True)
-def _short_pauses(monkeypatch):
-    monkeypatch.setattr(mirror, "FIRST_PAUSE_SECONDS", 0.05)
-    monkeypatch.setattr(mirror, "ROOM_CHECK_SECONDS", 0.05)
-    monkeypatch.setattr(mirror, "BEHIND_SECONDS", 0.05)
-    monkeypatch.setattr(upkeep, "POLL_SECONDS", 0.05)
-    monkeypatch.setattr(upkeep, "REST_FACTOR", 0)
-
-
-@pytest.fixture
-def authors():
-    return Authors()
-
-
-@pytest.fixture
-async def lab(tmp_path, authors):
-    async with live_node(tmp_path / "lab", authors.genesis, max_outbound=0) as node:
-        yield node
-
-
-@pytest.fixture
-def start(tmp_path, authors):
-    """Return a function that runs a mirror of some peers, or with `mirror=False` an ordinary node."""
-
-    def node(*peers, name="mirror", **settings):
-        settings = {"mirror": True, "max_outbound": 0} | settings
-        return live_node(tmp_path / name, authors.genesis, peers=peers, **settings)
-
-    return node
-
-
-async def publish(node, authors, pictures, *attachments, key=SUBMITTER, **options):
-    batch = await register(node, authors, key, pictures, *attachments, **options)
-    assert {await offer(node, picture) for picture in pictures} == {200}
-    assert all([await put(node, batch, data) == 200 for data in attachments])
-    return batch
-
-
-def folder_of(node):
-    return node.node.config.layout.objects
-
-
-def kept(node):
-    """Return the uploads on a node's disk, by their paths."""
-    root, found = folder_of(node), {}
-    for file in (*root.glob("??/*"), *root.glob("labels/*/*")):
-        with suppress(FileNotFoundError):  # the node is running
-            found[file.relative_to(root)] = file.read_bytes()
-    return found
-
-
-async def counted(node, whole, *others):
-    """Wait until the status has so many whole sets, and these pairs of another set and its state."""
-    expected = whole, {batch.id.hex(): state for batch, state in others}
-
-    def found():
-        sets = node.node.status().data_sets
-        return sets and (sets.whole, {item.id: item.state for item in sets.others})
-
-    try:
-        await node.until(lambda: found() == expected, seconds=60)
-    except (AssertionError, TimeoutError):
-        assert found() == expected
-
-
-async def findings(node):
-    await node.until(lambda: node.node.status().missing_files)
-    found = examine_status(json.loads((await ask(node, "/v1/status"))[1]))
-    return [item for item in found if item.name != "chain"]  # nobody mines here
-
-
-async def read(peer, batch, *files, start=0):
-    """Ask over the wire, and return the stated sizes."""
-    await peer.send(GetSetFiles(batch=batch, files=tuple(map(sha256, files)), start=start))
-    return [int.from_bytes(size, "big") for size in (await receive(peer, SetFiles)).sizes]
+authors, lab, short_pauses, start = mirrors.authors, mirrors.lab, mirrors.short_pauses, mirrors.start
 
 
 def piece(data, start, content=None):
@@ -438,3 +359,102 @@ async def test_mirror_is_not_pruned(tmp_path, start, capsys):
         == 5
     )
     assert "is a mirror" in capsys.readouterr().err
+
+
+async def picture_command(node, *words):
+    options = ["--data-dir", str(node.node.config.data_dir), "--api", f"http://{node.addresses.api}"]
+    assert await asyncio.to_thread(run, ["node", "picture", *words, *options]) == 0
+
+
+async def test_shared_files_do_not_make_a_set_that_is_hosted_elsewhere_incomplete(lab, authors, start):
+    await publish(lab, authors, PICTURES[:1], TABLE)
+    hosted = [await register(lab, authors, SUBMITTER, PICTURES[:end], TABLE, b"gated") for end in (2, 3)]
+    await publish(lab, authors, PICTURES[2:3])  # a public sample
+    for peers in ([lab], []):
+        async with start(*peers) as library:
+            for node in (library, lab):
+                await counted(node, 2, *((batch, "not-uploaded") for batch in hosted))
+                assert [item for item in await findings(node) if item.cure] == []
+                assert node.node.status().missing_files.count == 0
+
+
+async def test_two_versions_that_lack_a_shared_image_are_both_incomplete(lab, authors, start):
+    versions = [await register(lab, authors, SUBMITTER, PICTURES[:end]) for end in (2, 3)]
+    assert await offer(lab, PICTURES[0]) == 200
+    async with start(lab) as library:
+        await counted(library, 0, *((batch, "unavailable") for batch in versions))
+
+
+async def test_hiding_names_the_sets_that_it_thins_and_they_are_not_whole(lab, authors, capsys):
+    await publish(lab, authors, PICTURES[:1], key=STRANGER)
+    first = await publish(lab, authors, PICTURES[:3], TABLE)
+    thinned = {
+        await publish(lab, authors, PICTURES[1:4]): 2,
+        await publish(lab, authors, PICTURES[2:3], key=STRANGER): 1,
+        await publish(lab, authors, PICTURES[4:5], PICTURES[1].data): 1,
+    }
+    await picture_command(lab, "hide", first.id.hex())
+    named = re.findall(r"batch (\w+) loses (\d)", capsys.readouterr().err)
+    assert dict(named) == {batch.id.hex(): str(count) for batch, count in thinned.items()}
+    await counted(lab, 1, *((batch, "hidden") for batch in thinned))
+    await picture_command(lab, "show", first.id.hex())
+    await counted(lab, 5)
+
+
+async def test_deleted_files_stay_away_until_they_are_shown_again(lab, authors, start):
+    ours = await publish(lab, authors, PICTURES[:2], TABLE, b"names")
+    theirs = await publish(lab, authors, PICTURES[1:3], TABLE, b"theirs", key=STRANGER)
+    names = [name.hex() for name in (theirs.id, PICTURES[0].file_hash, sha256(b"names"))]
+    async with start(lab) as library:
+        await counted(library, 2)
+        for name in names:
+            await picture_command(library, "hide", name, "--delete")
+        await library.until(lambda: len(kept(library)) == 3)
+        left = kept(library)
+        assert {TABLE, PICTURES[1].data} < set(left.values())
+    shutil.copytree(folder_of(lab), folder_of(library), dirs_exist_ok=True)  # as a restore does
+    async with start(lab) as library:
+        await library.until(lambda: kept(library) == left)
+        await counted(library, 0, (ours, "hidden"))
+        assert [item for item in await findings(library) if item.cure] == []
+        for name in names:
+            await picture_command(library, "show", name)
+        await counted(library, 2)
+
+
+@pytest.mark.parametrize("source", ["uploaded here", "own key"])
+async def test_mirror_of_other_authors_still_misses_its_own_files(lab, authors, start, tmp_path, source):
+    async with start(lab) as node:
+        batch = await publish(node if source == "uploaded here" else lab, authors, PICTURES[:1])
+        await counted(node, 1)
+    if source == "own key":
+        Keystore(tmp_path / "mirror/keys").add("publisher", SUBMITTER, None)
+    shutil.rmtree(folder_of(node))
+    async with start(mirror_authors=(STRANGER.public.hex(),)) as node:
+        await counted(node, 0, (batch, "lost"))
+
+
+@pytest.mark.parametrize("is_lab_named", [True, False])
+async def test_bytes_that_cannot_be_checked_do_not_keep_a_mirror_from_the_lab(
+    lab, authors, start, monkeypatch, is_lab_named
+):
+    monkeypatch.setattr(sources, "TURN_SECONDS", 0.1)
+    monkeypatch.setattr(attempt, "SHARE_SECONDS", 0.1)
+    batch, sent = await register(lab, authors, SUBMITTER, PICTURES, TABLE), []
+
+    async def send_zeros(peer):
+        while await receive(peer, GetSetFiles):
+            await asyncio.sleep(0.1)  # the line's speed
+            await peer.send(SetFiles(sizes=((64 << 20).to_bytes(4, "big"),), data=bytes(CHUNK)))
+            sent.append(CHUNK)
+
+    async with start(*([lab] if is_lab_named else []), max_image_mib=64) as library:
+        if not is_lab_named:
+            await lab.node.peer_control.add(library.addresses.peer.host, library.addresses.peer.port)
+        await counted(library, 0, (batch, "not-uploaded"))
+        async with peer_of(library, authors.genesis) as peer:
+            sending = asyncio.create_task(send_zeros(peer))
+            await library.until(lambda: len(sent) > 4)
+            assert {await put(lab, batch, TABLE), *[await offer(lab, item) for item in PICTURES]} == {200}
+            await library.until(lambda: library.node.status().data_sets.whole)
+            sending.cancel()

@@ -26,8 +26,10 @@ from facechain.node.service import clock_ms
 from facechain.node.settings.data_dir import DataDir
 from support.chain import PRODUCER, SUBMITTER, make_genesis
 from support.commands import failure, output
+from support.file_requests import Authors
 from support.live import TOKEN, live_node
 from support.marking import marker
+from support.mirrors import publish
 from support.output_folder import write_decisions
 from support.photographs import file_of, scene
 from support.pictures import describe, make_picture
@@ -364,3 +366,48 @@ def test_no_result_is_in_s3_before_it_is_listed_there(s3, url, tmp_path, monkeyp
         (tmp_path / f"{number}.png").write_bytes(file_of(scene(64, 64)))
     anonymize_files(tmp_path, url, ALIGNED)
     assert checked == [True, True, True]
+
+
+def test_a_listing_marks_files_as_lost_until_they_are_back_and_a_failed_one_changes_nothing(
+    open_files, s3, url, server
+):
+    files, hashes = open_files(), [picture.file_hash for picture in (ONE, TWO, THREE)]
+    settle(files)
+    for picture in (ONE, TWO, THREE):
+        files.write(picture.file_hash, picture.data)
+    s3.rm_file(key(url, ONE))
+    s3.pipe_file(key(url, TWO), b"short")
+    server.is_down = True
+    with pytest.raises(StorageUnavailable):
+        list(files.compare_with_bucket())
+    assert (files.count, files.awaited(hashes)) == (3, set())
+    server.is_down = False
+    settle(files)
+    for lost in (hashes[:2], hashes[1:2]):
+        list(files.compare_with_bucket())
+        settle(files)
+        assert (files.count, files.awaited(hashes)) == (3 - len(lost), set(lost))
+        s3.pipe_file(key(url, ONE), ONE.data)
+    files.remove([TWO.file_hash])
+    settle(files)
+    assert (files.get(ONE.file_hash), s3.exists(key(url, TWO))) == (ONE.data, False)
+
+
+async def test_a_mirror_fills_its_emptied_bucket_after_a_start_and_while_it_runs(
+    s3, url, tmp_path, monkeypatch
+):
+    authors = Authors()
+    async with live_node(tmp_path / "lab", authors.genesis) as lab:
+        await publish(lab, authors, [ONE])
+        for seconds, losses in ((86_400, 0), (86_400, 0), (0.2, 1)):
+            monkeypatch.setattr(s3_monitor, "COMPARE_SECONDS", seconds)
+            async with live_node(
+                tmp_path / "mirror", authors.genesis, peers=[lab], mirror=True, image_store=url
+            ) as node:
+                for left in range(losses, -1, -1):
+                    await node.until(
+                        lambda: s3.exists(key(url, ONE)) and node.node.peering.images.uploaded.count
+                    )
+                    if left:
+                        s3.rm_file(key(url, ONE))
+            s3.rm_file(key(url, ONE))

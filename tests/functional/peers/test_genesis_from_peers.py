@@ -48,12 +48,27 @@ async def join(config, *peers, **options):
 
 async def test_the_genesis_comes_from_the_peers_that_answer_and_is_never_replaced(tmp_path, newcomer, silent):
     async with (
-        live_node(tmp_path / "ours", GENESIS, api_read_token=True) as ours,
+        live_node(tmp_path / "ours", GENESIS) as ours,
         live_node(tmp_path / "theirs", OTHER) as theirs,
     ):
         assert await join(newcomer, Endpoint.parse(silent.removeprefix("http://")), ours) == GENESIS
         assert await join(replace(newcomer, network_id=""), theirs, approves=lambda _: True) == GENESIS
     assert read_genesis(newcomer.genesis_file) == GENESIS
+
+
+@pytest.mark.parametrize("setting", ["api_read_token", "api_detect_only"])
+@pytest.mark.parametrize("named_in", ["mirror_peers", "allow", "peers"])
+async def test_a_closed_node_gives_its_genesis_only_to_named_peers(
+    tmp_path, newcomer, silent, setting, named_in
+):
+    async with live_node(tmp_path / "lab", GENESIS, **{setting: True}) as lab:
+        with pytest.raises(RefusedError, match=r"--genesis FILE.*mirror_peers"):
+            await join(newcomer, lab)
+    name = PeerPattern(node_key=open_node_key(newcomer.data_dir).public)
+    if named_in == "peers":
+        name = Endpoint.parse(silent.removeprefix("http://"))
+    async with live_node(tmp_path / "lab", GENESIS, **{setting: True, named_in: (name,)}) as lab:
+        assert await join(newcomer, lab) == GENESIS
 
 
 async def test_another_network_and_peers_that_disagree_are_refused(tmp_path, newcomer):

@@ -231,3 +231,35 @@ def test_new_version_gets_back_the_masks_that_a_stranger_registered_later(capsys
     assert upload("ours")["batches"][0]["gone"] == []
     output(capsys, "fetch", second, "--out", "theirs")
     assert read_tree("theirs") == read_tree("ours")
+
+
+@pytest.mark.parametrize("has_outbox", [True, False])
+def test_files_that_were_kept_back_need_a_yes_and_their_list_does_not(
+    capsys, upload, data_dir, monkeypatch, has_outbox
+):
+    publish(capsys, SET, *FOLDER, "--no-objects")
+    only_list, folder = lose_files(), str(data_dir) if has_outbox else "nobody"
+    monkeypatch.setattr("facechain.cli.registry.upload_copy.can_ask", lambda: True)
+    monkeypatch.setattr("facechain.cli.registry.upload_copy.confirm", lambda _question: False)
+    command = ["submit", "--batch", "ours", "--upload-only", "--data-dir", folder]
+    assert (run(command), stored()) == (5, {})
+    assert "makes 6 of its files public" in capsys.readouterr().err
+    assert (run([*command, "--no-objects"]), stored()) == (0, only_list)
+    assert "the node has the file list" in capsys.readouterr().out
+    assert (run([*command, "--yes"]), len(stored())) == (0, 7)
+    assert capsys.readouterr().err.count("warning") == 1
+    assert upload("ours", data_dir=folder)["warnings"] == []
+
+
+def test_repair_of_one_set_leaves_another_that_was_kept_back(capsys, upload, data_dir):
+    publish(capsys, FACES, "--publish-folder", "--no-objects", folder="gated")
+    publish(capsys, SET, *FOLDER)
+    lose_files()
+    result = upload("ours", data_dir=str(data_dir))
+    assert (result["others"], result["warnings"]) == ([], [])
+
+
+def test_batch_without_a_list_has_nothing_to_upload_with_no_objects(capsys):
+    publish(capsys, FACES, "--no-objects")
+    code, error = failure(capsys, "submit", "--batch", "ours", "--upload-only", "--no-objects")
+    assert (code, "has none" in error, stored()) == (3, True, {})

@@ -65,3 +65,18 @@ def test_mirrors_follow_the_plain_link_and_unusable_ones_are_ignored(fragment):
 def test_a_link_has_at_most_three_mirrors_and_never_its_own_node():
     assert len(parse_link(f"{LINK}#mirrors=http://a,http://b,http://c,http://d").mirrors) == 3
     assert replace(LINK, mirrors=(LINK.node,)).with_mirrors == str(LINK)
+
+
+@pytest.mark.parametrize("sign", ["&", "#", "##", "\\#", "\\#\\#", "#%23", "%5C#", "\\&", "&amp;"])
+def test_mirrors_are_read_as_a_paper_leaves_them(sign):
+    assert parse_link(f"{LINK}{sign}mirrors={','.join(MIRRORS)}") == replace(LINK, mirrors=MIRRORS)
+
+
+def test_cited_link_has_no_hash_sign_and_may_be_reordered():
+    link = replace(LINK, mirrors=MIRRORS)
+    bare = replace(link, network=None)
+    assert link.cited == f"{LINK}&mirrors={','.join(MIRRORS)}"
+    assert [parse_link(text) for text in (bare.cited, f"{bare.cited}&network={NETWORK}#files")] == [
+        bare,
+        link,
+    ]
