@@ -139,12 +139,11 @@ def witness(
 
 async def _witness(api: str, author: Author, data_dir: DataDir, **how: Any) -> None:
     """Follow the chain of the node at `api` and sign checkpoints with `author`'s key, until SIGINT or SIGTERM."""
-    from facechain.node.client.base.api_tokens import api_token
-    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.base.api_tokens import client_for
     from facechain.node.client.witnessing.witness import Witness
 
     def new_client() -> NodeApi:
-        return NodeApi(api, token=api_token(data_dir))
+        return client_for(api, data_dir)
 
     work = asyncio.ensure_future(Witness(new_client(), author, data_dir, **how).run(new_client))
     call_on_signals((signal.SIGTERM, signal.SIGINT), work.cancel)

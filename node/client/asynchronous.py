@@ -24,7 +24,7 @@ from .auditing.image.bulk_inputs import each_input, read_target
 from .auditing.image.image_reading import AuditedImage, open_image, read_image, read_image_file
 from .auditing.image.regenerator import RegenerationPolicy, regenerate_each, regenerate_one
 from .auditing.trust.trust_store import TrustStore, read_network
-from .base.api_tokens import api_token
+from .base.api_tokens import client_for
 from .base.asyncio_bridge import in_thread
 from .base.default_node import address_and_data_dir, is_read_only_default
 from .base.errors import CheckFailedError
@@ -122,9 +122,10 @@ class AsyncNodeClient:
         self._scratch: Path | None = None
 
     async def __aenter__(self) -> Self:
-        token = api_token(self._data_dir) if self._token is None else self._token
         self._trusted = await in_thread(read_network, self._network, self._data_dir)
-        api = NodeApi(self.address, token=token, patience_seconds=self._patience_seconds)
+        api = client_for(
+            self.address, self._data_dir, token=self._token, patience_seconds=self._patience_seconds
+        )
         self._api = await self._exit_stack.enter_async_context(api)
         return self
 

@@ -11,8 +11,10 @@ import json
 import os
 import socket
 from contextlib import suppress
+from ipaddress import ip_address
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
+from urllib.parse import urlsplit
 
 from facechain.consensus.base.exit_codes import ReportedError
 
@@ -60,6 +62,40 @@ def own_api(layout: DataDir) -> str | None:
         return None
     address = _read(layout.run_file).get("api") or _read(layout.last_start_file).get("api")
     return _local_url(address) if isinstance(address, str) else configured_api(layout)
+
+
+def is_own_api(layout: DataDir, url: str) -> bool:
+    """Return whether a URL is the address of the directory's node, or its `public_url`."""
+    if url == (own := own_api(layout)):
+        return True
+    from .config import load_config  # noqa: PLC0415 - most commands ask their own node
+
+    with suppress(OSError, ReportedError, ValueError):
+        public = load_config(overrides={"data_dir": layout.root}, environment=os.environ).public_url
+        if public and _url_parts(public) == _url_parts(url):
+            return True
+    if own is None:
+        return False
+    (_, host, port, _), (_, own_host, own_port, _) = _url_parts(url), _url_parts(own)
+    if port != own_port:
+        return False
+    if host == own_host or {host, own_host} <= {"localhost", "127.0.0.1", "::1"}:
+        return True
+    listening = str(_read(layout.last_start_file).get("api"))
+    with suppress(ValueError):  # a name is not resolved, because its owner can change the answer
+        address = f"[{host}]" if ip_address(host).version == 6 else host
+        return listening.startswith(("0.0.0.0:", "[::]:")) and _local_url(f"{address}:{port}") is not None
+    return False
+
+
+def _url_parts(url: str) -> tuple[str, str, int, str]:
+    parts = urlsplit(url)
+    return (
+        parts.scheme,
+        parts.hostname or "",
+        parts.port or (443 if parts.scheme == "https" else 80),
+        parts.path.rstrip("/"),
+    )
 
 
 def running_api(layout: DataDir) -> str | None:

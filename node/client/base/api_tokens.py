@@ -8,8 +8,10 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
+from facechain.node.settings.last_start import has_node, is_own_api
+
 from .low_level_client import NodeApi
-from .node_requests import ADMIN_TOKEN_VARIABLE, COMMAND_PATIENCE_SECONDS, TOKEN_VARIABLE
+from .node_requests import ADMIN_TOKEN_VARIABLE, COMMAND_PATIENCE_SECONDS, TOKEN_VARIABLE, read_without_token
 
 if TYPE_CHECKING:
     from facechain.node.settings.data_dir import DataDir
@@ -39,6 +41,29 @@ def _token(variable: str, path: Path | None) -> str | None:
         return None
 
 
+def client_for(
+    api: str, data_dir: DataDir | None, *, token: str | None = None, as_admin: bool = False, **patience: float
+) -> NodeApi:
+    """Return a client of the node at `api`, with `token`, or else the environment's, or else the data directory's.
+
+    The token of a directory that has its own node is that node's secret. So reads do not carry it to another
+    node, such as a partner's mirror.
+    """
+    is_given = token is not None or os.environ.get(ADMIN_TOKEN_VARIABLE if as_admin else TOKEN_VARIABLE)
+    if token is None:
+        token = admin_token(data_dir) if as_admin and data_dir is not None else api_token(data_dir)
+    client = NodeApi(api, token=token, **patience)
+    if (
+        token
+        and not is_given
+        and data_dir is not None
+        and has_node(data_dir)
+        and not is_own_api(data_dir, client.api)
+    ):
+        read_without_token(client)
+    return client
+
+
 def ask_node(
     api: str,
     data_dir: DataDir,
@@ -52,8 +77,9 @@ def ask_node(
     """
 
     async def run() -> ResultT:
-        token = admin_token(data_dir) if as_admin else api_token(data_dir)
-        async with NodeApi(api, token=token, proxy_patience_seconds=COMMAND_PATIENCE_SECONDS) as client:
+        async with client_for(
+            api, data_dir, as_admin=as_admin, proxy_patience_seconds=COMMAND_PATIENCE_SECONDS
+        ) as client:
             return await action(client)
 
     return asyncio.run(run())

@@ -57,6 +57,8 @@ GOT_BYTES: Final = 40
 LOCATION_CHARACTERS: Final = 200
 """How much of a redirect's target URL is quoted in the error."""
 OCTETS: Final = "application/octet-stream"
+_READING_POSTS: Final = ("/detect", "/download", "/evidence", "/look-ups", "/byBinding", "/byContent")
+"""The endings of the POST routes that change nothing."""
 
 _OK, _UNAUTHORIZED, _NOT_FOUND, _TOO_MANY, _UNAVAILABLE = 200, 401, 404, 429, 503
 _PROXY_CODES: Final = {
@@ -112,6 +114,7 @@ class NodeSession:
     """An HTTP session with one node, used with `async with`. Tasks may share it and may be cancelled."""
 
     _drop_delays_seconds: tuple[float, ...] = ()
+    _reads_without_token = False
 
     def __init__(
         self,
@@ -314,7 +317,7 @@ class NodeSession:
         headers = {"Accept": media, **(more or {})}
         if content_type is not None:
             headers["Content-Type"] = content_type
-        if self._token is not None:
+        if self._token is not None and not (self._reads_without_token and is_read(method, path)):
             headers["Authorization"] = f"Bearer {self._token}"
         return self._transport.ask(
             method,
@@ -345,6 +348,11 @@ class NodeSession:
             if error is not None:
                 error.message += "; that may be the proxy in HTTPS_PROXY, and a direct connection failed too"
         if error is not None:
+            if answer.status == _UNAUTHORIZED and self._reads_without_token and error.code != ADMIN_CODE:
+                error.advice = (
+                    f"give that node's token in {TOKEN_VARIABLE}; reads carry the data directory's token only to "
+                    "its own node"
+                )
             raise error
 
     @contextmanager
@@ -377,6 +385,16 @@ def retries_of(session: NodeSession) -> Retries:
 def line_of(session: NodeSession) -> LineState:
     """Return the connection state that all requests of a session share."""
     return session._line  # noqa: SLF001 - this module's own class
+
+
+def read_without_token(session: NodeSession) -> None:
+    """Make a session send its token only with writes."""
+    session._reads_without_token = True  # noqa: SLF001 - this module's own class
+
+
+def is_read(method: str, path: str) -> bool:
+    """Return whether a request changes nothing on the node."""
+    return method in {"GET", "HEAD"} or (method == "POST" and path.endswith(_READING_POSTS))
 
 
 async def _read(url: str, answer: HttpResponse, content: bytearray, stall_seconds: float | None) -> bytes:

@@ -25,7 +25,7 @@ from facechain.media.errors import (
 )
 from facechain.media.marks.generator_model import Model
 from facechain.node.client.auditing.trust.trust_store import read_network
-from facechain.node.client.base.api_tokens import api_token
+from facechain.node.client.base.api_tokens import client_for
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.checkpoint_status import MARGIN_BLOCKS
 from facechain.node.client.base.default_node import default_address
@@ -171,8 +171,7 @@ class AsyncMarkingClient:
             author = Author(
                 key=self._key, network_id=await in_thread(read_network, self._network, self._data_dir)
             )
-            token = api_token(self._data_dir) if self._token is None else self._token
-            api = await stack.enter_async_context(NodeApi(self.address, token=token))
+            api = await stack.enter_async_context(client_for(self.address, self._data_dir, token=self._token))
             folder = queue_folder(self._data_dir.root, self._key.public)
             queue = await in_thread(lambda: stack.enter_context(closing(ImageQueue.open(folder))))
             key = QueueKey(public=self._key.public, network_id=author.network_id, open=lambda: self._key)

@@ -18,6 +18,8 @@ from facechain.consensus.base.hashing import sha256
 from facechain.node.client import AsyncNodeClient, NodeApi, NodeClient, UnreachableError, read_link
 from facechain.node.client.base.errors import CheckFailedError
 from facechain.node.client.base.transport import HttpTransport
+from facechain.node.settings.data_dir import DataDir
+from facechain.node.settings.last_start import note_start
 from support.api_thread import ApiThread
 from support.chain import make_genesis
 from support.commands import output
@@ -292,3 +294,30 @@ def test_older_file_that_the_user_copied_over_a_fetched_one_stays(lab, capsys, r
     shutil.copy2("old/ages.csv", "theirs/ages.csv")
     assert run(["fetch", str(lab.link), "--out", "theirs", *reader]) != 0
     assert Path("theirs/ages.csv").read_bytes() == b"ann"
+
+
+def test_token_of_a_directory_with_a_node_goes_to_another_only_with_writes(
+    lab, capsys, requests, data_dir, monkeypatch
+):
+    mirror, link = lab.mirror(), str(lab.link)
+    monkeypatch.delenv("FACECHAIN_API_TOKEN")
+    (data_dir / "api-token").write_text(lab.node.token)
+
+    def reads_with_token(node):
+        requests.clear()
+        shutil.rmtree("theirs", ignore_errors=True)
+        fetch(capsys, link, "--api", node.url)
+        output(capsys, "audit", link, "--api", node.url)
+        with NodeClient(node.url) as client:
+            client.status()
+        return {has_token for _, has_token in requests}
+
+    assert reads_with_token(mirror) == {True}
+    note_start(DataDir(root=data_dir), lab.node.url.removeprefix("http://"))
+    assert (reads_with_token(lab.node), reads_with_token(mirror)) == ({True}, {False})
+    (data_dir / "api-token").write_text(mirror.token)
+    output(capsys, "submit", "--batch", "ours", "--upload-only", "--api", mirror.url)
+    with ApiThread(lab.node.genesis, read_token=True) as closed:
+        assert "token in FACECHAIN_API_TOKEN" in said(capsys, "node", "status", "--api", closed.url, code=5)
+        monkeypatch.setenv("FACECHAIN_API_TOKEN", closed.token)
+        said(capsys, "node", "status", "--api", closed.url)
