@@ -56,6 +56,8 @@ from .open_file_limit import api_connections_max
 from .peers.networking_service import NetworkingService
 from .peers.operator_commands import PeerAdmin
 from .settings.config import NodeConfig
+from .settings.exposure import open_port_warning, who_gets_files
+from .settings.last_start import note_mirror
 from .settings.value_types import Endpoint
 from .store.catch_up_marker import CATCH_UP_NAME, mark_if_lost
 from .store.errors import StoreError
@@ -261,8 +263,7 @@ class Node:
             api = await stack.enter_async_context(self._api())
             listen = self._listening = Endpoint(host=self.config.listen.host, port=listener.port)
             addresses = ListenAddresses(peer=listen, api=Endpoint(host=self.config.api.host, port=api.port))
-            _log.info("network %s (%s)", self.chain.genesis.name, self.chain.network_id.hex())
-            _log.info("peers at %s, API at http://%s", addresses.peer, addresses.api)
+            await self._note_start(addresses)
             if started is not None:
                 started.set_result(addresses)
             if self.workers is not None:
@@ -274,6 +275,20 @@ class Node:
             await self._work(stop, listener.port)
             self.events.close()
             _log.info("stopping at height %d", self.chain.tree.tip.height)
+
+    async def _note_start(self, addresses: ListenAddresses) -> None:
+        config = self.config
+        _log.info("network %s (%s)", self.chain.genesis.name, self.chain.network_id.hex())
+        _log.info("peers at %s, API at http://%s", addresses.peer, addresses.api)
+        _log.info("%s", who_gets_files(config, peer=addresses.peer, api=addresses.api))
+        if (warning := open_port_warning(config)) is not None:
+            _log.warning("%s; %s", *warning)
+        if config.mirror:
+            _log.info("this node is a mirror, and stays one until --no-mirror or mirror = false")
+        try:
+            await asyncio.to_thread(note_mirror, config.layout, is_mirror=config.mirror)
+        except OSError as error:
+            _log.warning("cannot write to %s: %s", config.layout.mirror_file, error.strerror)
 
     async def _work(self, stop: asyncio.Event, port: int) -> None:
         """Run the node's background tasks, such as peering and mining, until ``stop`` is set or one fails."""

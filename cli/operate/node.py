@@ -79,7 +79,8 @@ node.add_command(picture)
 @click.option(
     "--mirror/--no-mirror",
     default=None,
-    help="Whether to keep every published file, so that data sets outlive their authors' servers.  [default: no]",
+    help="Whether to keep every published file, so that data sets outlive their authors' servers.  "
+    "[default: as at the last start, or no]",
 )
 @click.option(
     "--listen", metavar="HOST:PORT", help="Address on which to accept peers.  [default: 0.0.0.0:7440]"

@@ -51,11 +51,14 @@ class Pruning:
 
 def check_not_a_mirror(data_dir: DataDir) -> None:
     """Refuse to prune a mirror, because readers could then no longer fetch or prove its old sets."""
-    named = data_dir.config_file if data_dir.config_file.exists() else None
-    if named is not None and load_config(config_file=named).mirror:
+    # A start after the last edit counts too, because `--mirror` overrides a `mirror = false` that was already there.
+    files = [path for path in (data_dir.config_file, data_dir.mirror_file) if path.exists()]
+    newest = max(files, key=lambda path: path.stat().st_mtime_ns, default=None)
+    deciding = (path for path in files if path in {newest, data_dir.config_file})
+    if any(load_config(overrides={"data_dir": data_dir.root}, config_file=path).mirror for path in deciding):
         raise MaintenanceRefused(
             f"this node is a mirror, and needs the records of old batches to hand them out; to prune it anyway, "
-            f"remove `mirror` from {named}"
+            f"set `mirror = false` in {data_dir.config_file}"
         )
 
 

@@ -203,7 +203,7 @@ class NodeConfig:
     mirror: bool = _setting(
         default=False,
         kind=FLAG,
-        about="whether to keep every published file for good, as if it had been uploaded to this node",
+        about="whether to keep every published file for good, as if it had been uploaded to this node; a mirror stays one until this is set to false",
     )
     mirror_authors: tuple[str, ...] = _setting(
         (),
@@ -397,7 +397,7 @@ def given_settings(
     is_root_command = runs_commands and real_uid() == 0 and "mark_sign_command" not in top
     if named is not None:
         values = _from_file(named.expanduser().absolute(), is_root_command=is_root_command)
-        return _with_kept_ports({**values, **top})
+        return _with_remembered({**values, **top})
     root: Path = top.get("data_dir") or default_data_dir()
     found = DataDir(root=root).config_file
     values = _from_file(found, is_root_command=is_root_command) if found.exists() else {}
@@ -406,14 +406,16 @@ def given_settings(
             f"{found} sets data_dir to {values['data_dir']}, but the file is in {root}; remove the line, or "
             "name the file with --config"
         )
-    return _with_kept_ports({**values, **top, "data_dir": root})
+    return _with_remembered({**values, **top, "data_dir": root})
 
 
-def _with_kept_ports(values: dict[str, Any]) -> dict[str, Any]:
-    """Add the ports that the node chose at its first start (see `free_ports`). Ports in `values` win."""
-    path = DataDir(root=values.get("data_dir") or default_data_dir()).ports_file
-    kept = _from_file(path, is_root_command=False) if os.access(path, os.R_OK) else {}
-    return {name: kept[name] for name in ("listen", "api") if name in kept} | values
+def _with_remembered(values: dict[str, Any]) -> dict[str, Any]:
+    """Add the ports of the node's first start (see `free_ports`), and whether it was a mirror. `values` win."""
+    layout = DataDir(root=values.get("data_dir") or default_data_dir())
+    for path, names in ((layout.ports_file, ("listen", "api")), (layout.mirror_file, ("mirror",))):
+        kept = _from_file(path, is_root_command=False) if os.access(path, os.R_OK) else {}
+        values = {name: kept[name] for name in names if name in kept} | values
+    return values
 
 
 def trust_list_files(data_dir: DataDir, environment: Mapping[str, str]) -> tuple[Path | None, Path | None]:

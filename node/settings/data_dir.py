@@ -53,6 +53,11 @@ class DataDir:
         return self.root / "config.toml"
 
     @property
+    def mirror_file(self) -> Path:
+        """Says whether the node was a mirror at its last start. A node that never was one lacks it."""
+        return self.root / "mirror.toml"
+
+    @property
     def ports_file(self) -> Path:
         """The settings file with the ports that the node chose because its default ports were taken."""
         return self.root / "ports.toml"

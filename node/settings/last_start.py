@@ -35,6 +35,17 @@ def note_start(layout: DataDir, api: str | None, *, has_peers: bool = False) -> 
     write_file(layout.last_start_file, f"{json.dumps(content)}\n".encode())
 
 
+def note_mirror(layout: DataDir, *, is_mirror: bool) -> None:
+    """Save whether the node has started as a mirror, which is the default of its next start."""
+    from facechain.media.files.atomic_write import write_file  # noqa: PLC0415 - most commands only read
+
+    if is_mirror or layout.mirror_file.exists():
+        heading = (
+            "# Version 1. The node writes this at each start. Options, variables and config.toml override it."
+        )
+        write_file(layout.mirror_file, f"{heading}\nmirror = {json.dumps(is_mirror)}\n".encode())
+
+
 def had_peers(layout: DataDir) -> bool:
     """Return whether the node's last start had the setting `peers`, also as an option."""
     return _read(layout.last_start_file).get("has_peers") is True

@@ -111,11 +111,14 @@ class Eraser:
             named.update(files)
         ordered, deleted, attached = sorted(named), 0, self._folders.uploaded.attached
         attaching, affected, gone = attached.batches(), {request.batch for request in requests}, set[bytes]()
+        thinned: set[bytes] = set()
         for start in range(0, len(ordered), FILES_PER_READ):
             with self._chain.snapshot() as chain:
                 chunk = ordered[start : start + FILES_PER_READ]
                 erased = [name for name in chunk if self._states.must_delete(chain, name)]
                 affected |= batches_with(chain, erased if attaching else ())
+                if self._folders.policy.is_mirror:
+                    thinned |= batches_with(chain, self._folders.uploaded.among(erased))
             deleted += self._folders.erase(erased)
             gone.update(erased)
         for batch in attaching:
@@ -126,6 +129,22 @@ class Eraser:
             deleted += self._erase_attached(batch, gone)
         if deleted:
             _log.info("deleted %d erased files and references", deleted)
+        self._warn_of_emptied(thinned)
+
+    def _warn_of_emptied(self, thinned: set[bytes]) -> None:
+        with self._chain.snapshot() as chain:
+            sets = {parts_of(chain, self._groups, part) for part in thinned}
+        for parts in sets:
+            if all(map(self._is_all_erased, parts)):
+                _log.warning(
+                    "an erasure has emptied the data set %s, so this mirror has deleted its images",
+                    parts[0].hex(),
+                )
+
+    def _is_all_erased(self, part: bytes) -> bool:
+        with self._chain.snapshot() as chain:
+            files = _files_of(chain, Erasure(batch=part, record=None))
+            return files is not None and all(self._states.must_delete(chain, name) for name in files)
 
     def _erase_attached(self, batch: bytes, erased: set[bytes]) -> int:
         attached, due = self._folders.uploaded.attached, []

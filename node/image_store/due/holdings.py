@@ -150,6 +150,8 @@ class FileCounts:
         facts, found = self.facts, self.images | self.attached
         if self.is_given_up and Holding.NOT_WANTED in self.attached:
             return None
+        if self.images == {Holding.ERASED} and Holding.LOST not in found:
+            return None
         if not facts.batch.header.public and found.isdisjoint(_SEEN):
             return None  # most private batches have no files on any node
         if facts.has_portraits:  # any node regenerates them

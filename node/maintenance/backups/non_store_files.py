@@ -71,6 +71,7 @@ ITEMS: Final = (
     BackupItem(name="images", is_merged=True),
     # Saved under another name, because a node started on the backup must not use it.
     BackupItem(name="config.toml", saved_as="saved-config.toml"),
+    BackupItem(name="mirror.toml"),
     BackupItem(name="api-token", is_private=True),
     BackupItem(name="admin-token", is_private=True),
     BackupItem(name="tokens", is_private=True),

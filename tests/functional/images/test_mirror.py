@@ -18,7 +18,10 @@ from facechain.node.image_store.exchange import upkeep
 from facechain.node.image_store.exchange.sets import attempt, serving, set_writer, sources
 from facechain.node.image_store.storage.operator_hidden import hide, hide_statement
 from facechain.node.keys.keystore import Keystore
+from facechain.node.maintenance.backups.backup import back_up
+from facechain.node.maintenance.doctor_checks import examine_files
 from facechain.node.maintenance.doctor_set_checks import set_rows
+from facechain.node.settings.config import load_config
 from facechain.node.settings.value_types import PeerPattern
 from facechain.node.wire.errors import DisconnectReason
 from facechain.node.wire.limits import MAX_FILE_BYTES, MAX_SET_REQUESTS
@@ -351,14 +354,62 @@ async def test_mirror_keeps_the_small_images_of_an_older_peer_and_its_own_cache(
         assert not lab.node.peer_control.counts.offences
 
 
-async def test_mirror_is_not_pruned(tmp_path, start, capsys):
-    async with start():
-        (tmp_path / "mirror/config.toml").write_text("mirror = true\n")
+async def test_mirror_stays_one_and_is_not_pruned_until_it_is_told_otherwise(tmp_path, start, capsys):
+    async def is_mirror(name="mirror"):
+        folder = str(tmp_path / name)
+        code = await asyncio.to_thread(run, ["db", "prune", "--keep", "9", "--data-dir", folder])
+        assert (code, "is a mirror" in capsys.readouterr().err) in {(5, True), (0, False)}
+        return load_config(overrides={"data_dir": folder}).mirror, code == 5
+
+    for flag in (True, False, True):
+        async with start(mirror=flag) as node:
+            layout = node.node.config.layout
+        assert await is_mirror() == (flag, flag)
+    await asyncio.to_thread(back_up, layout, tmp_path / "backup")
     assert (
-        await asyncio.to_thread(run, ["db", "prune", "--keep", "1", "--data-dir", str(tmp_path / "mirror")])
-        == 5
+        await asyncio.to_thread(
+            run, ["db", "restore", str(tmp_path / "backup"), "--data-dir", str(tmp_path / "new")]
+        )
+        == 0
     )
-    assert "is a mirror" in capsys.readouterr().err
+    assert await is_mirror("new") == (True, True)
+    layout.config_file.write_text("mirror = false\n")
+    assert await is_mirror() == (False, False)
+    async with start():
+        pass
+    assert await is_mirror() == (False, True)
+
+
+async def test_mirror_warns_of_each_set_that_an_erasure_empties(lab, authors, start, caplog):
+    subset, erased, _ = [await publish(lab, authors, PICTURES[:end]) for end in (1, 2, 3)]
+    async with start(lab) as library:
+        await counted(library, 3)
+        await authors.mine(lab, authors.erasure(SUBMITTER, erased))
+        await counted(library, 1)
+        await library.until(lambda: caplog.text.count("has emptied") > 1)
+    assert sorted(re.findall(r"emptied the data set (\w+)", caplog.text)) == sorted(
+        [subset.id.hex(), erased.id.hex()]
+    )
+
+
+@pytest.mark.parametrize(
+    "settings, audience, warns",
+    [
+        ({}, "as a peer, anybody on this machine", False),
+        ({"api_read_token": True}, "through the API, anybody with a token", True),
+        ({"api_detect_only": True}, "through the API, nobody", True),
+        ({"api_read_token": True, "allow": (PeerPattern.parse("127.0.0.1"),)}, "only the nodes in", False),
+        ({"api_read_token": True, "max_inbound": 0}, "as a peer, the nodes that this one connects to", False),
+    ],
+)
+async def test_node_says_who_gets_its_files_and_warns_of_an_open_peer_port(
+    start, caplog, settings, audience, warns
+):
+    with caplog.at_level("INFO", "facechain"):
+        async with start(**settings) as node:
+            rows = [item.name for item in examine_files(node.node.config)]
+    assert audience in caplog.text
+    assert ("closes only the API" in caplog.text, "access" in rows) == (warns, warns)
 
 
 async def picture_command(node, *words):
