@@ -42,6 +42,10 @@ COPIED_NODE: Final = (
 )
 PUT_BACK: Final = "put a copy back with `facechain submit --batch COPY --upload-only`"
 """For files that were uploaded once. It must not be advised for others, because it would publish them."""
+PUT_LIST_BACK: Final = (
+    "put the file list back with `facechain submit --batch COPY --upload-only --no-objects`, "
+    "which publishes nothing else"
+)
 
 
 def restore_uploads(backup: str = "BACKUP", data_dir: Path | None = None) -> str:
@@ -57,15 +61,16 @@ def restore_store(backup: str, data_dir: Path) -> str:
     return f"stop the node and run `{join_words(command)}`, unless a peer brings the blocks"
 
 
-def lost_files(data_dir: Path | None = None) -> str:
+def lost_files(data_dir: Path | None = None, *, put_back: str = PUT_BACK) -> str:
     """Return the advice for uploaded images, lists and attachments that are lost or damaged."""
     return (
         f"a running node asks its peers; if none has the files, {restore_uploads(data_dir=data_dir)}; "
-        f"if no backup has them, {PUT_BACK}"
+        f"if no backup has them, {put_back}"
     )
 
 
-LOST_FILES: Final = lost_files()
+LOST_FILES: Final = lost_files(put_back="`facechain doctor` says how to put a copy back")
+"""For logs and alerts, which do not know whether the set's files are meant to be public."""
 
 
 def copy_from_backup(path: Path, saved_as: str) -> str:

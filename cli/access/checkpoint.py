@@ -31,6 +31,7 @@ from facechain.node.settings.data_dir import known_network
 
 if TYPE_CHECKING:
     from facechain.node.client.base.checkpoint_status import Checkpoints, EndorsedBlock
+    from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.witnessing.witness import WitnessReport
     from facechain.node.settings.data_dir import DataDir
 

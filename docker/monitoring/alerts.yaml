@@ -35,7 +35,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has damaged or lost uploads, and no peer has a good copy"
-          action: "a running node asks its peers; if none has the files, stop the node, run `facechain db restore BACKUP --uploads-only`, and start it again; if no backup has them, put a copy back with `facechain submit --batch COPY --upload-only`"
+          action: "a running node asks its peers; if none has the files, stop the node, run `facechain db restore BACKUP --uploads-only`, and start it again; if no backup has them, `facechain doctor` says how to put a copy back"
       - alert: FacechainFinalBlocksLost
         expr: facechain_final_blocks_lost == 1
         for: 5m

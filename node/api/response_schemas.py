@@ -220,7 +220,7 @@ batches_waiting=FLAG,
             data_sets=maybe(
                 record(
                     mirror=FLAG, total=NUMBER, whole=NUMBER, incomplete=NUMBER,
-                    others=some(record(id=HEX, author=HEX, state=TEXT)),
+                    others=some(record("never_uploaded", id=HEX, author=HEX, state=TEXT, never_uploaded=FLAG)),
                 )
             ),
             missing_files=maybe(

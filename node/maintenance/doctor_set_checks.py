@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
+
+from facechain.node.repair_advice import PRUNED_SETS, PUT_BACK, PUT_LIST_BACK, lost_files
 
 from .doctor_checks import DoctorFinding, good, warning
 
-PUT_BACK: Final = "put a copy back with `facechain submit --batch COPY --upload-only`"
 NAMED_IN_A_LINE: Final = 3
 
 _REASONS: Final = {
@@ -18,21 +19,22 @@ _REASONS: Final = {
     "no-peer": "no connected peer can pass on whole sets",
     "waiting": "the missing files have not arrived yet",
     "pruned": "its block is pruned on this node",
-    "not-uploaded": "no peer has its files, so its author may host them elsewhere",
+    "hidden": "this node's operator has hidden some of its files",
+    "not-uploaded": "its files were not uploaded here or to a peer, so its author may host them elsewhere",
     "disputed": "its key is disputed, so it is not mirrored",
     "not-mirrored": "this node does not mirror its author",
 }
 _CURES: Final = {
     "no-room": "raise uploaded_images_mib, or free disk space, of which the node leaves 1 GiB unused; it deletes nothing to make room",
     "oversized": "raise max_image_mib, and restart the node",
-    "lost": f"the node asks its peers; if none has the files, restore a backup, or {PUT_BACK}",
+    "lost": lost_files(),
     "unavailable": (
         "add a peer that has them; if that peer's API is closed to visitors, it must name this node in mirror_peers; "
         f"or {PUT_BACK}"
     ),
     "waiting": "if that lasts, add a peer that has them, or ask the author to name this node in mirror_peers",
     "no-peer": "add a peer that has the files; one of release 0.9.0 or earlier passes on only images of up to 4 MiB",
-    "pruned": "start the mirror with an empty data directory, so that it gets the whole chain",
+    "pruned": PRUNED_SETS,
 }
 
 
@@ -48,12 +50,21 @@ def examine_sets(sets: Mapping[str, Any]) -> Iterator[DoctorFinding]:
         by_state.setdefault(item["state"], []).append(item["id"])
     has_warned = False
     for state, ids in by_state.items():
-        # On a node that is no mirror, the checks of its uploads report what it has lost.
-        if state in _CURES and (sets["mirror"] or state != "lost"):
+        if state in _CURES:
             has_warned = True
-            yield warning("data sets", f"{_summary(sets)}; {_not_whole(state, ids)}", _CURES[state])
+            yield warning(
+                "data sets",
+                f"{_summary(sets)}; {_not_whole(state, ids)}",
+                without_publishing(_CURES[state], sets, ids),
+            )
     if not has_warned:
         yield good("data sets", "; ".join([_summary(sets), *map(_not_whole, by_state, by_state.values())]))
+
+
+def without_publishing(cure: str, sets: Mapping[str, Any], ids: Collection[str]) -> str:
+    """Return the cure for these sets, limited to file lists if the other files of one were never uploaded."""
+    is_kept_back = any(item.get("never_uploaded") and item["id"] in ids for item in sets.get("others", ()))
+    return cure.replace(PUT_BACK, PUT_LIST_BACK) if is_kept_back else cure
 
 
 def set_rows(sets: Mapping[str, Any] | None) -> list[tuple[str, object]]:

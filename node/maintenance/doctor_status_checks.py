@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from typing import Any
 
 from facechain.media.dataset.given_up import given_up_marker
+from facechain.node.repair_advice import lost_files
 
 from .doctor_checks import DoctorFinding, good, warning
-from .doctor_set_checks import PUT_BACK, examine_sets
-
-RESTORE_ADVICE: Final = f"restore a backup, or {PUT_BACK}"
+from .doctor_set_checks import examine_sets, without_publishing
 
 
 def examine_status(status: Mapping[str, Any]) -> Iterator[DoctorFinding]:
@@ -24,36 +23,37 @@ def examine_status(status: Mapping[str, Any]) -> Iterator[DoctorFinding]:
     sets = status.get("data_sets") or {}
     yield from examine_sets(sets)
     if missing := status.get("missing_files"):
-        if not sets.get("mirror"):  # a mirror reports its sets instead, since some files were never uploaded
+        if not sets.get("mirror"):  # a mirror reports its sets instead
             yield _published_files(missing, sets)
-        yield from _labels(missing, mines_alone=bool(status.get("mined_recent_blocks")), has_sets=bool(sets))
+        yield from _labels(missing, sets, mines_alone=bool(status.get("mined_recent_blocks")))
         if lost := missing.get("lost", 0) - missing.get("lost_labels", 0):
             yield warning(
                 "lost uploads",
                 f"this node has lost {lost:,} of its uploads, and fetches them back while it has 1 GiB of free disk space",
-                f"if the number does not fall, add a peer that has them, {RESTORE_ADVICE}; "
-                "to give them up, stop the node and delete uploads.sqlite",
+                f"{lost_files()}; to give them up, stop the node and delete uploads.sqlite",
             )
         if missing["damaged"]:
             found = f"objects/damaged has {missing['damaged']:,} of the uploads, for which no good copy was found yet"
             yield warning(
                 "damaged files",
                 found,
-                f"unless the power was cut, check the disk; then {RESTORE_ADVICE}; delete a file there to give it up",
+                f"unless the power was cut, check the disk; {lost_files()}; to give a file up, move it out of that folder",
             )
 
 
-def _labels(missing: Mapping[str, Any], *, mines_alone: bool, has_sets: bool) -> Iterator[DoctorFinding]:
+def _labels(
+    missing: Mapping[str, Any], sets: Mapping[str, Any], *, mines_alone: bool
+) -> Iterator[DoctorFinding]:
     """Report missing labels and attachments.
 
     If the node is the only miner (`mines_alone`), all authors probably submit to it, so other authors'
-    missing labels cause a warning. Otherwise they are only mentioned. With `has_sets` they are left out,
+    missing labels cause a warning. Otherwise they are only mentioned. If the node has counted its `sets`, they are left out,
     because the finding on data sets already names those batches.
     """
     if lost := missing.get("lost_labels"):
         batches = missing["lost_label_batches"]
         found = f"this node's attachments or published labels are lost or damaged for {lost:,} of its batches, such as {', '.join(batches)}"
-        yield warning("lost labels", found, _labels_cure(batches[0]))
+        yield warning("lost labels", found, _labels_cure(batches, sets))
     if others := missing.get("labels_elsewhere"):
         batches = missing["labels_elsewhere_batches"]
         found = (
@@ -61,15 +61,15 @@ def _labels(missing: Mapping[str, Any], *, mines_alone: bool, has_sets: bool) ->
             "they were uploaded to another node, or lost in a restore"
         )
         if mines_alone:
-            yield warning("labels", found, _labels_cure(batches[0]))
-        elif not has_sets:
+            yield warning("labels", found, _labels_cure(batches, sets))
+        elif not sets:
             yield good("labels", found)
 
 
-def _labels_cure(batch: str) -> str:
+def _labels_cure(batches: list[str], sets: Mapping[str, Any]) -> str:
     return (
-        f"start the node with --mirror if a peer has them, {RESTORE_ADVICE}; "
-        f"to give up those of the first batch, run: facechain node picture hide {given_up_marker(bytes.fromhex(batch)).hex()}"
+        f"start the node with --mirror if they were uploaded to a peer; {without_publishing(lost_files(), sets, batches)}; "
+        f"to give up those of the first batch, run: facechain node picture hide {given_up_marker(bytes.fromhex(batches[0])).hex()}"
     )
 
 
@@ -82,7 +82,7 @@ def _published_files(missing: Mapping[str, Any], sets: Mapping[str, Any]) -> Doc
         return warning(
             name,
             f"{found}, and no peer had {missing['unavailable']:,} of them, such as {missing['examples'][0]}",
-            f"add a peer that has them, {RESTORE_ADVICE}; a node without --mirror fetches no files over 4 MiB",
+            f"{lost_files()}; a node without --mirror fetches no files over 4 MiB",
         )
     if missing["cache"] == "off":
         return good(name, f"{found}, because fetched_images_mib is 0")

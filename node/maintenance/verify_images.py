@@ -15,6 +15,7 @@ from facechain.node.image_store.storage.attached_files import has_hash
 from facechain.node.image_store.storage.combined_store import FETCHED
 from facechain.node.image_store.storage.damaged_uploads import DamagedUploads
 from facechain.node.image_store.storage.hashed_files import NAME_CHARACTERS, HashedFiles, read_checked
+from facechain.node.repair_advice import LOST_FILES
 from facechain.node.settings.data_dir import DataDir
 
 from .backups.non_store_files import image_store_of
@@ -46,7 +47,7 @@ def check_images(layout: DataDir, report: VerifyReport, progress: Progress) -> N
             for digest in bad_copies:
                 Path(cache.path(digest)).unlink()
             moved = f"damaged uploads are now in {aside.folder}; " if bad_uploads else ""
-            advice = f"{moved}start the node, which fetches good copies from its peers"
+            advice = f"{moved}{LOST_FILES}"
         raise ImageDamage(
             f"the chain is intact, but damage was found in {len(damaged):,} of the image files: {join_names(damaged)}; {advice}"
         )
@@ -67,7 +68,7 @@ def _check_attached(folder: Path, report: VerifyReport, progress: Progress) -> N
         raise ImageDamage(
             f"the chain is intact, but attachments or published labels of these batches are damaged: "
             f"{join_names(damaged)}; "
-            "put them back with `facechain db restore BACKUP --uploads-only`, or start the node, which asks its peers"
+            f"{LOST_FILES}"
         )
     if paths:
         report.note(

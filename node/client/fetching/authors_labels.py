@@ -21,7 +21,7 @@ from .fetch_nodes import FetchNodes, is_gone
 if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import RegisteredBatch
 
-_ASK_AUTHOR: Final = "fetch again from the author's node, with --api; if this is that node, ask the author to run `facechain submit --batch FOLDER --upload-only`"
+_ASK_AUTHOR: Final = "fetch again from the author's node, with --api; if this is that node, ask the author, for whom `facechain doctor` names the repair"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -75,7 +75,7 @@ class BatchUpload:
             return
         if listed is None:
             lost = FileChanged(
-                "the outbox has lost the file list", advice="submit the folder again with --upload-only"
+                "the outbox has lost the file list", advice="repeat the first command, and add --upload-only"
             )
             await self._send_images_only(lost.message)
             self.result = replace(self.result, attachments_failed=True).after(lost)

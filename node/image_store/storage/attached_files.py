@@ -32,6 +32,7 @@ from facechain.media.files.synced import make_folders, sync_files
 from facechain.media.files.temporary import remove_abandoned
 from facechain.media.formats.identification import format_of
 from facechain.node.bounded_dict import put_bounded
+from facechain.node.repair_advice import LOST_FILES
 
 from .hashed_files import FILE_MODE, FOLDER_MODE, read_checked
 from .upload_list import UploadList
@@ -161,8 +162,9 @@ class AttachedFiles:
             if was_lost == is_lost or (was_lost is None and not self.path(batch, digest).exists()):
                 return
             if is_lost and not self._listed.has_lost_attachments(batch):
-                text = "labels or attachments of batch %s are lost or damaged; if no peer has them, run `facechain submit --batch COPY --upload-only`"
-                _log.warning(text, batch.hex())
+                _log.warning(
+                    "labels or attachments of batch %s are lost or damaged; %s", batch.hex(), LOST_FILES
+                )
             self._listed.note_attachments(batch, (digest,), is_lost=is_lost)
             self.changes += 1
 

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
-from facechain.media.system.command_lines import join_words
+from facechain.node.repair_advice import PUT_BACK, PUT_LIST_BACK, restore_uploads
 from facechain.node.settings.data_dir import DataDir
 
-from .uploads import UnreadableListError, is_list_replaced, missed_among, missing_uploads
+from .uploads import UnreadableListError, has_file_list, is_list_replaced, missed_among, missing_uploads
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,6 +32,8 @@ class LostUploads:
     """The reason why `missing` could not be determined, or an empty string."""
     is_list_replaced: bool = False
     """Whether the node has replaced a damaged list of uploads, so that `doctor` may not know of the loss."""
+    lacks_list: bool = False
+    """Whether a file list is missing. It may be that of a set whose other files must not be uploaded."""
 
     @classmethod
     def find(
@@ -54,6 +56,7 @@ class LostUploads:
             taken=tuple(missed_among(layout, taken)),
             missing=tuple(missing),
             unreadable_list=unreadable,
+            lacks_list=bool(missing) and has_file_list(layout, missing),
             is_list_replaced=is_replaced,
         )
 
@@ -70,12 +73,10 @@ class LostUploads:
 
     def advice(self) -> str:
         """Return instructions for recovering the lost uploads, or for accepting their loss."""
-        options = [] if self.node is None else ["--data-dir", str(self.node.absolute())]
-        backup = str(self._lasting_folder()) if self.taken else "BACKUP"
-        restore = join_words(["facechain", "db", "restore", backup, "--uploads-only", *options])
-        step = f"stop the node, run `{restore}`, and start it again"
+        step = restore_uploads(str(self._lasting_folder()) if self.taken else "BACKUP", self.node)
         if not self.taken:
-            step = f"if another backup has them, {step}; otherwise have their author run `facechain submit --batch FOLDER --upload-only`"
+            step = f"if another backup has them, {step}; otherwise {PUT_LIST_BACK if self.lacks_list else PUT_BACK}"
+            step += ", and run `facechain doctor` for what is still lost" if self.lacks_list else ""
         if self.is_list_replaced:
             return f"{step}; to give images up instead, stop the node and delete its uploads.sqlite"
         return f"{step}; `facechain doctor` says how to give them up instead"

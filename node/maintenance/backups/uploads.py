@@ -212,7 +212,7 @@ def missed_among(layout: DataDir, paths: Iterable[str]) -> list[str]:
         return sorted(upload.path for upload in uploads if rules.state(upload) is Holding.LOST)
 
 
-def are_file_lists(layout: DataDir, paths: Iterable[str]) -> bool:
-    """Return whether each of these uploads is the file list of its batch."""
+def has_file_list(layout: DataDir, paths: Iterable[str]) -> bool:
+    """Return whether one of these uploads is the file list of its batch."""
     with UploadRules.of(layout) as rules:
-        return all(upload == rules.list_of(upload.batch) for upload in filter(None, map(Upload.at, paths)))
+        return any(upload == rules.list_of(upload.batch) for upload in filter(None, map(Upload.at, paths)))

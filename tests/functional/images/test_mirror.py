@@ -19,6 +19,7 @@ from facechain.node.image_store.exchange.sets import attempt, serving, set_write
 from facechain.node.image_store.storage.operator_hidden import hide, hide_statement
 from facechain.node.keys.keystore import Keystore
 from facechain.node.maintenance.backups.backup import back_up
+from facechain.node.maintenance.backups.lost_uploads import LostUploads
 from facechain.node.maintenance.doctor_checks import examine_files
 from facechain.node.maintenance.doctor_set_checks import set_rows
 from facechain.node.settings.config import load_config
@@ -509,3 +510,16 @@ async def test_bytes_that_cannot_be_checked_do_not_keep_a_mirror_from_the_lab(
             assert {await put(lab, batch, TABLE), *[await offer(lab, item) for item in PICTURES]} == {200}
             await library.until(lambda: library.node.status().data_sets.whole)
             sending.cancel()
+
+
+async def test_no_advice_for_a_lost_list_publishes_a_set_that_is_hosted_elsewhere(authors, start, caplog):
+    async with start(name="lab", mirror=False) as lab:
+        batch = await register(lab, authors, SUBMITTER, PICTURES[:2], TABLE)
+        shutil.rmtree(folder_of(lab) / "labels")
+        await lab.node.hub.images.upkeep.survey()
+        async with start(lab) as library:
+            await counted(lab, 0, (batch, "lost"))
+            await counted(library, 0, (batch, "unavailable"))
+            advice = [item.cure for node in (lab, library) for item in await findings(node) if item.cure]
+    advice += (LostUploads.find(lab.node.config.layout).advice(), caplog.text)
+    assert re.findall("--upload-only(.*?)`", " ".join(advice)) == [" --no-objects"] * 4
