@@ -89,6 +89,15 @@ class Victim(NodeProcess):
         return [sys.executable, "-P", str(VICTIM_SCRIPT), ",".join(self.defences), *self.arguments]
 
 
+class ReleasedPeer(NodeProcess):
+    """A node of the earlier release in the folder `code`. If that is set, the honest peers are such nodes."""
+
+    code: Path | None = None
+
+    def command(self) -> list[str]:
+        return ["env", f"PYTHONPATH={self.code}", *super().command()]
+
+
 def found(now_ms: int) -> Genesis:
     """Return the network's genesis."""
     return make_genesis(
@@ -231,7 +240,8 @@ class Arena:
 
     def _honest(self, name: str, *options: str) -> NodeProcess:
         folder = self._prepare(self.root / name, "max_outbound = 0\n")
-        process = WarmNodeProcess(folder, self.genesis_file, "--peers", f"127.0.0.1:{self.port}", *options)
+        kind = WarmNodeProcess if ReleasedPeer.code is None else ReleasedPeer
+        process = kind(folder, self.genesis_file, "--peers", f"127.0.0.1:{self.port}", *options)
         return self._nodes.enter_context(process)
 
     async def restart(self, defences: Sequence[str]) -> None:

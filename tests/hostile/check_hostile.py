@@ -35,11 +35,12 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
-from hostile.arena import Arena
+from hostile.arena import Arena, ReleasedPeer
 from hostile.attacker import Ended
 from hostile.defences import SCALED
 from hostile.health import BASELINE_FACTOR, P99_MS_MAX, Health, Probe, percentile
 from hostile.registry import Attack, Seen, load, table
+from netns.releases import old_release
 
 BASELINE_SECONDS: Final = 10.0
 PAUSE_SECONDS: Final = 1.0
@@ -343,6 +344,9 @@ def main() -> int:
         help=f"victims without defences at a time, each with honest peers of its own (default: {AT_ONCE})",
     )
     parser.add_argument("--folder", type=Path, help="keep the nodes' folders here (default: removed)")
+    parser.add_argument(
+        "--peer-wire", type=int, help="honest peers are the last release of this wire version"
+    )
     parser.add_argument("--list", action="store_true", help="print the table of attacks and end")
     options = parser.parse_args()
     if options.list:
@@ -352,6 +356,12 @@ def main() -> int:
     started = time.monotonic()
     attacks = chosen(options.only)
     with tempfile.TemporaryDirectory(prefix="facechain-hostile-") as scratch:
+        if options.peer_wire:
+            ReleasedPeer.code = old_release(
+                Path(__file__).parents[2], options.peer_wire, Path(scratch) / "old"
+            )
+            if ReleasedPeer.code is None:
+                parser.error(f"no release with wire version {options.peer_wire} is in this clone")
         items = asyncio.run(
             run_all(
                 attacks,

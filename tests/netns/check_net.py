@@ -187,14 +187,15 @@ def inside(folder: Path, options: argparse.Namespace) -> dict[str, Any]:
         lan = stack.enter_context(
             namespaces.opened(folder / "disks", outside=options.inside, disk_mib=DISK_MIB)
         )
-        old = old_release(ROOT, OLD_VERSION, folder / "old-release") if Kind.OLD_RELEASE in kinds else None
+        version = options.peer_wire
+        old = old_release(ROOT, version, folder / "old-release") if Kind.OLD_RELEASE in kinds else None
         if old is None and Kind.OLD_RELEASE in kinds:
-            say(
-                f"left out: {Kind.OLD_RELEASE}, as no commit with wire version {OLD_VERSION} is in this clone"
-            )
+            say(f"left out: {Kind.OLD_RELEASE}, as no commit with wire version {version} is in this clone")
             kinds.remove(Kind.OLD_RELEASE)
         network = found(folder, lan, options.nodes, seed=options.seed)
-        world = World(network=network, relay_host=lan.add(RELAY), scratch=folder, old_release=old)
+        world = World(
+            network=network, relay_host=lan.add(RELAY), scratch=folder, old_release=old, old_version=version
+        )
         plan = manifest(seed=options.seed, count=options.perturbations, nodes=options.nodes, kinds=kinds)
         check = Check(world, plan)
         asyncio.run(_until_signal(check))
@@ -238,6 +239,7 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument("--perturbations", type=int, default=30)
     parser.add_argument("--seed", type=int, default=1, help="of the manifest")
     parser.add_argument("--kinds", type=Kind, nargs="+", default=list(Kind), metavar="KIND")
+    parser.add_argument("--peer-wire", type=int, default=OLD_VERSION, help="wire version of the old release")
     parser.add_argument("--list", action="store_true", help="print the manifest and exit")
     parser.add_argument("--dir", type=Path, help="new folder, kept, for the logs; default: a temporary one")
     parser.add_argument("--inside", metavar="NAMESPACE", help=argparse.SUPPRESS)

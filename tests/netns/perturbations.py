@@ -45,7 +45,8 @@ class World:
     relay_host: Host
     scratch: Path
     old_release: Path | None
-    """Where the last release with the previous wire version is, if it is at hand."""
+    """Where the last release with the wire version `old_version` is, if it is at hand."""
+    old_version: int = OLD_VERSION
 
     @property
     def nodes(self) -> tuple[HostNode, ...]:
@@ -144,7 +145,10 @@ async def _old_release(world: World, item: Perturbation, node: HostNode) -> floa
 async def _upgrade(world: World, item: Perturbation, node: HostNode, before: Life) -> float:
     """Live for a while in the old way, keeping up, then be started in the ordinary one."""
     slowest = 0.0
-    for life, version in ((before, OLD_VERSION), (ORDINARY, PROTOCOL_VERSIONS[1])):
+    for life, version in (
+        (before, before.wire_version or world.old_version),
+        (ORDINARY, PROTOCOL_VERSIONS[1]),
+    ):
         if node.runs():
             await node.stop()
         slowest = max(slowest, await world.started(node, life))
