@@ -6,17 +6,17 @@ import shlex
 from collections.abc import Iterator
 
 from facechain.media.files.short_files import find_short
+from facechain.node.repair_advice import lost_files
 from facechain.node.settings.data_dir import DataDir
 
 from .doctor_checks import DoctorFinding, warning
-from .doctor_status_checks import RESTORE_ADVICE
 
 
 def examine_image_files(layout: DataDir) -> Iterator[DoctorFinding]:
     """Check the node's uploads, and the copies that `produce` keeps in the data directory."""
     copies = layout.root / "images"
     cures = {
-        layout.objects: f"the running node sets them aside and asks its peers; if none has them, {RESTORE_ADVICE}",
+        layout.objects: lost_files(),
         copies: "delete them, since each is only a copy of an image in a batch folder; "
         f"this deletes the empty ones: find {shlex.quote(f'{copies}/')} -type f -empty -delete",
     }

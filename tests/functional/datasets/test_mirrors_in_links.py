@@ -307,7 +307,7 @@ def test_token_of_a_directory_with_a_node_goes_to_another_only_with_writes(
         requests.clear()
         shutil.rmtree("theirs", ignore_errors=True)
         fetch(capsys, link, "--api", node.url)
-        output(capsys, "audit", link, "--api", node.url)
+        said(capsys, "audit", link, "--api", node.url)
         with NodeClient(node.url) as client:
             client.status()
         return {has_token for _, has_token in requests}
