@@ -11,7 +11,9 @@ from typing import Final
 
 from facechain.media.system.command_lines import join_words
 
-FROM_A_PEER: Final = "if another node has the whole chain, rename the stopped node's folder store/, and start it with --peers HOST:PORT"
+FROM_A_PEER: Final = (
+    "if another node has the whole chain, rename the folder store/ and start this node with --peers HOST:PORT"
+)
 UNUSABLE_STORE: Final = (
     f"stop the node; {FROM_A_PEER}; otherwise run `facechain db restore BACKUP --replace`, "
     "which keeps the present store"
@@ -24,7 +26,7 @@ FULL_STORE: Final = (
     "check that another node has the whole chain, and only then run `facechain db prune --keep N --compact`"
 )
 PRUNED_SETS: Final = (
-    f"send readers to a node that was never pruned; to hand them out here again, {FROM_A_PEER}"
+    f"send readers to a node that was never pruned; to hand them out here again, stop the node; {FROM_A_PEER}"
 )
 LOST_FINAL_BLOCKS: Final = (
     "if another node has them, run `facechain peers add HOST:PORT`; if a backup has them, stop the node and run "

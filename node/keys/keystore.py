@@ -356,10 +356,7 @@ def _decrypt(path: Path, text: str, ask: Ask) -> Ed25519PrivateKey:
         passphrase = ask(path.stem) if pkcs8.is_encrypted(text) else None
         return pkcs8.decode_pem(text, passphrase)
     except pkcs8.WrongPassphrase:
-        raise KeyRefused(
-            f"wrong passphrase for key {path.stem!r}",
-            advice="; ".join(filter(None, ("try again", _if_damaged(path)))),
-        ) from None
+        raise KeyRefused(f"wrong passphrase for key {path.stem!r}", advice="try again") from None
     except pkcs8.NotPkcs8 as error:
         raise KeyFileInvalid(
             f"cannot read {path} as an Ed25519 private key in PEM form (PKCS#8): {error}",

@@ -16,6 +16,7 @@ from typing import Final
 from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.block import Block, Body, SealedHeader
 from facechain.consensus.params import Genesis
+from facechain.consensus.state_transition import genesis_block
 from facechain.consensus.statement import Statement
 from facechain.consensus.validation import check_payload_hash
 from facechain.node.chain.active_chain import ActiveChain
@@ -37,6 +38,7 @@ from facechain.node.store.meta_keys import (
     CHECKPOINT_KEY,
     CHECKPOINT_VOTES_KEY,
     GENESIS_KEY,
+    NETWORK_KEY,
     PRUNED_KEY,
     stored_number,
 )
@@ -157,6 +159,11 @@ def _rebuild(folder: Path, reader: Reader, target: LmdbStore, progress: Progress
         genesis = Genesis.decode(reader.get(Table.META, GENESIS_KEY) or b"")
     except ConsensusError as error:
         raise StoreCorrupt(folder / DATA_NAME, expected="a genesis", got=str(error)) from error
+    block_zero = genesis_block(genesis)[0].hash
+    if reader.get(Table.META, NETWORK_KEY) != genesis.network_id and not reader.get(
+        Table.HEADERS, block_zero
+    ):
+        raise StoreCorrupt(folder / DATA_NAME, expected="its genesis", got="that of another network")
     done = Reindexed()
     stored = _read_headers(reader, done)
     chain = ActiveChain.open(target, genesis)

@@ -265,7 +265,8 @@ async def resume_batches(
     statements.
 
     `open_key` returns the signing key for the key name saved with a batch. That name is empty if a program
-    submitted the batch, unless `key_names` has its author. If `open_key` always returns the same key, pass its public key as `signer`. That key
+    submitted the batch, unless it marked the images and `key_names` has their key.
+    If `open_key` always returns the same key, pass its public key as `signer`. That key
     then also signs the batches of earlier keys that were rotated to it. `author` has the same effect as
     `signer`, and also skips the batches of all other keys.
     """
@@ -290,7 +291,7 @@ async def resume_batches(
         (
             group,
             draft,
-            sending(open_key=partial(open_key, draft.key or (key_names or {}).get(draft.author, ""))),
+            sending(open_key=partial(open_key, _key_name(draft, key_names or {}))),
         )
         for group, draft in in_signed_order([(group, draft) for group, draft in batches if group.path in due])
     ]
@@ -308,6 +309,10 @@ async def resume_batches(
             yield ResumedBatch(path=draft.path, source=draft.source, receipt=receipt)
         except ClientError as error:
             yield ResumedBatch(path=draft.path, source=draft.source, error=error)
+
+
+def _key_name(draft: Draft, key_names: Mapping[bytes, str]) -> str:
+    return draft.key if draft.path else key_names.get(draft.author, "")
 
 
 async def _needs_no_statement(client: NodeApi, group: OutboxBatch) -> bool:

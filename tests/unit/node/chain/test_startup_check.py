@@ -13,7 +13,11 @@ from facechain.node.chain import startup_check
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.startup_check import StoreUnsound
 from facechain.node.index.chain_index import HEADER_FLAG_INVALID, TIP_KEY
+from facechain.node.maintenance.errors import MaintenanceRefused
 from facechain.node.maintenance.prune import prune
+from facechain.node.maintenance.reindex import reindex
+from facechain.node.repair_advice import DAMAGED_STORE
+from facechain.node.store.errors import StoreCorrupt
 from facechain.node.store.interface import Writer
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.memory import MemoryStore
@@ -214,8 +218,26 @@ def test_damage_is_found_and_named(whole: tuple[Path, StoredChain], case: str) -
         opened(rows, stored)
     line = caught.value.diagnostics()
     assert line.startswith("store-damaged: ")
-    for advice in ("facechain db verify", "facechain db reindex", "facechain db snapshot import"):
-        assert advice in line
+    assert line.endswith(DAMAGED_STORE)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("case", DAMAGES)
+def test_the_advised_reindex_loses_no_block_for_good(whole, case, tmp_path):
+    folder, stored = whole
+    rows, copy = stored_rows(folder), tmp_path / "store"
+    DAMAGES[case][0](rows, stored)
+    with LmdbStore.open(copy) as store:
+        store.transact(
+            lambda writer: [writer.put_many(table, items.items()) for table, items in rows.items()]
+        )
+    if case.startswith(("genesis", "pruned")):
+        with pytest.raises((MaintenanceRefused, StoreCorrupt), match="db restore BACKUP"):
+            reindex(copy)
+        return
+    done = reindex(copy)
+    tip = opened(stored_rows(copy), stored).tree.tip
+    assert tip.hash == stored.active[-1].hash or stored_rows(done.former_store / "store") == rows
 
 
 def test_what_is_remembered_of_a_checkpoint_must_be_of_this_chain(whole: tuple[Path, StoredChain]) -> None:

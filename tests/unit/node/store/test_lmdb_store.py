@@ -203,7 +203,7 @@ def test_second_open_is_refused_and_leaves_the_first_at_work(tmp_path: Path) -> 
     "stored, message",
     [
         (SCHEMA_VERSION + 1, "has store schema 3, but 2 is needed; install the newer facechain"),
-        (OLDEST_SCHEMA - 1, "has store schema 0, but 2 is needed; remove the folder"),
+        (OLDEST_SCHEMA - 1, "has store schema 0, but 2 is needed; stop the node"),
     ],
 )
 def test_other_schema_version_is_refused(tmp_path: Path, stored: int, message: str) -> None:
