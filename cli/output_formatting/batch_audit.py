@@ -75,6 +75,7 @@ def batch_json(found: BatchAudit) -> dict[str, Any]:
         "registered": found.registered,
         "present": None if found.folder is None else found.present,
         "moved": found.moved,
+        "not_at_signed_paths": found.not_at_signed_paths,
         "attachments": found.attachments,
         "shards": found.shards,
         "unregistered_in_shards": found.unregistered_in_shards,
@@ -87,6 +88,7 @@ def batch_json(found: BatchAudit) -> dict[str, Any]:
         "left_out": {"charts": found.charts, "hidden": found.hidden},
         "misnamed": found.is_misnamed,
         "withdrawals_proven": found.withdrawals_proven,
+        "file_list_erased": found.is_list_erased,
         "lacks_file_list": found.lacks_file_list,
         "lacks_published_labels": found.lacks_published_labels,
         "node": None if found.source is None else without_credentials(found.source.node),
@@ -167,6 +169,13 @@ def _list_lines(found: BatchAudit) -> Iterator[str]:
         else:
             which = "listed file" if found.not_checked else "file"
             yield f"Unchanged: every {which} has the path and the bytes that the author signed."
+    if found.is_subset and (count := found.not_at_signed_paths):
+        which = (
+            "1 file is not at its signed path"
+            if count == 1
+            else f"{count:,} files are not at their signed paths"
+        )
+        yield f"Caution: {which}. Labels that come from folder names may be wrong."
     if count := found.attachments:
         which = "1 attachment was" if count == 1 else f"{count:,} attachments were"
         content = "it holds" if count == 1 else "they hold"

@@ -32,6 +32,9 @@ NOT_EXACT: Final = (
 WITHDRAWALS_UNPROVEN: Final = "The proof does not rule out that single images were withdrawn."
 
 NO_LIST: Final = "Incomplete: the author's file list is missing, so no path and no attachment was compared."
+LIST_ERASED: Final = (
+    "The proof shows that the file list was erased, so no path and no attachment was compared."
+)
 LIST_REMOVED: Final = f"{OWN_PROOF} is here, but its file list, {OWN_LIST}, is missing"
 RESTORE_THE_LIST: Final = "Fetch the batch into a new folder. To check only the images, pass --subset."
 
@@ -124,7 +127,7 @@ def _by_kind(names: Sequence[str]) -> list[str]:
 def missing_list_lines(found: BatchAudit | LooseAudit) -> Iterator[str]:
     """Yield a line if the data set lacks its author's file list, and advice if that fails the audit."""
     if found.lacks_file_list:
-        yield NO_LIST
+        yield LIST_ERASED if found.is_list_erased else NO_LIST
     if found.is_list_removed:
         yield RESTORE_THE_LIST
 

@@ -55,6 +55,7 @@ def loose_json(found: LooseAudit) -> dict[str, Any]:
         "headline": _headline(found),
         "proven": found.is_proven,
         "exact": False,
+        "file_list_erased": found.is_list_erased,
         "lacks_file_list": found.lacks_file_list,
         "network_from_link": any(share.network_from_link for share in found.shares),
         "images": found.images,

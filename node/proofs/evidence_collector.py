@@ -52,6 +52,7 @@ from facechain.consensus.state import (
 )
 from facechain.consensus.statement import ABSENT, Statement
 from facechain.consensus.upgrade import has_v2_rules, has_v3_rules
+from facechain.media.dataset.attachments import ATTACHMENTS_RECORD
 from facechain.node.index.chain_index import ChainReader, Place, RecordPlace
 from facechain.node.index.errors import RowDamaged
 from facechain.node.store.meta_keys import GENESIS_KEY
@@ -313,6 +314,7 @@ class _EvidenceCollector:
             yield self.mentions.retractions(batch.id, scope)
         yield from ((item,) for item in self.mentions.erasures(batch.id, index))
         yield self._naming(batch.author)
+        yield self.mentions.erasures(batch.id, ATTACHMENTS_RECORD)[:1]
         inputs = self._inputs(statement for _, statement in stages)
         yield from map(self._with_retractions, inputs)
         model = next((stage for _, stage in stages if header is not None and stage.id == header.model), None)

@@ -128,6 +128,16 @@ def test_record_outlasts_a_kill_and_a_power_cut_leaves_files_that_are_only_compl
     assert read_tree("cut") == SET
 
 
+def test_file_that_the_user_has_emptied_is_not_filled_again(capsys):
+    fetch(capsys, link := publish(capsys))
+    path = Path("theirs/bob/1.png")
+    later_ns = path.stat().st_mtime_ns + 10**10
+    os.truncate(path, 0)
+    os.utime(path, ns=(later_ns, later_ns))
+    assert run(["fetch", link, "--out", "theirs"]) != 0
+    assert path.read_bytes() == b""
+
+
 @contextmanager
 def read_only(folder, monkeypatch):
     """Refuse to create a folder, which the permissions could not do for root."""

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.media.dataset.card_check import Listing
+from facechain.media.dataset.forms import holds_many
 from facechain.media.dataset.layout import IMAGES
 from facechain.media.dataset.link import BatchLink
 from facechain.media.dataset.reader import Contents, DataSet, open_data_set, open_one_shard, stem_of
@@ -38,12 +39,13 @@ from facechain.node.client.submitting.outbox import Outbox
 from .audit_options import AuditListener, AuditOptions
 from .batch_check import check_batch
 from .batch_download import BatchPruned, read_registered_batch, read_with_other_parts
-from .batch_proofs import ProofReader, choose_proof, claimed_ids
+from .batch_proofs import ProofReader, choose_proof, claimed_ids, lacks_own_list
 from .claimed_batch import find_folder_batch
 from .earlier_proof import earlier_removals, with_removals_of
 from .expected_batch import ExpectedBatch
 from .fetched_proofs import proofs_inside, with_images_in
 from .loose_check import LooseCheck
+from .required_list import needs_list
 from .results import DataSetAudit
 
 if TYPE_CHECKING:
@@ -93,6 +95,7 @@ class Auditor(AuditOptions):
             # 3. Find the batches.
             found, unknown, rest = await self._find_batches(data_set, proofs)
             proofs = self._compare_with_link(path, found, proofs)
+            await in_thread(self._require_list, data_set, found, rest, proofs)
             # 4. Sort the other files.
             if rest is not None:
                 await in_thread(rest.scan)
@@ -192,6 +195,31 @@ class Auditor(AuditOptions):
             if (text := expected.doubt_about_author(batch)) is not None:
                 self.listener.note(text)
         return own if expected.is_required else proofs
+
+    def _require_list(
+        self,
+        data_set: DataSet,
+        found: Sequence[_Found],
+        rest: Contents | None,
+        proofs: Sequence[RegisteredBatch],
+    ) -> None:
+        """Refuse a copy of the link's batch of which any visible file would not be compared with its file list."""
+        if self.expected is None or not self.expected.is_required or self.subset:
+            return
+        if not any(map(needs_list, proofs)) or not holds_many(data_set.path):
+            return
+        unlisted = [folder for folder, *_ in found if not folder.is_listed]
+        if rest is not None and (not found or any(rest.visible_names())):
+            unlisted.append(rest)
+        if not unlisted or any(map(lacks_own_list, unlisted)):  # the latter fails later, with a full report
+            return
+        inner = [str(folder.path) for folder, *_ in found if folder.is_listed]
+        step = f"name {inner[0]} itself, which has the list" if inner else "fetch the batch into a new folder"
+        raise CheckFailedError(
+            f"{data_set.path} cannot be compared with the file list that the author signed: it lacks {OWN_LIST}, "
+            "or the files that `fetch` writes beside that",
+            advice=f"{step}. To check only the images, pass --subset",
+        )
 
     async def _fetched_batches(self, data_set: DataSet) -> list[RegisteredBatch]:
         """Return the fetched batches of other networks that the proof files of a data set without batch folders name.

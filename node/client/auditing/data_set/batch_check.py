@@ -40,6 +40,7 @@ from .file_matching import BatchMatcher, Match, Stray, moved
 from .image_stream import from_thread, with_audits
 from .list_matching import ListMatcher, open_list_matcher
 from .member_audit import is_proven_gone, member_audit, own_claim, repeats_erased_image
+from .required_list import is_list_erased
 from .results import BatchAudit, RegenerationTally
 
 if TYPE_CHECKING:
@@ -181,7 +182,9 @@ class _BatchCheck:
             causes=files.causes(),
             is_misnamed=is_misnamed(contents, self._batch),
             lacks_file_list=recorded_list(self._batch.provenance) is not None,
-            is_list_removed=not self._options.subset and lacks_own_list(contents),
+            is_list_removed=not self._options.subset
+            and lacks_own_list(contents)
+            and not is_list_erased(self._batch),
             lacks_published_labels=files.lacks_published_labels(labels),
         )
         proofs = ProofReader(trust=self._trust, headers=self._options.headers)

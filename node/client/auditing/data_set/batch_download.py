@@ -39,6 +39,8 @@ from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import CheckFailedError, NotFoundError, RefusedError
 from facechain.node.client.base.responses import Fields
 
+from .required_list import is_list_erased
+
 if TYPE_CHECKING:
     from facechain.consensus.image_records import Records
     from facechain.node.client.auditing.trust.trust_store import TrustStore
@@ -159,6 +161,8 @@ async def portable_batch(client: NodeApi, batch: RegisteredBatch) -> RegisteredB
             )
         own = TrustAnchors(network_id=batch.provenance.network_id)
         linked = await in_thread(verify_batch, BatchEvidence(parts=tuple(parts)), own)
+        if is_list_erased(batch) and not is_list_erased(linked):
+            return batch
         if linked.evidence.is_final and list(map(_status, linked.parts)) == list(map(_status, batch.parts)):
             return linked
     return batch

@@ -123,7 +123,7 @@ class ListMatcher:
         """The stems of the images that are accounted for, and so are not reported as missing."""
         self.strays: list[Stray] = []
         self._causes: dict[str, str] = {}
-        self._attachments = 0
+        self._attachments = self._elsewhere = 0
         contents.images = list(self.places.values())
 
     def path_of(self, member: BatchMember) -> str:
@@ -305,11 +305,14 @@ class ListMatcher:
             elif attachments.get(digest):
                 self._attachments += 1
                 self._note_moved(name, attachments[digest].pop(), is_image=False)
-            elif not (self._subset and digest in listed):
+            elif self._subset and digest in listed:
+                self._elsewhere += 1
+            else:
                 self._note(name, ImageProblem.ADDED, _ADDED)
         return moved
 
     def _note_moved(self, name: str, listed: str, *, is_image: bool) -> None:
+        self._elsewhere += 1
         if not self._subset:
             self._causes[name] = f"it was moved from {listed}"
             if not is_image:
@@ -362,6 +365,7 @@ class ListMatcher:
             found,
             folder=self.contents.path,
             attachments=self._attachments,
+            not_at_signed_paths=self._elsewhere,
             shards=self._intact_shards,
             unregistered_in_shards=self._unregistered,
             not_looked_into=tuple(self._not_looked_into),

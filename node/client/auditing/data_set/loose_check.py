@@ -37,6 +37,7 @@ from .file_matching import OTHER_FORMAT, why_foreign
 from .image_stream import DecodedEntry, decode_entries, from_thread, with_audits
 from .label_comparison import Fit, LabelComparison
 from .member_audit import member_audit
+from .required_list import is_list_erased
 from .results import BatchShare, LooseAudit, RegenerationTally, most_severe_code
 
 if TYPE_CHECKING:
@@ -75,7 +76,8 @@ class LooseCheck:
         self._contents = contents
         self._proofs = proofs
         self._is_strict = is_strict
-        self._needs_list = not options.subset and lacks_own_list(contents)
+        is_erased = bool(proofs) and all(map(is_list_erased, proofs))
+        self._needs_list = not (options.subset or is_erased) and lacks_own_list(contents)
         self._is_plain = not (is_strict or proofs or self._needs_list) and contents.is_plain()
         self._is_list = self._is_plain and not options.listener.sums_up_plain_folders
         self._labels = LabelComparison(contents)

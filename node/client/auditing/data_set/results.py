@@ -11,6 +11,8 @@ from facechain.consensus.audit.combine_registrations import Result
 from facechain.node.client.auditing.image.bulk_audit import ImageProblem
 from facechain.node.client.base.errors import ExitCode
 
+from .required_list import is_list_erased
+
 if TYPE_CHECKING:
     from pathlib import Path
 
@@ -147,7 +149,14 @@ class BatchAudit:
     lacks_published_labels: bool = False
     """Whether the author published labels, and the folder does not have their file."""
     cut_off: str | None = None
-    """A sentence on how old the evidence is, if the node says that it may have missed blocks."""
+    """A sentence on how old the evidence is, if the node may have missed blocks."""
+    not_at_signed_paths: int = 0
+    """How many files of a folder with a file list were moved or copied to another path."""
+
+    @property
+    def is_list_erased(self) -> bool:
+        """Whether the proof shows that the batch's file list was erased."""
+        return is_list_erased(self.batch)
 
     @property
     def is_exact(self) -> bool:
@@ -282,6 +291,11 @@ class LooseAudit:
     """Whether there are only image files, without tables of labels and without shards."""
     is_list_removed: bool = False
     """Whether a published folder has `facechain.fcproof` but no file list, which fails the audit."""
+
+    @property
+    def is_list_erased(self) -> bool:
+        """Whether the proofs show that the file list of each batch was erased."""
+        return bool(self.shares) and all(is_list_erased(share.batch) for share in self.shares)
 
     @property
     def lacks_file_list(self) -> bool:
