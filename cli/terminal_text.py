@@ -12,6 +12,10 @@ WIDTH: Final = 100
 """Human-readable output is wrapped at this column."""
 
 _LAST_COLUMN: Final = re.compile(rf".{{0,{WIDTH // 3}}}  (?=\S)")
+_COMMAND: Final = re.compile(
+    r"`[^`]*`|'facechain [^']*'|(?:^|(?<=[: ] ))facechain (?!did |has |is |never )[a-z-]+.*"
+)
+"""Matches a command that a user may paste: in backticks, in quotes, or from a colon or a column to the line's end."""
 _UNSAFE: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
 """Matches control characters, line breaks, bidirectional overrides, and surrogates from undecodable file names."""
 
@@ -27,7 +31,7 @@ def escaped_json(text: str) -> str:
 
 
 def wrapped(line: str) -> list[str]:
-    """Escape a line and wrap it to `WIDTH`, without breaking long words such as paths.
+    """Escape a line and wrap it to `WIDTH`, without breaking commands, or long words such as paths.
 
     Continuation lines are indented (in a table row, to its last column), so that untrusted text never starts
     a line.
@@ -37,9 +41,11 @@ def wrapped(line: str) -> list[str]:
         return [line]
     column = _LAST_COLUMN.match(line)
     indent = " " * (column.end() if column else 2)
-    return textwrap.wrap(
+    line = _COMMAND.sub(lambda command: command[0].replace(" ", "\0"), line)
+    parts = textwrap.wrap(
         line, WIDTH, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False
     )
+    return [part.replace("\0", " ") for part in parts]
 
 
 def for_stderr(line: str) -> str:

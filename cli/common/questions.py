@@ -16,6 +16,11 @@ def can_ask() -> bool:
     return all(stream is not None and stream.isatty() for stream in (sys.stdin, sys.stderr))
 
 
+def is_script() -> bool:
+    """Return whether the command's output goes to a file or a pipe. Nobody may be watching its terminal then."""
+    return sys.stdout is None or not sys.stdout.isatty()
+
+
 def confirm(question: str) -> bool:
     """Ask a yes/no question on stderr, and return whether the answer is yes.
 
@@ -32,7 +37,7 @@ def confirm_loss(question: str, *, is_waived: bool) -> None:
 
     A command whose output goes to a file or a pipe is part of a script, and is not asked.
     """
-    if not is_waived and can_ask() and sys.stdout.isatty() and not confirm(question):
+    if not is_waived and can_ask() and not is_script() and not confirm(question):
         raise RefusedError("nothing was changed, because you answered no")
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import pairwise
@@ -11,17 +11,18 @@ from typing import TYPE_CHECKING
 
 import click
 
-from facechain.cli.errors import ARGUMENTS, CommandError, UsageError, changed_command
+from facechain.cli.errors import ARGUMENTS, CommandError, RefusedError, UsageError, changed_command
 
 from .key_files_and_passphrases import Passphrases, ledger_key_info, open_key
 from .options import bundle_options
-from .output import say, say_command, say_left_out
+from .output import facts, say, say_command, say_left_out
 from .progress import Progress
 from .progress import bars as bars  # noqa: PLC0414 - exported
-from .questions import can_ask, confirm_signing
+from .questions import can_ask, confirm_signing, is_script
 
 if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
+    from facechain.media.dataset.folder_listing import Counted
     from facechain.media.marks.generator_model import Model
     from facechain.node.client.batch.batch_reader import BatchFolder
     from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
@@ -71,6 +72,7 @@ def submit_batch_folder(
     register: Sequence[str] = (),
     warn_of_model: bool = False,
     may_ask: bool = False,
+    must_ask: bool = False,
     accepted: Sequence[LikelyMistake] = (),
     on_receipt: Callable[[SubmissionReceipt], object] = lambda _: None,
 ) -> SubmissionReceipt:
@@ -79,8 +81,8 @@ def submit_batch_folder(
     With `encrypt` the batch is private, and its images are uploaded encrypted. With `warn_of_model`, the
     risks of a published model are printed first.
 
-    A warning is printed for each likely mistake. With `may_ask`, a user at a terminal is then asked whether
-    to go on. `accepted` lists the mistakes that the user has already been warned about. Their warnings appear
+    A warning is printed for each likely mistake. `warn_and_ask` explains `may_ask` and `must_ask`.
+    `accepted` lists the mistakes that the user has already been warned about. Their warnings appear
     only in the receipt.
 
     `on_receipt` is called with the receipt on success. It is also called after a failure, if the node had
@@ -109,7 +111,7 @@ def submit_batch_folder(
         reporter = SubmissionReporter(target, progress, on_receipt)
         author = ledger_key_info(target.data_dir, key).public
         mistakes = find_mistakes(folder, target, options, author, attach=attach, register=register)
-        folder = _despite(mistakes, accepted, folder, may_ask=may_ask)
+        folder = _despite(mistakes, accepted, folder, may_ask=may_ask, must_ask=must_ask)
         receipt = reporter.finish(_submit(folder, key, target, reporter.options, options))
     if reporter.failed_uploads:
         raise reporter.failed_uploads[0]
@@ -163,43 +165,64 @@ def _typed_node_options() -> list[str]:
     return found
 
 
-def say_meant_command(mistakes: Sequence[LikelyMistake]) -> None:
-    """Print the running command with the options that were probably meant, if any could be guessed."""
+def say_meant_command(mistakes: Sequence[LikelyMistake], folder: BatchFolder | None = None) -> None:
+    """Print the running command with the options that follow from an earlier version, if there are any."""
     options: dict[str, str | None] = {}
     for name, value in (option for mistake in mistakes for option in mistake.options):
         options |= {f"{name}={value}": None} if name == "--attach" else {name: value}  # that one is repeated
     if options:
-        say_command(f"If that is not what you mean, {changed_command(options)}")
+        ask = {"--ask": None} if folder is not None and folder.file_list is not None else {}
+        say_command(f"If that is not what you mean, {changed_command({**ask, **options})}")
 
 
-def warn_and_ask(mistakes: Sequence[LikelyMistake], *, may_ask: bool) -> None:
-    """Print a warning for each mistake.
+def warn_and_ask(
+    mistakes: Sequence[LikelyMistake],
+    *,
+    may_ask: bool,
+    must_ask: bool = False,
+    folder: BatchFolder | None = None,
+) -> None:
+    """Print a warning for each mistake and, where a question is due, list the batch `folder` and ask whether to sign.
 
-    If a mistake needs confirmation and `may_ask` is true, a user at a terminal is asked whether to sign.
-    Raises RefusedError if the answer is no.
+    `must_ask` is the option --ask. Without `may_ask`, the answer counts as given.
+
+    Raises:
+        RefusedError: the answer is no, or there is nobody to answer a question that must be asked.
     """
+    asked = (mistake.is_about_privacy if is_script() else mistake.is_asked_about for mistake in mistakes)
+    is_due = must_ask or (may_ask and can_ask() and any(asked))
+    if is_due and folder is not None:
+        from facechain.node.client.batch.batch_listing import attached_folders, registered_folders
+
+        for line in facts(listing_rows(registered_folders(folder), attached_folders(folder))):
+            say(line)
     for mistake in mistakes:
         say(f"warning: {mistake.warning}")
-    if may_ask and can_ask() and any(mistake.is_asked_about for mistake in mistakes):
-        say_meant_command(mistakes)
-        confirm_signing("Sign the batch as it is? That cannot be undone.", is_waived=False)
+    if not (is_due and may_ask):
+        return
+    if not can_ask():
+        raise RefusedError(
+            "nothing was signed, because --ask needs a terminal",
+            advice="if the list above is right, add --yes",
+        )
+    say_meant_command(mistakes, folder)
+    confirm_signing("Sign the batch as it is? That cannot be undone.", is_waived=False)
+
+
+def listing_rows(registered: Counted, attached: Counted) -> Iterator[tuple[str, str]]:
+    """Yield an output row for each registered and each attached folder, with its number of files."""
+    for label, counted in (("registered", registered), ("attached", attached)):
+        yield from ((label, f"{pattern} ({count:,})") for pattern, count in counted)
 
 
 def _despite(
-    mistakes: Sequence[LikelyMistake],
-    accepted: Sequence[LikelyMistake],
-    folder: BatchFolder,
-    *,
-    may_ask: bool,
+    mistakes: Sequence[LikelyMistake], accepted: Sequence[LikelyMistake], folder: BatchFolder, **asking: bool
 ) -> BatchFolder:
-    """Return `folder` with a warning added for each of the `mistakes`.
-
-    The mistakes that are not in `accepted` are first passed to `warn_and_ask`.
-    """
+    """Return `folder` with the warnings of `mistakes`. Those not in `accepted` first go to `warn_and_ask`."""
     from facechain.node.client.submitting.likely_mistakes import with_warnings
 
     known = {mistake.warning for mistake in accepted}
-    warn_and_ask([mistake for mistake in mistakes if mistake.warning not in known], may_ask=may_ask)
+    warn_and_ask([mistake for mistake in mistakes if mistake.warning not in known], folder=folder, **asking)
     return with_warnings(folder, mistakes)
 
 

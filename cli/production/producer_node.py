@@ -181,6 +181,7 @@ def find_version_mistakes(
         planned_version_mistakes,
         outbox=Outbox.of(target.data_dir),
         replaces=predecessor,
+        is_public=options.public,
         has_title=options.title is not None,
         has_terms=source.terms is not None or options.model_statement is not None,
     )

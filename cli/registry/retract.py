@@ -49,7 +49,7 @@ _KEEP_BOTH: Final = (
     ),
 )
 @click.argument("target")
-@click.argument("more", nargs=-1, metavar="[IMAGE]...", type=click.Path(path_type=Path, exists=True))
+@click.argument("more", nargs=-1, metavar="[IMAGE]...", type=click.Path(path_type=Path))
 @click.option(
     "--record",
     cls=LongNameOption,
@@ -81,7 +81,7 @@ def retract(
 
     TARGET is an image file, its hash, a batch's link, or the id of a batch or stage. Of a batch's id, the first
     12 digits are enough. A stage is a recorded step in making images, such as training. You can also name several
-    image files, or a folder of them.
+    image files, a folder of them, or a part of a shard, such as train.parquet/mask.
 
     Only the target's author or an administrator can withdraw it. The registration
     stays on the chain, and audits report that it was withdrawn, and why. Nodes stop serving the file. To
@@ -128,13 +128,14 @@ def _plan(
     keep_attached: bool,
 ) -> RetractionPlan:
     """Plan the withdrawals of the targets in the arguments, and print any warnings."""
+    from facechain.media.dataset.shards import shard_around
     from facechain.node.client.submitting.attachment_erasure import attachment_warnings
     from facechain.node.client.submitting.outbox import Outbox
     from facechain.node.client.submitting.retraction import plan_image_retractions, plan_retractions
     from facechain.node.client.submitting.withdrawal_targets import WithdrawalTarget
 
     outbox = Outbox.of(signing.data_dir)
-    if more or (parse_hash(target) is None and Path(target).is_dir()):
+    if more or (parse_hash(target) is None and (Path(target).is_dir() or shard_around(Path(target)))):
         if record is not None:
             raise UsageError("--record goes with the id of a batch, not with images")
         wanted, plan = None, partial(plan_image_retractions, outbox=outbox, paths=[Path(target), *more])

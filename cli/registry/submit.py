@@ -30,6 +30,7 @@ from facechain.cli.common.questions import yes_option
 from facechain.cli.common.submit_image_batch import (
     SubmissionTarget,
     find_mistakes,
+    listing_rows,
     read_folder,
     read_predecessor,
     say_meant_command,
@@ -48,6 +49,7 @@ from .upload_copy import upload_files
 if TYPE_CHECKING:
     from facechain.consensus.params import Genesis
     from facechain.media.marks.generator_model import Model
+    from facechain.node.client.batch.batch_reader import BatchFolder
     from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
     from facechain.node.client.submitting.planning import BatchPlan, DraftOptions
 
@@ -65,7 +67,7 @@ if TYPE_CHECKING:
             "--dry-run",
             "--skip-damaged",
         ],
-        "Your own data set": ["--publish-folder", "--register", "--attach", "--terms", "--yes"],
+        "Your own data set": ["--publish-folder", "--ask", "--register", "--attach", "--terms", "--yes"],
         "Privacy": ["--unpublished", "--private", "--encrypt", "--no-objects"],
         "Model": ["--model", "--model-version", "--model-weights"],
         "Node": ["--upload-only", "--api", "--timeout", "--passphrase-file", "--verbose"],
@@ -73,7 +75,7 @@ if TYPE_CHECKING:
     epilog=examples(
         "facechain submit --batch faces/ --title 'Test people' --wait 1",
         "facechain submit --batch outputs/ --key alice --unpublished --model sdxl --model-version 1.0",
-        "facechain submit --batch our-faces/ --publish-folder --register faces --terms 'CC BY 4.0'",
+        "facechain submit --batch our-faces/ --publish-folder --ask --register faces --terms 'CC BY 4.0'",
     ),
 )
 @path_option("--batch", help="Folder, zip archive or image, or a folder that `facechain produce` wrote.")
@@ -83,6 +85,12 @@ if TYPE_CHECKING:
     "--publish-folder",
     is_flag=True,
     help="Publish the folder as it is: also its paths, and its files that are no images. Hidden files stay out.",
+)
+@click.option(
+    "--ask",
+    is_flag=True,
+    help="List what would be registered and attached, and ask before signing. Use it with --publish-folder. "
+    "Without a terminal, it signs only with --yes.",
 )
 @click.option(
     "--register",
@@ -149,7 +157,7 @@ if TYPE_CHECKING:
     "--dry-run",
     cls=LongNameOption,
     is_flag=True,
-    help="Read and check the batch without signing or sending it.",
+    help="Read and check the batch without signing or sending it. With --verbose, list every path.",
 )
 @yes_option
 @model_options
@@ -184,6 +192,7 @@ def submit(
     upload_only: bool = False,
     register: tuple[str, ...] = (),
     yes: bool = False,
+    ask: bool = False,
 ) -> ExitCode | None:
     """Register a batch of images on the chain.
 
@@ -211,11 +220,21 @@ def submit(
     if batch is None:
         resume_all(target, wait=wait, key=key, as_json=as_json, verbose=verbose)
     elif dry_run:
-        _emit_plan(_plan(batch, key, target, options, reading), is_uploaded=not no_objects, as_json=as_json)
+        plan, folder = _plan(batch, key, target, options, reading)
+        _emit_plan(plan, folder, is_uploaded=not no_objects, as_json=as_json, verbose=verbose)
     else:
         options |= {"encrypt": encrypt, "wait": wait}
         show = partial(_emit, as_json=as_json, verbose=verbose)
-        _send(batch, key, target, options, reading, show=show, may_ask=not (yes or as_json))
+        _send(
+            batch,
+            key,
+            target,
+            options,
+            reading,
+            show=show,
+            may_ask=not yes and (ask or not as_json),
+            must_ask=ask,
+        )
     return None
 
 
@@ -237,6 +256,7 @@ def _send(
     *,
     show: Callable[[SubmissionReceipt], object],
     may_ask: bool,
+    must_ask: bool,
 ) -> None:
     submitted = submit_batch_folder(
         batch,
@@ -254,6 +274,7 @@ def _send(
         warn_of_model=options["upload"] and not (options["private"] or options["encrypt"]),
         on_receipt=show,
         may_ask=may_ask,
+        must_ask=must_ask,
         **reading,
     )
     if options["wait"] is Wait.FINAL:
@@ -301,6 +322,11 @@ def _check_mode(
         )
     if resume == (batch is not None):
         raise UsageError(f"give either --batch PATH or --resume{', not both' if resume else ''}")
+    if resume and is_typed("ask"):
+        raise UsageError(
+            "--ask cannot be used with --resume",
+            advice="to see what would be sent, run `facechain outbox list`",
+        )
     if resume and dry_run:
         raise UsageError(
             "--dry-run cannot be used with --resume",
@@ -321,7 +347,7 @@ def _check_mode(
 
 def _plan(
     batch: Path, key: str | None, target: SubmissionTarget, options: DraftOptions, reading: _Reading
-) -> BatchPlan:
+) -> tuple[BatchPlan, BatchFolder]:
     from facechain.node.client.base.api_tokens import ask_node
     from facechain.node.client.base.asyncio_bridge import run_offline
     from facechain.node.client.submitting.daily_quota import dry_run_warnings
@@ -346,8 +372,8 @@ def _plan(
             plan = plan.with_warnings(run_offline(check(None)))
     for warning in (*plan.warnings, *plan.likely_mistakes):
         say(f"warning: {warning}")
-    say_meant_command(mistakes)
-    return plan
+    say_meant_command(mistakes, folder)
+    return plan, folder
 
 
 def _author(key: str | None, target: SubmissionTarget) -> bytes | None:
@@ -358,7 +384,11 @@ def _author(key: str | None, target: SubmissionTarget) -> bytes | None:
     return None
 
 
-def _emit_plan(plan: BatchPlan, *, is_uploaded: bool, as_json: bool) -> None:
+def _emit_plan(
+    plan: BatchPlan, folder: BatchFolder, *, is_uploaded: bool, as_json: bool, verbose: bool
+) -> None:
+    from facechain.node.client.batch.batch_listing import each_path
+
     content = plan.to_json()
     sizes = plan.sizes or ((plan.images, plan.width, plan.height),)
     shown = {
@@ -373,9 +403,25 @@ def _emit_plan(plan: BatchPlan, *, is_uploaded: bool, as_json: bool) -> None:
         shown |= [registered_row(plan.registered)]
     if plan.folder is not None:
         shown |= public_folder_rows(plan.folder, is_uploaded=is_uploaded)
-    for name in ("width", "height", "left_out", "warnings", "folder", "registered", "likely_mistakes"):
+    for name in (
+        "width",
+        "height",
+        "left_out",
+        "warnings",
+        "folder",
+        "registered",
+        "attached",
+        "likely_mistakes",
+    ):
         del shown[name]
-    emit(content, as_json=as_json, lines=facts((name, plain(value)) for name, value in shown.items()))
+    listed = list(each_path(folder) if verbose else listing_rows(plan.registered, plan.attached))
+    if verbose:
+        content["paths"] = {path: kind for kind, path in listed}
+    emit(
+        content,
+        as_json=as_json,
+        lines=facts((name, plain(value)) for name, value in (*shown.items(), *listed)),
+    )
 
 
 def _genesis(target: SubmissionTarget) -> Genesis:

@@ -55,8 +55,7 @@ _OTHER_WORDS: Final = (
     "mask seg segmentation parsing label annotation landmark depth normal albedo alpha matte uv texture "
     "preview thumb thumbnail grid asset doc figure fig logo icon banner teaser chart plot diagram screenshot static"
 )
-_GENERATED: Final = frozenset(_GENERATED_WORDS.split())
-_TELLING: Final = _GENERATED | frozenset(_OTHER_WORDS.split())
+_TELLING: Final = frozenset(f"{_GENERATED_WORDS} {_OTHER_WORDS}".split())
 _WORD: Final = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")
 _NUMBER: Final = re.compile(r"[0-9]+")
 _HASH: Final = re.compile(r"[a-f]{5,}|[A-F]{5,}")
@@ -78,10 +77,6 @@ class ImageGroup:
     words: frozenset[str]
     """The words in their paths that set them apart, such as `mask`."""
 
-    @property
-    def seems_generated(self) -> bool:
-        return bool(self.words) and self.words <= _GENERATED
-
 
 def group_images(paths: Sequence[str]) -> list[ImageGroup]:
     """Group images by their paths, and return the groups, largest first.
@@ -102,7 +97,7 @@ def group_images(paths: Sequence[str]) -> list[ImageGroup]:
             kinds[path.count("/"), _format_of(name), words].append(path)
     common = frozenset.intersection(*(words for _, _, words in kinds)) if kinds else frozenset()
     groups = (
-        ImageGroup(pattern=_pattern_of(found), paths=tuple(found), words=words - common)
+        ImageGroup(pattern=pattern_of(found), paths=tuple(found), words=words - common)
         for (_, _, words), found in kinds.items()
     )
     return sorted(groups, key=lambda group: (-len(group.paths), group.pattern))
@@ -118,7 +113,7 @@ def counted_patterns(groups: Iterable[ImageGroup]) -> tuple[tuple[str, int], ...
         if len(by_folder) > FOLDERS_NAMED_MAX:
             counted.append((group.pattern, len(group.paths)))
         else:
-            counted += ((_pattern_of(paths), len(paths)) for _, paths in sorted(by_folder.items()))
+            counted += ((pattern_of(paths), len(paths)) for _, paths in sorted(by_folder.items()))
     return tuple(counted)
 
 
@@ -210,7 +205,7 @@ def _format_of(name: str) -> str:
     return _SAME_FORMAT.get(suffix, suffix)
 
 
-def _pattern_of(paths: Sequence[str]) -> str:
+def pattern_of(paths: Sequence[str]) -> str:
     """Return a glob pattern that matches `paths`, which must all have the same depth.
 
     The pattern keeps the folder names that all paths share, and the common prefix and suffix of the file

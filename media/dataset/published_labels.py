@@ -100,7 +100,7 @@ class PublishedLabels:
         ):
             if size > limit:
                 raise FileRejected(
-                    f"{what} take {size:,} bytes, and the limit is {limit:,}; `facechain submit --publish-folder` publishes larger tables"
+                    f"{what} take {size:,} bytes, and the limit is {limit:,}; `facechain submit --publish-folder --ask` publishes larger tables"
                 )
 
 

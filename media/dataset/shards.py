@@ -9,6 +9,7 @@ Source: ``docs/formats.md``, section "File list".
 from __future__ import annotations
 
 import io
+import os
 import posixpath
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -110,3 +111,20 @@ def images_in_shard(what: str, form: ShardForm, open_file: OpenFile) -> Iterator
                         data = archive.read(name)
                     if format_of(data) is not None or not is_system_file(name):
                         yield name, data
+
+
+def read_shard(what: str, open_file: OpenFile) -> Iterator[tuple[str, bytes]]:
+    """Yield the `images_in_shard` of a file of any form. A file that is no shard has none."""
+    with open_file() as file:
+        form = shard_form(what, file)
+    if form is not None:
+        yield from images_in_shard(what, form, open_file)
+
+
+def shard_around(path: Path) -> Path | None:
+    """Return the shard that a path such as `train.parquet/mask` names or reaches into, or None."""
+    shard = next((item for item in (path, *path.parents) if os.path.isfile(item)), None)  # noqa: PTH113 - never raises
+    if shard is not None:
+        with suppress(OSError), shard.open("rb") as file:
+            return shard if shard_form(shard.name, file) in {ShardForm.ARCHIVE, ShardForm.COLUMNAR} else None
+    return None

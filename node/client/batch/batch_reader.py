@@ -19,6 +19,7 @@ from facechain.consensus.base.hashing import sha256
 from facechain.consensus.image_records import NO_CLUSTER, RECORD_BYTES, Record, Records
 from facechain.media.dataset import layout
 from facechain.media.dataset.batch_file import FORMAT, parse_batch_file
+from facechain.media.dataset.crop_folders import crop_folders
 from facechain.media.dataset.folder_damage import REPAIR_ADVICE
 from facechain.media.dataset.image_groups import ImageGroup, group_images
 from facechain.media.dataset.layout import (
@@ -139,6 +140,10 @@ class BatchFolder:
     """
     likely_mistakes: tuple[str, ...] = ()
     """Warnings about likely mistakes of the author, which the plan and the receipt show."""
+    unregistered_in_shards: tuple[str, ...] = ()
+    """The paths of the images in shards that the author's patterns keep from being registered."""
+    crop_folders: tuple[str, ...] = ()
+    """The folders from `facechain crop` that the batch has files of."""
 
     @property
     def omitted(self) -> tuple[str, ...]:
@@ -281,8 +286,10 @@ def read_plain_images(
         return replace(folder, public=False, stages=replacement, model=replacement[0].label, models=models)
     kinds = tuple((len(list(run)), kind) for kind, run in groupby(image.is_composite for image in images))
     groups = () if isinstance(source, ListedImages) else tuple(group_images(names))
+    crops = tuple(crop_folders(path, source))
     return _with_marked_model(
-        replace(folder, composites=kinds, image_groups=groups), {image.model for image in images}
+        replace(folder, composites=kinds, image_groups=groups, crop_folders=crops),
+        {image.model for image in images},
     )
 
 

@@ -88,6 +88,7 @@ def read_published_folder(
         return replace(
             batch,
             file_list=listed,
+            unregistered_in_shards=tuple(sorted(chosen.intersection(packed))),
             left_out=(*batch.left_out, *own),
             disclosures=(*batch.disclosures, *_disclosures(tree, sorted(chosen.intersection(attached)))),
             warnings=(*batch.warnings, *_warnings(path, names), *_shard_warnings(sharded)),

@@ -13,6 +13,7 @@ from tempfile import SpooledTemporaryFile
 from typing import IO, Final
 
 from facechain.media.anonymization.anonymization_json import RECORD_FILE
+from facechain.media.dataset import crop_folders
 from facechain.media.dataset.attachment_contents import why_not_attached
 from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX
 from facechain.media.dataset.shards import OpenFile, ShardForm, files_in_table, shard_form
@@ -27,7 +28,7 @@ from facechain.media.system.resources import usable_cores
 
 from .batch_rejection import BatchRejected
 
-_OWN_NAMES: Final = frozenset({NUMBERING_FILE, RECORD_FILE})
+_OWN_NAMES: Final = frozenset({NUMBERING_FILE, RECORD_FILE, crop_folders.RECORD_FILE})
 """The names of facechain's own metadata files, which describe the images beside them.
 
 They are also recognised inside an archive.

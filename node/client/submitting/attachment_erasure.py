@@ -8,6 +8,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import aclosing, suppress
+from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.base.hashing import sha256
@@ -20,8 +21,8 @@ from facechain.media.dataset.attachments import (
     recorded_files,
 )
 from facechain.media.dataset.file_list import FileList
+from facechain.media.dataset.folder_listing import counted_files
 from facechain.media.errors import FileRejected
-from facechain.media.files.image_finder import join_names
 from facechain.media.system.command_lines import quote_url
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.attachment_download import download_list
@@ -43,6 +44,9 @@ if TYPE_CHECKING:
     from .withdrawal_targets import WithdrawalTarget
 
 _log = logging.getLogger(__name__)
+
+VERSIONS_MAX: Final = 1_000
+"""Most versions that are asked for further ones, so that a node cannot invent them for ever."""
 
 _STILL_LISTED: Final = (
     "the file list and the attachments of batch {batch} may still mention what is {done}. "
@@ -75,7 +79,7 @@ async def erase_attachments(
 ) -> StatementStatus:
     """Ask nodes to delete a batch's file list, attachments and published labels, and no image.
 
-    `on_warning` gets a warning for each other version that still publishes some of these files.
+    `on_warning` gets a warning for each other version that still has attachments.
     """
     request = await _plan(client, target, author.key.public)
     with suppress(ClientError):  # the request does not depend on these remarks
@@ -87,53 +91,65 @@ async def erase_attachments(
 
 
 async def _copies_that_stay(client: NodeApi, outbox: Outbox, batch: bytes) -> list[str]:
-    """Return a warning for each related batch that still publishes some of this batch's attachments.
+    """Return a warning for each other version that still has attachments, with all their names.
 
-    If this batch's file list is already gone, every related batch with attachments gets a warning.
+    Another batch of the author with the same first image gets one if it shares a path or a file with this one.
     """
     own, warnings = await _attached_files(client, outbox, batch), []
-    for other in await _related_batches(client, batch):
-        files = await _attached_files(client, None, other) or {}
-        if names := sorted(name for digest, name in files.items() if own is None or digest in own):
-            link = quote_url(str(await batch_link(client, other)))
+    versions = await _all_versions(client, batch)
+    for other in dict.fromkeys((*versions, *await _with_same_image(client, batch))):
+        files = {} if other == batch else await _attached_files(client, None, other) or {}
+        is_shared = own is None or own.keys() & files.keys() or {*own.values()} & {*files.values()}
+        if files and (other in versions or is_shared):
+            counted, link = counted_files(sorted(files)), quote_url(str(await batch_link(client, other)))
+            names = ", ".join(name if count == 1 else f"{name} ({count:,})" for name, count in counted)
             warnings.append(
-                f"batch {other.hex()} keeps its own attachments, and still has {join_names(names)}. "
+                f"batch {other.hex()} keeps its own attachments, and still has {names}. "
                 f"To delete those too, run `facechain erase {link} --attachments --key KEY`"
             )
     return warnings
 
 
-async def _related_batches(client: NodeApi, batch: bytes) -> list[bytes]:
-    """Return the id of the first part of each batch that may share attachments with this one.
-
-    These are the batch's other versions, and the author's other batches that register its first image.
-    """
-    versions = await versions_of(client, batch)
-    found = [item.hash("id") for name in ("earlier", "later") for item in versions.objects(name)]
-    async with aclosing(client.batch_images(batch)) as images:
-        first = await anext(images, None)
-    for claim in () if first is None else await client.file_registrations(first.file_hash):
-        if claim.batch is not None and claim.author == versions.hash("author"):
-            found += (await all_parts(client, claim.batch))[:1]
-    return [other for other in dict.fromkeys(found) if other != batch]
+async def _all_versions(client: NodeApi, batch: bytes) -> list[bytes]:
+    """Return the first part of each version of a batch, also of two that replace the same one."""
+    found = [batch]
+    for version in islice(found, VERSIONS_MAX):  # the list grows meanwhile
+        with suppress(NotFoundError):
+            answer = await versions_of(client, version)
+            ids = (item.hash("id") for name in ("earlier", "later") for item in answer.objects(name))
+            found += [other for other in ids if other not in found]
+    return found
 
 
-async def _attached_files(client: NodeApi, outbox: Outbox | None, batch: bytes) -> dict[bytes, str] | None:
-    """Return the names of a batch's attached files by hash, or None if the node no longer hands them out.
+async def _with_same_image(client: NodeApi, batch: bytes) -> list[bytes]:
+    """Return the first part of each batch in which this one's author registers its first image."""
+    found: list[bytes] = []
+    with suppress(NotFoundError, RefusedError):
+        author = (await versions_of(client, batch)).hash("author")
+        async with aclosing(client.batch_images(batch)) as images:
+            first = await anext(images, None)
+        for claim in () if first is None else await client.file_registrations(first.file_hash):
+            if claim.batch is not None and claim.author == author:
+                found += (await all_parts(client, claim.batch))[:1]
+    return found
+
+
+async def _attached_files(client: NodeApi, outbox: Outbox | None, batch: bytes) -> dict[str, bytes] | None:
+    """Return the hashes of a batch's attached files by name, or None if the node no longer hands them out.
 
     With an `outbox`, a file list is also looked for there.
     """
-    names: dict[bytes, str] = {}
+    names: dict[str, bytes] = {}
     for kind, recorded in (await _recorded(client, batch)).items():
         try:
             if kind is AttachmentKind.FILE_LIST:
                 saved = None if outbox is None else await in_thread(_saved_list, outbox, batch)
                 listed = FileList.of(saved or await download_list(client, batch, recorded))
                 files = await in_thread(list, listed.attachments())
-                names |= {file.digest: file.path for file in files if file.size_bytes}
+                names |= {file.path: file.digest for file in files}
             else:
                 await client.missing_attachments(batch, [recorded])
-                names[recorded.digest] = "the labels" if kind is AttachmentKind.LABELS else "the model"
+                names["the labels" if kind is AttachmentKind.LABELS else "the model"] = recorded.digest
         except (NotFoundError, RefusedError, FileRejected):
             return None
     return names

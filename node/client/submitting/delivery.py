@@ -21,7 +21,7 @@ from facechain.consensus.audit.batch_versions import version_key
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.withhold_or_erase_requests import Erasure, Publication
 from facechain.media.dataset.attachments import ATTACHMENTS_RECORD
-from facechain.media.dataset.image_groups import counted_patterns
+from facechain.media.dataset.folder_listing import counted_images
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import (
     CheckFailedError,
@@ -145,7 +145,7 @@ class BatchDelivery:
         self._open_key = open_key
         self._timeout_seconds = timeout_seconds
         self._folder = folder
-        self._registered_groups = () if folder is None else counted_patterns(folder.image_groups)
+        self._registered_groups = () if folder is None else counted_images(folder.image_groups)
         self._on_progress = on_progress
         self._key: LedgerKey | None = None
         self._warnings: list[str] = []

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import glob
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -18,8 +18,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 from facechain.consensus.audit.batch_versions import predecessor_in
 from facechain.consensus.audit.model_terms import TERMS
+from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.built_in_generators import is_provable
 from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
-from facechain.media.dataset.file_list import FileList
+from facechain.media.dataset.file_list import FileList, shard_holding
+from facechain.media.dataset.folder_listing import counted_images
 from facechain.media.dataset.image_groups import (
     GROUPS_ASKED_ABOUT_MAX,
     ImageGroup,
@@ -29,22 +32,21 @@ from facechain.media.dataset.image_groups import (
 )
 from facechain.media.dataset.title import safe_title, title_in
 from facechain.media.errors import FileRejected
-from facechain.media.files.listed_paths import paths_matching, with_folders
-from facechain.media.system.command_lines import join_words
+from facechain.media.files.image_finder import join_names
+from facechain.media.files.listed_paths import paths_matching
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.attachment_download import download_list
 from facechain.node.client.base.errors import CheckFailedError, ClientError
 from facechain.node.client.base.links import batch_link
-from facechain.node.client.base.responses import Fields
 from facechain.node.client.base.versions import newer_version
 from facechain.node.client.batch.attach_terms import has_fixed_terms
 from facechain.node.client.batch.published_folder import matching_names
 
 from .batch_parts import all_parts, clustering_details
+from .earlier_claims import still_claimed
 from .lost_batches import is_wholly_withdrawn
 from .planning import DraftOptions, draft_batch
 from .predecessor import find_predecessor
-from .shared_images import registered_files
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
@@ -56,13 +58,6 @@ IMAGES_LOOKED_UP: Final = 5
 """How many images of a folder are looked up, to find out whether its author has published it before."""
 PATTERNS_MAX: Final = 8
 """The maximum number of patterns in a suggested command."""
-FIGURES_MAX: Final = 5
-"""The largest group of files that may be taken for a project's figures.
-
-This applies to files whose names suggest generated images, such as `generation_steps.png`.
-"""
-PATHS_MAX: Final = 50
-"""The maximum number of paths in a suggested command. More paths are replaced by a placeholder."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,9 +66,11 @@ class LikelyMistake:
 
     warning: str
     options: tuple[tuple[str, str], ...] = ()
-    """The options of `submit`, with their values, that were probably meant. Empty if that cannot be guessed."""
+    """The options of `submit`, with their values, that follow from an earlier version of the batch."""
     is_asked_about: bool = True
-    """Whether the user is asked to confirm. False if this batch corrects a mistake of an earlier version."""
+    """Whether the user is asked to confirm. Otherwise the warning only informs."""
+    is_about_privacy: bool = False
+    """Whether something private would become public. The user is then asked even if the output goes to a file."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -84,6 +81,7 @@ class _EarlierVersion:
     details: Sequence[tuple[str, str]]
     """The details of its clustering stage."""
     terms: str
+    publication: Publication | None = None
 
     def dropped(self, *, has_title: bool, has_terms: bool, takes_terms: bool = True) -> list[LikelyMistake]:
         """Return warnings if this earlier version has a title or terms that the new version lacks.
@@ -120,12 +118,19 @@ async def likely_mistakes(
     is_version = options.get("replaces") or any(predecessor_in(stage.details) for stage in folder.stages)
     if not (folder.image_groups or is_version):
         return []
-    takes_terms = not has_fixed_terms(folder)  # as it was read, because the draft adds stages
+    # Both look at the folder as it was read, because the draft adds stages.
+    takes_terms, found = not has_fixed_terms(folder), _known_origin(folder)
     folder, draft = await in_thread(partial(draft_batch, folder, **options))
     saved = await in_thread(_signed_batches, outbox, draft)
-    if any(_is_same(draft, earlier) for _, earlier in saved):
+    same = [earlier for _, earlier in saved if _is_same(draft, earlier)]
+    if any(_shows_as_much(earlier, draft) for earlier in same):
         return []
-    found: list[LikelyMistake] = []
+    if draft.replaces is not None:
+        found += await _privacy_mistakes(
+            client, outbox, draft.replaces, draft.publication, is_uploaded=draft.with_objects
+        )
+    if same:
+        return found
     with suppress(ClientError):
         if draft.replaces is not None:
             found += await _dropped_from_predecessor(
@@ -146,16 +151,24 @@ async def likely_mistakes(
 
 
 async def planned_version_mistakes(
-    client: NodeApi, outbox: Outbox, replaces: bytes, *, has_title: bool, has_terms: bool
+    client: NodeApi,
+    outbox: Outbox,
+    replaces: bytes,
+    *,
+    has_title: bool,
+    has_terms: bool,
+    is_public: bool = False,
 ) -> list[LikelyMistake]:
-    """Warn if a planned version would lose its predecessor's title or terms.
+    """Warn if a planned version would lose its predecessor's title, terms or privacy.
 
     Use this before the images are generated. `likely_mistakes` gives the same warnings afterwards.
     """
+    planned = Publication.PUBLISHED if is_public else Publication.PRIVATE
+    found = await _privacy_mistakes(client, outbox, replaces, planned, is_uploaded=False)
     with suppress(ClientError):
         earlier = await _earlier_version(client, outbox, replaces)
-        return earlier.dropped(has_title=has_title, has_terms=has_terms)
-    return []
+        found += earlier.dropped(has_title=has_title, has_terms=has_terms)
+    return found
 
 
 def with_warnings(folder: BatchFolder, mistakes: Sequence[LikelyMistake]) -> BatchFolder:
@@ -180,53 +193,83 @@ def _is_same(draft: Draft, earlier: Draft) -> bool:
     return draft.replaces == earlier.replaces
 
 
+def _shows_as_much(earlier: Draft, draft: Draft) -> bool:
+    return (
+        earlier.publication.openness >= draft.publication.openness
+        and earlier.with_objects >= draft.with_objects
+    )
+
+
 def _described(groups: Sequence[ImageGroup]) -> str:
-    return describe_groups(counted_patterns(groups), GROUPS_ASKED_ABOUT_MAX)
+    return describe_groups(counted_images(groups), GROUPS_ASKED_ABOUT_MAX)
 
 
 def _unlike_groups(folder: BatchFolder) -> LikelyMistake:
-    """Return the warning that a folder has dissimilar groups of images, with a guess at which are faces."""
-    groups = folder.image_groups
-    faces = _likely_faces(groups)
-    warning = (
-        "the folder has unlike groups of images, and all of them are registered as AI-generated: "
-        f"{_described(groups)}"
-    )
+    """Return the warning that a folder has dissimilar groups of images. Only its author knows which are faces."""
+    step = "To register only some and attach the others, give --register PATTERN"
     if folder.file_list is None:
-        top = {path.partition("/")[0] for path in faces.paths if "/" in path}
-        is_apart = len(top) == 1 and sum(name.startswith(f"{min(top)}/") for name in folder.names) == len(
-            faces.paths
+        step = "If some are not, leave them out of the batch"
+    return LikelyMistake(
+        warning="the folder has unlike groups of images, and all of them are registered as AI-generated: "
+        f"{_described(folder.image_groups)}. {step}"
+    )
+
+
+def _known_origin(folder: BatchFolder) -> list[LikelyMistake]:
+    """Return the warnings about images that facechain itself has written."""
+    found = []
+    if folder.crop_folders:
+        warning = (
+            f"`facechain crop` wrote {join_names(folder.crop_folders)}, so those images show real people"
         )
-        options = (("--batch", str(folder.path / min(top))),) if is_apart and folder.path.is_dir() else ()
-        return LikelyMistake(
-            warning=f"{warning}. If some are not, leave them out of the batch", options=options
+        found.append(LikelyMistake(warning=warning, is_about_privacy=True))
+    has_portraits = any(
+        stage.label == folder.model and is_provable(stage.artifact) for stage in folder.stages
+    )
+    if has_portraits and folder.image_groups:
+        warning = (
+            "these portraits are registered without their seed. Only `facechain produce` makes them provable"
         )
-    warning += ". To register only some and attach the others, give --register PATTERN"
-    if matching_names(folder.path, folder.names, [faces.pattern]) == set(faces.paths):
-        return LikelyMistake(warning=warning, options=(("--register", faces.pattern),))
-    others = [group for group in groups if group is not faces]
-    return LikelyMistake(warning=warning, options=_attach_options(folder, others))
+        found.append(LikelyMistake(warning=warning, is_asked_about=False))
+    return found
 
 
-def _likely_faces(groups: Sequence[ImageGroup]) -> ImageGroup:
-    def rank(group: ImageGroup) -> tuple[bool, bool, bool, int]:
-        is_generated = group.seems_generated
-        return is_generated and not _may_be_figures(group), not group.words, is_generated, len(group.paths)
+def _more_public(
+    earlier: Publication | None, saved: Draft | None, planned: Publication, *, is_uploaded: bool
+) -> list[LikelyMistake]:
+    """Warn of a version that shows more than its predecessor, as the node describes that or the outbox has `saved` it."""
+    earlier = earlier if saved is None else saved.publication
+    if earlier is not None and planned.openness > earlier.openness:
+        is_encrypted = saved is not None and saved.sealed
+        was, option = ("encrypted", "--encrypt") if is_encrypted else (earlier.value, f"--{earlier.value}")
+        warning = f"the earlier version is {was}, and this one is more public: it is {planned.value}"
+    elif saved is not None and not saved.with_objects and is_uploaded and planned is Publication.PUBLISHED:
+        option = "--no-objects"
+        warning = (
+            "the earlier version's files were kept off the node, and this one is more public: it uploads them"
+        )
+    else:
+        return []
+    return [LikelyMistake(warning=f"{warning}. To prevent that, give {option}", is_about_privacy=True)]
 
-    return max(groups, key=rank)
+
+def _saved_draft(outbox: Outbox, batch: bytes) -> Draft | None:
+    """Return the draft from which this author submitted a batch, given the id of the batch or of a part."""
+    for group in reversed(outbox.groups()):
+        with suppress(CheckFailedError, OSError):
+            if batch == group.batch_id() or batch.hex() in (group.receipt() or {}).get("batches", ()):
+                return group.draft()
+    return None
 
 
-def _may_be_figures(group: ImageGroup) -> bool:
-    """Return whether a group of images may be a project's figures, such as `generation_steps.png`.
-
-    The group must be small, and its keywords must be in the file names and not in the folder names.
-    """
-    if len(group.paths) > FIGURES_MAX:
-        return False
-    if all(any(map(str.isdigit, path.rpartition("/")[2])) for path in group.paths):
-        return False  # Numbered files, such as fake_1.png, are samples.
-    folders = [path.rpartition("/")[0].lower() for path in group.paths]
-    return not any(word in folder for word in group.words for folder in folders)
+async def _privacy_mistakes(
+    client: NodeApi, outbox: Outbox, replaces: bytes, planned: Publication, *, is_uploaded: bool
+) -> list[LikelyMistake]:
+    saved, earlier = await in_thread(_saved_draft, outbox, replaces), None
+    if saved is None:
+        with suppress(ClientError):
+            earlier = (await _earlier_version(client, outbox, replaces)).publication
+    return _more_public(earlier, saved, planned, is_uploaded=is_uploaded)
 
 
 def _names_found_elsewhere(folder: BatchFolder, register: Sequence[str]) -> list[LikelyMistake]:
@@ -240,13 +283,12 @@ def _names_found_elsewhere(folder: BatchFolder, register: Sequence[str]) -> list
         if all(PurePath(path).is_relative_to(pattern) for path in paths):
             continue
         groups = group_images(paths)
-        faces = _likely_faces(groups)
-        if others := [group for group in groups if group.words != faces.words]:
+        if len({group.words for group in groups}) > 1:
             warning = (
                 f"--register {pattern!r} matches at any depth, so these unlike groups of images are all registered as "
-                f"AI-generated: {_described(groups)}"
+                f"AI-generated: {_described(groups)}. To keep some from being registered, add --attach PATTERN"
             )
-            found.append(LikelyMistake(warning=warning, options=_attach_options(folder, others)))
+            found.append(LikelyMistake(warning=warning))
     return found
 
 
@@ -283,55 +325,10 @@ async def _dropped_from_predecessor(
             files = FileList.of(await download_list(client, first, recorded))
             found += await in_thread(_formerly_attached, folder, files)
     if folder.file_list is not None:
-        with suppress(ClientError):  # the node may have pruned the earlier version
-            found += await _still_claimed(client, first, folder, draft, node_options)
+        with suppress(ClientError, FileRejected):  # the node may have pruned the earlier version
+            if warning := await still_claimed(client, first, folder, draft, node_options):
+                found.append(LikelyMistake(warning=warning, is_asked_about=False))
     return found
-
-
-async def _still_claimed(
-    client: NodeApi, first: bytes, folder: BatchFolder, draft: Draft, node_options: Sequence[str]
-) -> list[LikelyMistake]:
-    """Warn if this version attaches images that the earlier version still registers as AI-generated.
-
-    The warning includes the command that withdraws that claim.
-    """
-    claimed: set[bytes] = set()
-    for part in await all_parts(client, first) or (first,):
-        withdrawals = Fields.of("withdrawals", await client.get(f"/v1/batches/{part.hex()}/withdrawals"))
-        gone = {*withdrawals.numbers("withdrawn"), *withdrawals.numbers("erased")}
-        claimed.update(
-            digest for at, digest in enumerate(await registered_files(client, part)) if at not in gone
-        )
-    faces = set(folder.records.file_hashes())
-    claimed -= faces
-    attachments = await in_thread(list, FileList.of(folder.file_list or b"").attachments())
-    if not (paths := [file.path for file in attachments if file.digest in claimed]):
-        return []
-    # `retract` goes by a file's hash, so it must not be given a folder with an attached copy of a face either.
-    with_faces = set(
-        with_folders([*folder.names, *(file.path for file in attachments if file.digest in faces)])
-    )
-    is_archive = not folder.path.is_dir()
-    top = Path("FOLDER") if is_archive else folder.path
-    targets = dict.fromkeys(str(top / _highest_folder(path, with_faces)) for path in paths)
-    named = list(targets) if len(targets) <= PATHS_MAX else ["IMAGES"]
-    options = ["--keep-attached", "--reason", "not AI-generated", "--key", draft.key or "KEY", *node_options]
-    unpack = f"unpack {folder.path} into FOLDER, and " if is_archive else ""
-    warning = (
-        f"this version attaches images that the earlier one still registers as AI-generated: "
-        f"{_described(group_images(paths))}. To end that claim and keep this version whole, "
-        f"{unpack}run `{join_words(['facechain', 'retract', *named, *options])}`"
-    )
-    return [LikelyMistake(warning=warning, is_asked_about=False)]
-
-
-def _highest_folder(path: str, with_faces: Collection[str]) -> str:
-    """Return the topmost parent folder of `path` that contains no registered image.
-
-    Return `path` itself if there is no such folder.
-    """
-    above = ("/".join(path.split("/")[:depth]) for depth in range(1, path.count("/") + 1))
-    return next((name for name in above if name not in with_faces), path)
 
 
 async def _earlier_version(client: NodeApi, outbox: Outbox, batch: bytes) -> _EarlierVersion:
@@ -345,6 +342,11 @@ async def _earlier_version(client: NodeApi, outbox: Outbox, batch: bytes) -> _Ea
         first_part=first,
         details=await clustering_details(client, header),
         terms=terms if isinstance(terms, str) else "",
+        publication=Publication.of(
+            public=bool(header.get("public")), model_details=stage.get("details", {}).items()
+        )
+        if header
+        else None,
     )
 
 
@@ -354,8 +356,12 @@ def _formerly_attached(folder: BatchFolder, earlier: FileList) -> list[LikelyMis
     for file in earlier.attachments():
         paths.add(file.path)
         hashes.add(file.digest)
-    hashes -= {file.digest for file in earlier if file.is_image}
-    named = zip(folder.names, folder.records.file_hashes(), strict=True)
+    registered = {file.digest for file in earlier.lines() if file.is_image}
+    hashes -= registered
+    named = list(zip(folder.names, folder.records.file_hashes(), strict=True))
+    if folder.file_list is not None and (before := {file.digest for file in earlier.shards()}):
+        same = {file.path for file in FileList.of(folder.file_list).shards() if file.digest in before}
+        paths.update(name for name, digest in named if digest not in registered and shard_holding(name, same))
     if not (groups := group_images([name for name, digest in named if name in paths or digest in hashes])):
         return []
     warning = (

@@ -75,6 +75,8 @@ class BatchPlan:
     """The images of an ordinary folder that would be registered as AI-generated, as patterns with their counts."""
     likely_mistakes: tuple[str, ...] = ()
     """The warnings that the command `submit` would ask about at a terminal."""
+    attached: tuple[tuple[str, int], ...] = ()
+    """The files that would be published without being registered, as names or patterns with their counts."""
 
     def with_warnings(self, further: Sequence[str]) -> BatchPlan:
         """Return the plan with further warnings."""
@@ -91,6 +93,7 @@ class BatchPlan:
             "network_id": self.network_id.hex(),
             "sizes": [{"images": run[0], "width": run[1], "height": run[2]} for run in self.sizes],
             "registered": [{"pattern": pattern, "images": count} for pattern, count in self.registered],
+            "attached": [{"pattern": pattern, "files": count} for pattern, count in self.attached],
         }
 
 
@@ -203,9 +206,10 @@ def _with_file_list(folder: BatchFolder, *, is_withheld: bool) -> BatchFolder:
 def plan_batch(folder: BatchFolder, draft: Draft, genesis: Genesis) -> BatchPlan:
     """Summarise what submitting a batch would register, including how it is split into statements on this network."""
     from facechain.media.dataset.file_list import FileList
-    from facechain.media.dataset.image_groups import counted_patterns
+    from facechain.media.dataset.folder_listing import counted_images
     from facechain.media.dataset.published_model import RISKS
     from facechain.media.marks.generator_model import name_for_programs
+    from facechain.node.client.batch.batch_listing import attached_folders
 
     parts = split(draft, folder.records, folder.looks, genesis.params)
     return BatchPlan(
@@ -229,6 +233,7 @@ def plan_batch(folder: BatchFolder, draft: Draft, genesis: Genesis) -> BatchPlan
         replaces=None if draft.replaces is None else draft.replaces.hex(),
         terms=draft.terms,
         folder=None if folder.file_list is None else FileList.of(folder.file_list).summary(),
-        registered=counted_patterns(folder.image_groups),
+        registered=counted_images(folder.image_groups),
+        attached=attached_folders(folder),
         likely_mistakes=folder.likely_mistakes,
     )

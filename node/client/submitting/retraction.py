@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -17,7 +17,7 @@ from facechain.consensus.base.hashing import sha256
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import AnyPayload, Retract
 from facechain.consensus.withhold_or_erase_requests import KEEP_ATTACHED_TAG
-from facechain.media.files.image_finder import each_image, join_names
+from facechain.media.files.image_finder import each_image, is_folder_or_archive, join_names
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError, NotFoundError, RefusedError, UsageError
 from facechain.node.client.base.node_requests import NodeRefused
@@ -104,7 +104,7 @@ async def plan_image_retractions(
     guard: LossGuard = DEFAULT_GUARD,
     keep_attached: bool = False,
 ) -> RetractionPlan:
-    """Plan the withdrawals of the images in `paths`, which are files, folders or zip archives.
+    """Plan the withdrawals of the images in `paths`, which are files, folders, archives or parts of shards.
 
     An image is skipped with a warning if it is not registered or is already withdrawn.
     An interrupted run can therefore be repeated. A withdrawn image that is still served as an
@@ -154,18 +154,33 @@ async def plan_image_retractions(
     return RetractionPlan(payloads=payloads, still_valid=_deciding_batches(left), unfinished=unfinished)
 
 
+def _images_at(path: Path) -> Iterator[tuple[str, bytes]]:
+    """Yield the name and bytes of each image in a file, folder or archive, or under a path inside a shard."""
+    from facechain.media.dataset.shards import read_shard, shard_around
+
+    if is_folder_or_archive(path) or (shard := shard_around(path)) is None:
+        yield from ((image.name, image.read()) for image in each_image([path], error=BatchRejected))
+        return
+    is_empty = True
+    for name, data in read_shard(str(shard), lambda: shard.open("rb")):
+        if (shard / name).is_relative_to(path):
+            is_empty = False
+            yield str(shard / name), data
+    if is_empty:
+        raise BatchRejected(f"{path} names no image of the shard {shard}")
+
+
 def _hash_images(paths: Sequence[Path]) -> list[tuple[str, WithdrawalTarget]]:
     """Return the name and the hashes of each image in `paths`. Raises BatchRejected."""
     from facechain.media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
 
     found = []
-    for image in each_image(paths, error=BatchRejected):
-        data = image.read()
+    for name, data in (image for path in paths for image in _images_at(path)):
         try:
             pixels = pixel_hash(decode_image(data))
         except ImageRejected:  # the file may be registered all the same
             pixels = None
-        found.append((image.name, WithdrawalTarget(digest=sha256(data), pixel_hash=pixels, is_file=True)))
+        found.append((name, WithdrawalTarget(digest=sha256(data), pixel_hash=pixels, is_file=True)))
     return found
 
 

@@ -27,12 +27,13 @@ def typed(image_node, tmp_path, monkeypatch, capsys):
     """Return a function that runs a command at a terminal, with an answer at hand, and returns what was printed."""
     monkeypatch.chdir(tmp_path)
 
-    def command(*arguments, answer="", code=0):
+    def command(*arguments, answer="", code=0, is_piped=False):
         height, keyboard = len(image_node.node.chain.tree.active), io.StringIO(f"{answer}\n")
         keyboard.isatty = lambda: True
         with monkeypatch.context() as terminal:
             terminal.setattr(sys, "stdin", keyboard)
             terminal.setattr(sys.stderr, "isatty", lambda: True)
+            terminal.setattr(sys.stdout, "isatty", lambda: not is_piped)
             found = run(list(arguments))
         text = "".join(reversed(capsys.readouterr()))
         assert found == code, text
@@ -58,14 +59,15 @@ def is_registered(capsys, path):
     return code == 0
 
 
-def test_unlike_groups_are_asked_about_and_the_suggestion_attaches_the_others(typed, capsys):
+def test_unlike_groups_are_asked_about_and_no_group_is_suggested(typed, capsys):
     write_tree("ours", MIXED)
     groups = "registered as AI-generated: fake/*.png (3), real/*.png (2), logo.png (1)"
     assert groups in typed(*PUBLISH, "--dry-run")
-    assert meant(typed(*PLAIN, code=5))[-2:] == ["--batch", "ours/fake"]
+    assert "`facechain" not in typed(*PLAIN, code=5)
     asked = typed(*PUBLISH, code=5)
     assert groups in words(asked)
-    receipt = typed(*meant(asked))
+    assert "`facechain" not in asked
+    receipt = typed(*PUBLISH, "--register", "fake")
     assert "registered as AI-generated: fake/*.png (3)\n" in receipt
     assert [is_registered(capsys, f"ours/{name}") for name in ("fake/0.png", "real/0.png")] == [True, False]
     output(capsys, "fetch", receipt.split()[-1], "--out", "theirs")
@@ -102,31 +104,94 @@ def test_version_that_forgets_title_terms_and_attachments_is_asked_about(typed, 
     assert all(
         text in words(asked) for text in ('"Our faces"', '"CC BY 4.0"', "real/*.png (2), logo.png (1)")
     )
-    receipt = typed(*meant(asked))
+    assert "--ask" in meant(asked)
+    receipt = typed(*meant(asked), answer="y")
     assert all(text in receipt for text in ("Our faces", "CC BY 4.0", "AI-generated: fake/*.png (3)\n"))
 
 
-def test_question_names_the_smallest_of_many_groups_and_suggests_only_the_generated_one(typed):
+def test_question_names_the_smallest_of_many_groups(typed):
     folders = [*(f"{top}/style/{name}" for top in ("x", "x/y", "x/y/z") for name in "abc"), "x/generation/a"]
     files = {f"{folder}/1.png": image(number) for number, folder in enumerate(folders)}
     write_tree("ours", files | {"logo.png": image(20)})
     asked = typed(*PUBLISH, code=5)
     assert all(f"{name} (1)" in words(asked) for name in (*files, "logo.png"))
-    assert meant(asked)[-2:] == ["--register", "x/generation/a/1.png"]
 
 
-def test_suggestion_registers_a_few_numbered_fakes_and_not_the_photographs_beside_them(typed):
-    photographs = {f"000{number}.png": image(number) for number in range(4)}
-    write_tree("ours", photographs | {"fake_1.png": image(5), "fake_2.png": image(6)})
-    option, pattern = meant(typed(*PUBLISH, code=5))[-2:]
-    assert option == "--register"
-    assert pattern.startswith("fake_")
+def test_ask_names_every_folder_and_needs_a_yes(typed, capsys):
+    named = ["CelebA", "ProGAN", "StyleGAN2", "StyleGAN3"]
+    files = {
+        f"{folder}/1.png": image(number)
+        for number, folder in enumerate([*named, *(f"x/id_{n}" for n in range(5))])
+    }
+    write_tree("ours", files | {f"notes/{name}.csv": b"a" for name in "abcdefgh"})
+    chosen = (*PUBLISH, "--register", "*.png", "--ask")
+    rows = [
+        *(f"registered {name}/1.png (1)" for name in named),
+        "registered x/id_*/1.png (5)",
+        "attached notes/h.csv (1)",
+    ]
+    assert run(list(chosen)) == 5
+    texts = [
+        capsys.readouterr().err,
+        typed(*chosen, "--json", code=5, is_piped=True),
+        typed(*chosen, "--dry-run"),
+    ]
+    assert "registered x/id_4/1.png attached notes/a.csv" in words(typed(*chosen, "--dry-run", "--verbose"))
+    assert run([*chosen, "--yes"]) == 0
+    for text in (*texts, capsys.readouterr().err):
+        assert [row for row in rows if row not in words(text)] == []
 
 
-def test_suggestion_registers_the_faces_and_not_a_figure_about_their_generation(typed):
-    faces = {f"images/{number}.png": image(number) for number in range(3)}
-    write_tree("ours", faces | {"face_generation_steps.png": image(5)})
-    assert meant(typed(*PUBLISH, code=5))[-2:] == ["--register", "images/*.png"]
+def test_command_with_piped_output_is_not_asked(typed):
+    write_tree("ours", MIXED)
+    assert "unlike groups" in words(typed(*PUBLISH, is_piped=True))
+
+
+@pytest.mark.parametrize(
+    "option, has_outbox",
+    [("--encrypt", True), ("--no-objects", True), ("--private", False), ("--unpublished", False)],
+)
+def test_more_public_version_is_asked_about_even_if_piped(typed, capsys, data_dir, option, has_outbox):
+    write_tree("ours", FACES)
+    version = (*PLAIN, "--replaces", output(capsys, *PLAIN, option)["batches"][0])
+    if not has_outbox:
+        shutil.rmtree(data_dir / "outbox")
+    write_tree("ours", {"fake/9.png": image(9)})
+    for _ in range(2):  # also after the same version was signed with the option
+        assert f"give {option}" in words(typed(*version, code=5, is_piped=True))
+        assert "more public" not in words(typed(*version, option))
+
+
+def test_crops_are_known_by_their_record(typed):
+    write_tree(
+        "ours", {"cut/single/a-1.png": image(1), "cut/crops.jsonl": b'{"format": "facechain-crops-1"}\n'}
+    )
+    for path in ("ours", "ours/cut/single", shutil.make_archive("all", "zip", "ours")):
+        assert "show real people" in words(typed("submit", "--batch", path, *SIGNED, code=5, is_piped=True))
+    write_tree("ours", {"cut/crops.jsonl": b'{"wheat": 1}\n'})
+    assert "warning" not in typed(*PLAIN)
+
+
+def test_generated_portraits_are_said_not_to_be_provable(typed, capsys):
+    output(capsys, "generate", "--generator", "portraits", "--count", "1", "--out", "ours")
+    assert "Only `facechain produce` makes them provable" in words(typed(*PLAIN))
+
+
+@pytest.mark.parametrize("form", ["tar", "zip"])
+def test_claim_in_a_shard_is_named_and_the_printed_command_ends_it(typed, capsys, form):
+    shutil.make_archive("ours/data/00000", form, write_tree("loose", MIXED))
+    hosted = (*PUBLISH, "--no-objects")
+    first = output(capsys, *hosted, "--register", "*.png")["link"]
+    text = typed(*hosted, "--register", "fake", "--replaces", first, "--ask", answer="y")
+    assert f"attached data/00000.{form}/real/1.png" in words(text)
+    typed(*meant(text[text.index("run `facechain retract") :]), "--wait", "1")
+    assert [is_registered(capsys, f"loose/{name}.png") for name in ("fake/0", "real/1", "logo")] == [
+        True,
+        False,
+        False,
+    ]
+    again = typed(*hosted, "--register", "*.png", "--replaces", text.split()[-1], code=5)
+    assert "the earlier version attached these images" in words(again)
 
 
 @pytest.fixture
@@ -180,7 +245,7 @@ def test_changed_folder_without_replaces_is_asked_about(typed, capsys, data_dir,
         write_tree("ours", {"README.md": text})
         command = meant(typed(*PUBLISH, code=5))
         assert command[-2:] == ["--replaces", links[-1]]
-        links.append(typed(*command).split()[-1])
+        links.append(typed(*command, answer="y").split()[-1])
 
 
 def test_reused_folder_with_other_images_is_a_new_batch(typed):
@@ -209,10 +274,10 @@ def test_retract_and_erase_ask_before_other_batches_lose_images(typed, capsys):
 def test_erasing_attachments_names_the_versions_that_still_have_them(typed, capsys, is_version):
     write_tree("ours", FACES | {"staff.csv": b"salaries"})
     first = output(capsys, *PUBLISH)["link"]
-    write_tree("ours", {"README.md": b"Corrected"})
+    write_tree("ours", {"README.md": b"Corrected", "staff.csv": b"more salaries"})
     second = output(capsys, *PUBLISH, *(("--replaces", first) if is_version else ()))["link"]
     text = words(typed("erase", second, "--attachments", *SIGNED))
-    assert "still has staff.csv." in text
+    assert "still has README.md, staff.csv." in text
     assert meant(text) == ["erase", first, "--attachments", "--key", "KEY"]
     assert "warning" not in typed(*meant(text.replace("KEY", "sam")), "--wait", "1")
 
@@ -229,7 +294,7 @@ def test_name_that_also_matches_photographs_further_down_is_asked_about(typed):
     write_tree("ours", {"faces/0.png": image(0), "real/faces/0.png": image(1), "logo.png": image(2)})
     asked = typed(*PUBLISH, "--register", "faces", code=5)
     assert "matches at any depth" in words(asked)
-    assert "AI-generated: faces/0.png (1)\n" in typed(*meant(asked))
+    assert "AI-generated: faces/0.png (1)\n" in typed(*PUBLISH, "--register", "faces", "--attach", "real")
 
 
 def test_receipt_of_a_plain_batch_states_the_claim(typed):

@@ -1,0 +1,69 @@
+"""Lists the folders of a data set by name and count, so that its author sees what would be signed.
+
+Paths cannot tell what an image is, so no folder is hidden behind a pattern unless it is one of a numbered series,
+or has too many siblings to read.
+"""
+
+from __future__ import annotations
+
+import glob
+import posixpath
+import re
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterable, Sequence
+from typing import Final
+
+from .image_groups import FOLDERS_NAMED_MAX, ImageGroup, pattern_of
+
+SIBLINGS_NAMED_MAX: Final = 20
+_NUMBER: Final = re.compile(r"[0-9]+")
+
+Counted = tuple[tuple[str, int], ...]
+"""Paths or patterns, each with its number of files."""
+
+
+def counted_images(groups: Iterable[ImageGroup]) -> Counted:
+    """Return a pattern for the images of each folder, or of each column of a shard."""
+    return tuple(
+        (folder + pattern_of([posixpath.basename(path) for path in paths]), len(paths))
+        for group in groups
+        for folder, paths in _by_folder(group.paths)
+    )
+
+
+def counted_files(paths: Sequence[str]) -> Counted:
+    """Return the names of files of any kind, folder by folder. Like folders, only numbered or many files are joined."""
+    counted = Counter[str]()
+    for folder, inside in _by_folder(paths):
+        names = [posixpath.basename(path) for path in inside]
+        shown = _shown_names(set(names), lambda name: f"*{glob.escape(posixpath.splitext(name)[1])}")
+        counted.update(folder + shown[name] for name in names)
+    return tuple(counted.items())
+
+
+def _by_folder(paths: Iterable[str]) -> list[tuple[str, list[str]]]:
+    """Sort paths by the pattern under which their folder is shown. It is empty, or ends with a slash."""
+    files: dict[str, list[str]] = defaultdict(list)
+    for path in paths:
+        files[posixpath.dirname(path)].append(path)
+    found, waiting = [], [("", [(folder, folder) for folder in files])]
+    while waiting:
+        pattern, folders = waiting.pop()
+        if here := [path for folder, rest in folders if not rest for path in files[folder]]:
+            found.append((pattern, here))
+        deeper = [(folder, *rest.partition("/")[::2]) for folder, rest in folders if rest]
+        shown, children = _shown_names({name for _, name, _ in deeper}, lambda _: "*"), defaultdict(list)
+        for folder, name, rest in deeper:
+            children[f"{pattern}{shown[name]}/"].append((folder, rest))
+        waiting += children.items()
+    return sorted(found)
+
+
+def _shown_names(names: Collection[str], joined: Callable[[str], str]) -> dict[str, str]:
+    """Map sibling names to themselves, to the pattern of their series or, if that leaves too many, to `joined`."""
+    series = {name: _NUMBER.sub("*", glob.escape(name)) for name in names}
+    sizes = Counter(series.values())
+    shown = {
+        name: item if sizes[item] > FOLDERS_NAMED_MAX else glob.escape(name) for name, item in series.items()
+    }
+    return shown if len(set(shown.values())) <= SIBLINGS_NAMED_MAX else {name: joined(name) for name in names}
