@@ -1540,6 +1540,9 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "Ready": "PrefetchedEvidence",
         "ReadyJudge": "PrefetchedVerifier",
     },
+    "node.client.auditing.trust.header_chain": {
+        "sync_headers": "node.client.auditing.trust.headers_file_sync:sync_headers",
+    },
     "node.client.auditing.trust.trust_store": {"Keeper": "TrustStore"},
     "node.client.base.api_tokens": {"Result": "ResultT"},
     "node.client.base.asyncio_bridge": {"Found": "ResultT", "Given": "ArgumentsP"},

@@ -169,11 +169,11 @@ def _list_lines(found: BatchAudit) -> Iterator[str]:
         else:
             which = "listed file" if found.not_checked else "file"
             yield f"Unchanged: every {which} has the path and the bytes that the author signed."
-    if found.is_subset and (count := found.not_at_signed_paths):
+    if found.is_subset and (moved := found.not_at_signed_paths):
         which = (
             "1 file is not at its signed path"
-            if count == 1
-            else f"{count:,} files are not at their signed paths"
+            if moved == 1
+            else f"{moved:,} files are not at their signed paths"
         )
         yield f"Caution: {which}. Labels that come from folder names may be wrong."
     if count := found.attachments:

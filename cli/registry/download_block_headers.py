@@ -17,7 +17,8 @@ from facechain.cli.common.options import (
 )
 from facechain.cli.common.output import emit, facts, say
 from facechain.cli.common.trusted_network import trusted_network
-from facechain.node.client.auditing.trust.header_chain import HeaderChain, sync_headers
+from facechain.node.client.auditing.trust.header_chain import HeaderChain
+from facechain.node.client.auditing.trust.headers_file_sync import sync_headers
 
 if TYPE_CHECKING:
     from facechain.node.settings.data_dir import DataDir

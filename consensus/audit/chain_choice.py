@@ -11,7 +11,7 @@ Source: ``docs/protocol.md``, section "An auditor's chain".
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, Protocol
@@ -141,7 +141,7 @@ class Placement:
 
 
 def choose_checkpoint(
-    own: TrustAnchors, genesis: Genesis, links: Sequence[CheckpointLink], ancestors: Iterable[BlockId] = ()
+    own: TrustAnchors, genesis: Genesis, links: Sequence[CheckpointLink], ancestors: Sequence[BlockId] = ()
 ) -> tuple[SeenLink | None, Reason | None]:
     """Return the checkpoint to remember after seeing `links`, and a reason if they conflict with the present one.
 
@@ -157,7 +157,12 @@ def choose_checkpoint(
     # Anybody can put an earlier link before true ones, so its conflict says nothing about who signed the last.
     if own.conflicts_with(block_ids(link.sealed.header for link in links)):
         return own.seen, other_branch(own.seen)
-    if is_signed and links[-1].sealed.height > own.seen.height:
+    # A higher block with an earlier time is probably from before a restore, so it must prove its descent.
+    may_descend = (
+        links[-1].sealed.header.time_ms >= own.seen.time_ms
+        or (own.seen.height, own.seen.block_hash) in ancestors
+    )
+    if is_signed and may_descend and links[-1].sealed.height > own.seen.height:
         return SeenLink.of(genesis, links[-1]), None
     return own.seen, None
 
@@ -174,6 +179,7 @@ def place_evidence(evidence: Anchored, own: TrustAnchors, ancestors: Sequence[Bl
     # 1. Refuse a conflict.
     if own.node is not None and own.node.conflict is not None:
         return _refused(own, own.node.conflict)
+    ancestors = (*ancestors, *_ancestors_in_headers(anchor, own))
     seen, conflict = choose_checkpoint(own, genesis, links, ancestors)
     if conflict is not None:
         return _refused(own, conflict)
@@ -183,15 +189,15 @@ def place_evidence(evidence: Anchored, own: TrustAnchors, ancestors: Sequence[Bl
     # 2. Find what confirms it.
     is_signed = bool(links) and (own.seen is None or _is_signed(own.seen, genesis, links))
     voucher = _voucher(anchor, own, has_links=bool(links), is_signed=is_signed)
-    if own.seen is None or anchor.height >= own.seen.height:
-        return (
-            _refused(own, _no_anchor(evidence, own))
-            if voucher is None
-            else Placement(voucher=voucher, seen=seen)
-        )
-    # 3. Place it below the checkpoint.
+    # 3. Place it beside the checkpoint.
     is_placed = is_signed or anchor.hash in {own.final_hash(anchor.height), own.block}
-    return _below_checkpoint(anchor.height, own, own.seen, voucher, is_placed=is_placed)
+    if own.seen is not None and anchor.height < own.seen.height:
+        return _below_checkpoint(anchor.height, own, own.seen, voucher, is_placed=is_placed)
+    if voucher is None:
+        return _refused(own, _no_anchor(evidence, own))
+    if own.seen is None or is_placed or (own.seen.height, own.seen.block_hash) in ancestors:
+        return Placement(voucher=voucher, seen=seen)
+    return Placement(voucher=voucher, seen=seen, reasons=(_descent_unproven(anchor.height, own.seen),))
 
 
 def headers_to_check(evidence: Anchored, own: TrustAnchors) -> LightClient | None:
@@ -227,6 +233,19 @@ def behind(height: int, seen: SeenLink) -> Reason:
     """Return the caution for an answer from a node whose chain ends at `height`, below the checkpoint."""
     text = f"the node is behind: its answer is as of block {height}, and you have seen block {seen.height} as final"
     return Reason(cause=Cause.NODE_BEHIND, severity=Severity.CAUTION, text=text)
+
+
+def _ancestors_in_headers(anchor: SealedHeader, own: TrustAnchors) -> Iterator[BlockId]:
+    """Yield the block that is below `anchor` in the checkpoint's place, by any headers that have both."""
+    if own.seen is not None and anchor.height >= own.seen.height:
+        for headers in filter(None, (own.headers, own.saved_headers)):
+            if headers.hash_at(anchor.height) == anchor.hash and (found := headers.hash_at(own.seen.height)):
+                yield own.seen.height, found
+
+
+def _descent_unproven(height: int, seen: SeenLink) -> Reason:
+    text = f"nothing shows that the proof's block {height} is on one chain with block {seen.height}, which you have seen as final"
+    return Reason(cause=Cause.DESCENT_UNPROVEN, severity=Severity.CAUTION, text=text, remedy=_NEW_PROOF)
 
 
 def _is_signed(seen: SeenLink, genesis: Genesis, links: Sequence[CheckpointLink]) -> bool:
@@ -265,21 +284,18 @@ def _below_checkpoint(
     cautions = () if own.node is None else (behind(height, seen),)
     if voucher is not None and is_placed:
         return Placement(voucher=voucher, seen=seen, reasons=cautions)
-    text = f"nothing shows that the proof's block {height} leads to block {seen.height}, which you have seen as final"
-    if not is_placed:
-        text += ", and the administrators whom you know did not sign it"
+    doubt = _descent_unproven(height, seen)
     if own.node is not None:
-        return _refused(own, _unvouched(text, "ask a node that is up to date"), *cautions)
+        return _refused(own, _unvouched(doubt.text, "ask a node that is up to date"), *cautions)
     if voucher is None:
-        return _refused(own, _unvouched(text, _NEW_PROOF))
-    caution = Reason(cause=Cause.DESCENT_UNPROVEN, severity=Severity.CAUTION, text=text, remedy=_NEW_PROOF)
-    return Placement(voucher=voucher, seen=seen, reasons=(caution,))
+        return _refused(own, _unvouched(doubt.text, doubt.remedy))
+    return Placement(voucher=voucher, seen=seen, reasons=(doubt,))
 
 
 def _two_checkpoints(own: TrustAnchors, seen: SeenLink, other: CheckpointLink, *, is_signed: bool) -> Reason:
-    text = f"its checkpoint at block {other.sealed.height} conflicts with block {seen.height}, which you have seen as final"
+    text = f"this chain's checkpoint at block {other.sealed.height} conflicts with block {seen.height}, which you have seen as final"
     if not is_signed:
-        text += "; the administrators whom you know did not sign it, so revoked or stolen keys may have"
+        text += "; the administrators whom you know did not sign it, so it may be the work of revoked keys"
         return _unvouched(text, "ask another node, and tell the network's operator")
     return _unvouched(
         f"{text}; the administrators signed both, so their keys were stolen, their server was restored from a "

@@ -308,7 +308,10 @@ def _headline(primary: JudgedClaim, reasons: Sequence[Reason]) -> str:
         return f"the evidence is not valid: {reasons[0].text}"
     if primary.result is Result.UNVOUCHED:
         against = objections([reason for reason in reasons if reason.cause is not Cause.NODE_BEHIND])
-        return UNVOUCHED_TEXT + (f"; according to the proof, {against}" if against else "")
+        why = next((reason.text for reason in reasons if reason.cause is Cause.UNVOUCHED), UNVOUCHED_TEXT)
+        return (UNVOUCHED_TEXT if primary.seen is None else why) + (
+            f"; according to the proof, {against}" if against else ""
+        )
     is_reproduced = bool(primary.story.attestations)
     return registration_headline(
         primary.result,

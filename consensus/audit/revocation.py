@@ -47,7 +47,7 @@ class Cause(StrEnum):
     UNVOUCHED = "unvouched"
     """The auditor cannot confirm that the proof comes from the real chain."""
     DESCENT_UNPROVEN = "descent-unproven"
-    """A saved proof is older than the auditor's checkpoint, and nothing shows that both are on one chain."""
+    """Nothing shows that a saved proof and the auditor's checkpoint are on one chain."""
     NODE_BEHIND = "node-behind"
     """The node's answer is older than the auditor's checkpoint."""
     SUBMISSIONS_WAITING = "submissions-waiting"

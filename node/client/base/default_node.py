@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 from pathlib import Path
 
@@ -42,6 +43,6 @@ def is_read_only_default(data_dir: DataDir) -> bool:
         return False
     try:
         TemporaryDirectory(dir=data_dir.root, prefix=".").cleanup()
-    except OSError:
-        return True
+    except OSError as error:
+        return error.errno in {errno.EACCES, errno.EPERM, errno.EROFS}
     return False

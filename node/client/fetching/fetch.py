@@ -33,7 +33,6 @@ from facechain.media.files.listed_paths import OWN_PROOF
 from facechain.media.marks.generator_model import name_for_programs
 from facechain.media.portraits.recipe import CannotRegenerate, names_portraits, portrait_recipe
 from facechain.node.client.auditing.data_set.batch_download import (
-    portable_batch,
     read_registered_batch,
     read_with_other_parts,
 )
@@ -70,7 +69,6 @@ if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch
     from facechain.media.dataset.published_labels import PublishedLabels
     from facechain.node.client.auditing.trust.fetched_batches import BatchSource
-    from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.submitting.delivery import Progress
 
 _NAME_THE_NETWORK: Final = "give --trust-network the batch's whole link, or the network's genesis file or id"
@@ -171,7 +169,7 @@ async def _fetch(
     folder = await in_thread(default_folder, nodes.batch) if request.folder is None else Path(request.folder)
     await nodes.add_earlier_proof(folder)
     batch, count, on_progress = nodes.batch, request.count, request.on_progress
-    await _refuse_withdrawn(folder, batch, nodes.client)
+    await _refuse_withdrawn(folder, batch, nodes)
     # 2. Claim the folder.
     link = str(await batch_link(nodes.client, batch.id))
     with closing(WrittenFiles(request.records, batch.id)) as written:
@@ -231,7 +229,7 @@ def _remember(trust: NodeAndNetwork, source: BatchSource) -> list[str]:
     return []
 
 
-async def _refuse_withdrawn(folder: Path, batch: RegisteredBatch, client: NodeApi | None) -> None:
+async def _refuse_withdrawn(folder: Path, batch: RegisteredBatch, nodes: FetchNodes | None) -> None:
     """Raise BatchWithdrawn if the whole batch is. Its folder's proof is renewed first, so that `verify` says so too."""
     if not all(result_of(part.claim.reasons) is Result.WITHDRAWN for part in batch.parts):
         return
@@ -239,10 +237,10 @@ async def _refuse_withdrawn(folder: Path, batch: RegisteredBatch, client: NodeAp
     with suppress(FileRejected):
         is_tree = await in_thread(holds_tree, folder, batch)
         if is_tree or await in_thread(holds_fetched, folder, registration_of(batch)):
-            await _save_proof(folder / (OWN_PROOF if is_tree else PROOF_FILE), batch, client)
+            await _save_proof(folder / (OWN_PROOF if is_tree else PROOF_FILE), batch, nodes)
             advice = f"the proof file in {folder} now shows that, and you should delete the images there"
     reasons = "; ".join(reason.text for reason in batch.reasons)
-    if newer := await newer_version(client, batch.parts[0].id):
+    if newer := await newer_version(None if nodes is None else nodes.client, batch.parts[0].id):
         advice = "; ".join(filter(None, (advice, f"the node names a newer version: {newer.link}")))
     raise BatchWithdrawn(f"no image of batch {batch.id.hex()} is fetched, because {reasons}", advice=advice)
 
@@ -274,7 +272,7 @@ def restore_batch(
     _check_available(batch, advice=_NAME_THE_NETWORK if there.trusted is None else None)
     folder = default_folder(batch) if folder is None else Path(folder)
     with suppress(ClientError):  # so that an older proof brings no withdrawn image back
-        (batch,) = merge_proofs([batch], [reader.read_one(folder / PROOF_FILE)])
+        (batch,) = merge_proofs([batch], [replace(reader, remembers=False).read_one(folder / PROOF_FILE)])
     run_offline(_refuse_withdrawn(folder, batch, None))
     try:
         for part in batch.parts:
@@ -346,7 +344,7 @@ async def _fill(
             chosen = _with_same_people(wanted, first, authors.labels)
             wanted = [image for image in wanted if image.stem in chosen or image.stem in files.earlier]
         await _remove_gone(nodes, gone, files)
-        saved = await _save_proof(folder / PROOF_FILE, batch, None if nodes is None else nodes.proof_client)
+        saved = await _save_proof(folder / PROOF_FILE, batch, nodes)
         with closing(files):
             obstacles = await gather_images(nodes, wanted, files)
         await in_thread(files.sync)
@@ -379,7 +377,7 @@ async def _fill_tree(
     rest = [] if taken is None else [image for image in remaining if image.stem not in taken]
     wanted += (image for image in rest if image.stem in files.earlier)
     await _remove_gone(nodes, gone, files)
-    saved = await _save_proof(folder / OWN_PROOF, batch, nodes.proof_client)
+    saved = await _save_proof(folder / OWN_PROOF, batch, nodes)
     with closing(files):
         obstacles = await gather_images(nodes, wanted, files)
     unwanted = (image for image in rest if image.stem not in files.earlier)
@@ -389,9 +387,9 @@ async def _fill_tree(
     return tree.added_to(replace(found, awaits_checkpoint=not saved.evidence.is_final), others)
 
 
-async def _save_proof(path: Path, batch: RegisteredBatch, client: NodeApi | None) -> RegisteredBatch:
+async def _save_proof(path: Path, batch: RegisteredBatch, nodes: FetchNodes | None) -> RegisteredBatch:
     """Write the folder's proof file, and return the batch as that file shows it."""
-    saved = batch if client is None else await portable_batch(client, batch)
+    saved = batch if nodes is None else await nodes.proof_to_save()
     await in_thread(lambda: write_file(path, saved.evidence.encode()))
     return saved
 

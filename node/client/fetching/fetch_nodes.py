@@ -15,8 +15,10 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.withhold_or_erase_requests import FileState
+from facechain.node.client.auditing.data_set.batch_download import portable_batch
 from facechain.node.client.auditing.data_set.earlier_proof import (
     earlier_removals,
+    proof_to_keep,
     removed_in,
     with_removals_of,
 )
@@ -66,6 +68,7 @@ class FetchNodes:
         """`read` gets and verifies the registration at one node."""
         self._nodes, self._read = nodes, read
         self._shown: list[RegisteredBatch] = []
+        self._earlier: list[RegisteredBatch] = []
         self._asked: dict[str, None] = {}
         self._lacking: dict[str, None] = {}
         self._is_exhausted = False
@@ -80,12 +83,6 @@ class FetchNodes:
     def client(self) -> NodeApi:
         """The node that has proven the registration."""
         return self._prover.node.persistent()
-
-    @property
-    def proof_client(self) -> NodeApi | None:
-        """The node to ask for the folder's proof file. None if it is behind, and a newer proof is at hand."""
-        has_newer = self.batch.provenance.tip_height > self._proven.provenance.tip_height
-        return None if has_newer and self._proven.is_from_lagging_node else self.client
 
     @property
     def answered(self) -> tuple[str, ...]:
@@ -125,8 +122,16 @@ class FetchNodes:
 
         A withdrawal is left out only if the node proves that administrators have undone it since.
         """
-        for shown in await earlier_removals(self._prover, self._proven, folder):
+        self._earlier = await earlier_removals(self._prover, self._proven, folder)
+        for shown in self._earlier:
             self._add(shown)
+
+    async def proof_to_save(self) -> RegisteredBatch:
+        """Return the batch with the evidence for the folder's proof file."""
+        for earlier in self._earlier:
+            if (kept := proof_to_keep(earlier, self._proven, self.batch)) is not None:
+                return kept
+        return await portable_batch(self.client, self.batch)
 
     async def gather(self, get: Callable[[NodeApi], Awaitable[Collection[bytes]]]) -> None:
         """Call `get` with one node after another, until no file is missing.

@@ -257,7 +257,7 @@ def _saved_draft(outbox: Outbox, batch: bytes) -> Draft | None:
     """Return the draft from which this author submitted a batch, given the id of the batch or of a part."""
     for group in reversed(outbox.groups()):
         with suppress(CheckFailedError, OSError):
-            if batch == group.batch_id() or batch.hex() in (group.receipt() or {}).get("batches", ()):
+            if batch.hex() in {group.batch_id(), *(group.receipt() or {}).get("batches", ())}:
                 return group.draft()
     return None
 

@@ -12,6 +12,7 @@ import pytest
 from facechain.cli.main import run
 from facechain.consensus.audit.judgement import Result
 from facechain.consensus.audit.revocation import Cause
+from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.reinstatement import Target
 from facechain.media.dataset.link import BatchLink
 from facechain.node.client import NodeClient
@@ -22,7 +23,7 @@ from facechain.node.settings.data_dir import DataDir, default_data_dir
 from support.chain import ADMIN, SUBMITTER
 from support.forks import GENESIS, NETWORK, Reader, Servers
 from support.pictures import make_picture, picture_batch
-from support.statements import reinstate, withdraw
+from support.statements import reinstate, revoke, withdraw
 from support.submitting import images
 
 OLD, UNKNOWN = make_picture(1), make_picture(99)
@@ -156,6 +157,40 @@ def test_only_the_remembered_administrators_get_the_step_that_accepts(
         for path in named.parent.glob(named.name):
             path.unlink()
         assert reader.audit(other, OLD).result is Result.VERIFIED
+
+
+def test_named_headers_reveal_that_a_checkpoint_does_not_descend(servers, lab, reader):
+    restored = servers.new(lab)
+    lab.seal(3)
+    lab.finalize()
+    reader.audit(lab, OLD)
+    restored.seal(30)
+    restored.finalize()
+    assert run(["headers", "sync", "--out", "chain", "--api", restored.url, "--data-dir", "other"]) == 0
+    files, proof = reader.files, Reader(Path("other")).proof(restored, OLD)
+    assert (reader.verify(OLD, proof, headers=Path("chain")).result, reader.files) == ("unvouched", files)
+
+
+def test_proof_from_before_a_restore_does_not_bring_its_checkpoint_back(servers, lab, reader):
+    restored = servers.new(lab)
+    lab.seal(30)
+    lab.finalize()
+    restored.node.clock.now_ms = lab.node.clock.now_ms
+    restored.seal()
+    restored.finalize()
+    reader.audit(restored, OLD)
+    reader.verify(OLD, Reader(Path("other")).proof(lab, OLD))
+    assert reader.trusted.seen.block_hash == restored.block_hash(3)
+
+
+def test_slower_audit_does_not_overwrite_a_checkpoint_that_it_has_not_seen(lab, reader):
+    reader.audit(lab, OLD)
+    slower = trust_store.TrustStore(reader.folder / "audits", GENESIS.network_id)
+    by_old_keys = replace(slower.own().seen, height=99)
+    lab.replace_keys()
+    reader.audit(lab, OLD)
+    slower.remember(by_old_keys)
+    assert reader.trusted.seen.administrators == {lab.admin.public}
 
 
 def test_shorter_chain_of_revoked_keys_beyond_the_headers(servers, lab, reader):
@@ -304,6 +339,29 @@ def test_only_a_later_reinstatement_brings_an_image_back(servers, lab, published
     assert not fetch(between)
     assert not fetch(between, "another")
     assert not fetch(between, "another")
+
+
+def test_fetch_at_a_lagging_mirror_does_not_keep_a_reinstated_image_out(servers, lab, reader, published):
+    target = Target(statement=published.id, record=0)
+    lab.put(SUBMITTER, withdraw(target))
+    published.fetch(reader.folder, lab)
+    lab.put(ADMIN, reinstate(target))
+    lab.finalize()
+    mirror = servers.new(lab)
+    lab.seal()
+    reader.audit(lab, OLD)
+    for server in (mirror, lab):
+        published.fetch(reader.folder, server)
+    assert all(published.in_copy)
+
+
+def test_older_node_does_not_replace_a_newer_proof(servers, lab, published):
+    mirror = servers.new(lab)
+    lab.put(ADMIN, revoke(Role.SUBMITTER, SUBMITTER, suspect_since=1))
+    lab.finalize()
+    for name, server in (("one", lab), ("another", mirror)):
+        assert published.fetch(Path(name), server).registration is Result.DISPUTED
+    assert run(["verify", "copy", "--data-dir", "another"]) == 7
 
 
 @pytest.mark.parametrize("blocks", [0, 30], ids=["behind", "on a fork"])

@@ -46,7 +46,7 @@ def typed(image_node, tmp_path, monkeypatch, capsys):
 
 def meant(text):
     """Return the arguments of the first command that a text suggests."""
-    return shlex.split(re.search(r"run `facechain (.*)`", text)[1])
+    return shlex.split(re.search(r"run\s+`facechain (.*)`", text)[1])
 
 
 def words(text):
@@ -184,7 +184,7 @@ def test_claim_in_a_shard_is_named_and_the_printed_command_ends_it(typed, capsys
     first = output(capsys, *hosted, "--register", "*.png")["link"]
     text = typed(*hosted, "--register", "fake", "--replaces", first, "--ask", answer="y")
     assert f"attached data/00000.{form}/real/1.png" in words(text)
-    typed(*meant(text[text.index("run `facechain retract") :]), "--wait", "1")
+    typed(*meant(text), "--wait", "1")
     assert [is_registered(capsys, f"loose/{name}.png") for name in ("fake/0", "real/1", "logo")] == [
         True,
         False,

@@ -31,6 +31,7 @@ from facechain.consensus.statement import Statement, group_id
 from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.node.client.auditing.image.registration_evidence import (
     TIP_TRIES,
+    genesis_of,
     is_up_to_date,
     may_use_checkpoint,
 )
@@ -244,7 +245,7 @@ async def _evidence_at_tip(
         evidence = await _evidence(parts, client.evidence)
         proofs = [part.evidence for part in evidence.parts]
         if not is_up_to_date(own, proofs):
-            own = await trust_store.follow(client, parts[0].pixel_hash, None)
+            own = await trust_store.follow(client, parts[0].pixel_hash, genesis_of(proofs[0]))
         if is_up_to_date(own, proofs):
             break
     return evidence, own

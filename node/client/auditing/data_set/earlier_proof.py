@@ -61,7 +61,7 @@ async def _without_reinstated(
     for earlier, saved in zip(proof.parts, proof.evidence.parts, strict=True):
         part, evidence = present.get(earlier.id, (earlier, saved))
         withdrawn = earlier.withdrawn - await _reinstated_images(there, earlier, part)
-        if _is_withdrawn(earlier) and _reinstated_height(part.provenance) <= earlier.provenance.tip_height:
+        if not _is_withdrawn(earlier) or _reinstated_height(part.provenance) <= earlier.provenance.tip_height:
             part, evidence = earlier, saved
         parts.append(replace(part, withdrawn=withdrawn, erased=earlier.erased))
         evidences.append(replace(evidence, withdrawn=withdrawn, erased=earlier.erased))
@@ -116,17 +116,45 @@ def _is_withdrawn(part: BatchPart) -> bool:
 def with_removals_of(batch: RegisteredBatch, others: Sequence[RegisteredBatch]) -> RegisteredBatch:
     """Return `batch`, extended by any further withdrawals and erasures that the proofs in `others` show.
 
-    If `batch` comes from a node that is behind, a newer proof also takes the place of its evidence.
+    A newer proof also takes the place of its evidence.
     """
-
-    def adds(other: RegisteredBatch) -> bool:
-        is_newer = (
-            other.result is not Result.UNVOUCHED and other.provenance.tip_height > batch.provenance.tip_height
-        )
-        return bool(removed_in(other) - removed_in(batch)) or (is_newer and batch.is_from_lagging_node)
-
-    (merged,) = merge_proofs([batch], list(filter(adds, others)))
+    adding = [other for other in others if removed_in(other) - removed_in(batch) or _is_newer(other, batch)]
+    (merged,) = merge_proofs([batch], adding)
     return merged
+
+
+def proof_to_keep(
+    earlier: RegisteredBatch, proven: RegisteredBatch, merged: RegisteredBatch
+) -> RegisteredBatch | None:
+    """Return a folder's `earlier` proof with the removals of `merged`, if what the node has `proven` must not replace it.
+
+    It must not if it is older, or lacks a withdrawal. The earlier proof's block tells which reinstatements are later.
+    """
+    if earlier.result is Result.UNVOUCHED or _results(earlier) != _results(merged):
+        return None
+    lacks_withdrawals = any(
+        old.withdrawn - new.withdrawn for old, new in zip(earlier.parts, proven.parts, strict=True)
+    )
+    is_lower = earlier.provenance.tip_height <= proven.provenance.tip_height
+    if not (_is_newer(earlier, proven) or (lacks_withdrawals and is_lower)):
+        return None
+    evidences = zip(merged.evidence.parts, earlier.evidence.parts, strict=True)
+    parts = zip(merged.parts, earlier.parts, strict=True)
+    return RegisteredBatch(
+        evidence=BatchEvidence(parts=tuple(replace(new, evidence=old.evidence) for new, old in evidences)),
+        parts=tuple(replace(old, withdrawn=new.withdrawn, erased=new.erased) for new, old in parts),
+    )
+
+
+def _results(batch: RegisteredBatch) -> list[tuple[bytes, Result]]:
+    return [(part.id, result_of(part.claim.reasons)) for part in batch.parts]
+
+
+def _is_newer(other: RegisteredBatch, batch: RegisteredBatch) -> bool:
+    """Return whether `other` is a trusted proof of a higher block. One from before a restore is higher, but earlier."""
+    if other.result is Result.UNVOUCHED or other.provenance.tip_height <= batch.provenance.tip_height:
+        return False
+    return batch.is_from_lagging_node or other.parts[0].claim.as_of_ms >= batch.parts[0].claim.as_of_ms
 
 
 def removed_in(batch: RegisteredBatch) -> set[tuple[bytes, int | None]]:

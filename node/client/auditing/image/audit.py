@@ -236,8 +236,8 @@ def check_proof(
 ) -> AuditedRegistration:
     """Verify one untrusted proof file, and return the registration in it with the outcome of each check.
 
-    If `headers` is given, the proof's newest block must be among those block headers. Raise DecodeError if
-    the file is malformed.
+    If `headers` is given, the proof's newest block must be among those block headers, or `judged.result` is
+    UNVOUCHED. Raise DecodeError if the file is malformed.
     """
     from facechain.consensus.audit.judgement import TrustAnchors, judge_claim
     from facechain.consensus.audit.proof_file_format import Evidence

@@ -99,7 +99,8 @@ async def compare_checkpoints(
     try:
         ancestor = await _ancestor(node, shown, own.seen.height, headers_max)
     except ConsensusError:
-        return own.seen, other_branch(own.seen)
+        text = f"the node's proof that its chain has block {own.seen.height}, which you have seen as final, is false"
+        return own.seen, replace(other_branch(own.seen), text=text)
     if ancestor is not None:
         return choose_checkpoint(own, shown.genesis, shown.links, [(own.seen.height, ancestor)])
     if (conflict := await tip_conflict(node, shown.tip, own)) is not None:

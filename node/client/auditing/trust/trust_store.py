@@ -50,6 +50,8 @@ class TrustStore:
         self._checkpoint_file = folder / f"{network_id.hex()}.link"
         self._headers = folder / f"{network_id.hex()}.headers"
         self._cached_headers: tuple[tuple[int, int], LightClient | None] | None = None
+        self._basis: list[SeenLink | None] = []
+        """The checkpoint by which this instance has last judged evidence. Empty before the first time."""
         self._followed: dict[str, TrustAnchors] = {}
         self._unsaved: dict[Path, bytes] = {}
         """The contents of files that could not be written, for example in a read-only home directory.
@@ -62,6 +64,7 @@ class TrustStore:
         from facechain.consensus.audit.judgement import TrustAnchors
 
         headers, seen = None, self._read_link()
+        self._basis = [seen]
         if genesis is not None and genesis.network_id == self.network_id:
             headers = self._read_headers(genesis)
         if headers is not None and seen is None:
@@ -76,11 +79,14 @@ class TrustStore:
         return replace(own, headers=own.usable_headers)
 
     def remember(self, seen: SeenLink | None) -> None:
-        """Store a verified checkpoint, unless the stored one is as high, as after another audit at the same time."""
+        """Store a newer checkpoint, unless another audit has meanwhile replaced the one by which it was verified."""
         if seen is None:
             return
         stored = self._read_link()
+        if self._basis and self._basis != [stored]:
+            return
         if stored is None or seen.height > stored.height:
+            self._basis = [seen]
             self._save(self._checkpoint_file, seen.encode())
 
     def found_at(self, node: NodeApi) -> TrustAnchors | None:
@@ -129,6 +135,8 @@ class TrustStore:
                 own = await self._follow_headers(node, shown, replace(own, seen=seen))
             if conflict is None and not _has_tip(own.headers, shown, seen):
                 conflict = await tip_conflict(node, shown.tip, own)
+        else:  # nothing was compared, so evidence of this network must lead here again, with its genesis
+            shown = replace(shown, tip=(shown.tip[0], b""))
         own = replace(own, node=NodeChain(height=shown.tip[0], tip=shown.tip[1], conflict=conflict))
         self._followed[node.api] = own
         return own
