@@ -232,7 +232,7 @@ def submit(
             options,
             reading,
             show=show,
-            may_ask=not yes and (ask or not as_json),
+            may_ask=not yes,
             must_ask=ask,
         )
     return None
@@ -387,7 +387,7 @@ def _author(key: str | None, target: SubmissionTarget) -> bytes | None:
 def _emit_plan(
     plan: BatchPlan, folder: BatchFolder, *, is_uploaded: bool, as_json: bool, verbose: bool
 ) -> None:
-    from facechain.node.client.batch.batch_listing import each_path
+    from facechain.node.client.batch.batch_listing import each_path, registered_folders
 
     content = plan.to_json()
     sizes = plan.sizes or ((plan.images, plan.width, plan.height),)
@@ -414,7 +414,11 @@ def _emit_plan(
         "likely_mistakes",
     ):
         del shown[name]
-    listed = list(each_path(folder) if verbose else listing_rows(plan.registered, plan.attached))
+    listed = list(
+        each_path(folder)
+        if verbose
+        else listing_rows(plan.registered or registered_folders(folder), plan.attached)
+    )
     if verbose:
         content["paths"] = {path: kind for kind, path in listed}
     emit(

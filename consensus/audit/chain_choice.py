@@ -195,6 +195,8 @@ def place_evidence(evidence: Anchored, own: TrustAnchors, ancestors: Sequence[Bl
         return _below_checkpoint(anchor.height, own, own.seen, voucher, is_placed=is_placed)
     if voucher is None:
         return _refused(own, _no_anchor(evidence, own))
+    if is_signed and seen is not None and seen.height < anchor.height:  # its time speaks against its descent
+        is_placed = False
     if own.seen is None or is_placed or (own.seen.height, own.seen.block_hash) in ancestors:
         return Placement(voucher=voucher, seen=seen)
     return Placement(voucher=voucher, seen=seen, reasons=(_descent_unproven(anchor.height, own.seen),))

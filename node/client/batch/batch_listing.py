@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from facechain.media.dataset.file_list import FileList
+from facechain.media.dataset.file_list import FileList, shard_holding
 from facechain.media.dataset.folder_listing import Counted, counted_files, counted_images
 from facechain.media.dataset.image_groups import group_images
 
@@ -18,8 +18,14 @@ def registered_folders(folder: BatchFolder) -> Counted:
 
 
 def attached_folders(folder: BatchFolder) -> Counted:
-    """Count the files that are published without a claim, and the unregistered images in shards."""
-    return counted_files(_attached_paths(folder))
+    """Count the files that are published without a claim, the unregistered images in shards, and unopened shards."""
+    shards = (
+        set() if folder.file_list is None else {file.path for file in FileList.of(folder.file_list).shards()}
+    )
+    opened = {
+        shard_holding(path, shards) for path in (*folder.names, *folder.unregistered_in_shards) if shards
+    }
+    return counted_files([*_attached_paths(folder), *sorted(shards - opened)])
 
 
 def each_path(folder: BatchFolder) -> Iterator[tuple[str, str]]:

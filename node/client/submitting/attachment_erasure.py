@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.enums_and_permissions import Kind
-from facechain.consensus.withhold_or_erase_requests import Erasure
+from facechain.consensus.withhold_or_erase_requests import Erasure, FileState
 from facechain.media.dataset.attachments import (
     ATTACHMENTS_RECORD,
     AttachmentKind,
@@ -95,10 +95,19 @@ async def _copies_that_stay(client: NodeApi, outbox: Outbox, batch: bytes) -> li
 
     Another batch of the author with the same first image gets one if it shares a path or a file with this one.
     """
-    own, warnings = await _attached_files(client, outbox, batch), []
+    own, warnings = None, []
+    with suppress(ClientError, FileRejected):
+        own = await _attached_files(client, outbox, batch)
     versions = await _all_versions(client, batch)
     for other in dict.fromkeys((*versions, *await _with_same_image(client, batch))):
-        files = {} if other == batch else await _attached_files(client, None, other) or {}
+        try:
+            files = {} if other == batch else await _attached_files(client, None, other) or {}
+        except (ClientError, FileRejected) as error:
+            warnings.append(
+                f"batch {other.hex()} may still have attachments, but they could not be listed: {error.message}. "
+                f"To delete them, run `facechain erase {other.hex()} --attachments --key KEY`"
+            )
+            continue
         is_shared = own is None or own.keys() & files.keys() or {*own.values()} & {*files.values()}
         if files and (other in versions or is_shared):
             counted, link = counted_files(sorted(files)), quote_url(str(await batch_link(client, other)))
@@ -114,7 +123,7 @@ async def _all_versions(client: NodeApi, batch: bytes) -> list[bytes]:
     """Return the first part of each version of a batch, also of two that replace the same one."""
     found = [batch]
     for version in islice(found, VERSIONS_MAX):  # the list grows meanwhile
-        with suppress(NotFoundError):
+        with suppress(ClientError):
             answer = await versions_of(client, version)
             ids = (item.hash("id") for name in ("earlier", "later") for item in answer.objects(name))
             found += [other for other in ids if other not in found]
@@ -124,7 +133,7 @@ async def _all_versions(client: NodeApi, batch: bytes) -> list[bytes]:
 async def _with_same_image(client: NodeApi, batch: bytes) -> list[bytes]:
     """Return the first part of each batch in which this one's author registers its first image."""
     found: list[bytes] = []
-    with suppress(NotFoundError, RefusedError):
+    with suppress(ClientError):
         author = (await versions_of(client, batch)).hash("author")
         async with aclosing(client.batch_images(batch)) as images:
             first = await anext(images, None)
@@ -135,7 +144,7 @@ async def _with_same_image(client: NodeApi, batch: bytes) -> list[bytes]:
 
 
 async def _attached_files(client: NodeApi, outbox: Outbox | None, batch: bytes) -> dict[str, bytes] | None:
-    """Return the hashes of a batch's attached files by name, or None if the node no longer hands them out.
+    """Return the hashes of a batch's attached files by name, or None if it has none or they were erased.
 
     With an `outbox`, a file list is also looked for there.
     """
@@ -150,9 +159,10 @@ async def _attached_files(client: NodeApi, outbox: Outbox | None, batch: bytes) 
             else:
                 await client.missing_attachments(batch, [recorded])
                 names["the labels" if kind is AttachmentKind.LABELS else "the model"] = recorded.digest
-        except (NotFoundError, RefusedError, FileRejected):
-            return None
-    return names
+        except ClientError as error:
+            if error.code != FileState.ERASED:
+                raise
+    return names or None
 
 
 def _saved_list(outbox: Outbox, batch: bytes) -> bytes | None:

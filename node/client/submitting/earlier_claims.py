@@ -5,7 +5,9 @@ The versions are compared by file hashes, so it does not matter whether an image
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection, Sequence
+from fnmatch import fnmatchcase
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -31,7 +33,12 @@ if TYPE_CHECKING:
     from .outbox import Draft
 
 PATHS_MAX: Final = 50
-"""The maximum number of paths in a suggested command, besides one for each shard. More are replaced by a placeholder."""
+"""The maximum number of paths in a suggested command, besides a few for each shard. More are replaced by a placeholder."""
+_TARGETS_PER_SHARD: Final = 4
+_LEFT_OUT: Final = (
+    "this version leaves out images that the earlier one still registers as AI-generated ({count:,}). "
+    "To end that claim, give `facechain retract` their files, or their folder in the earlier shard"
+)
 
 
 async def still_claimed(
@@ -50,20 +57,23 @@ async def still_claimed(
         )
     faces = set(folder.records.file_hashes())
     claimed -= faces
+    shards = {file.path for file in await in_thread(list, FileList.of(folder.file_list or b"").shards())}
     attachments = await in_thread(_attached_hashes, folder) if claimed else {}
     if not (paths := [path for path, digest in attachments.items() if digest in claimed]):
-        return None
+        return _LEFT_OUT.format(count=len(claimed)) if claimed and shards else None
     # `retract` goes by a file's hash, so it must not be given a folder with an attached copy of a face either.
     with_faces = set(
         with_folders([*folder.names, *(path for path, digest in attachments.items() if digest in faces)])
     )
     # Given a folder, `retract` does not open the shards in it, so those are named themselves.
-    shards = {file.path for file in await in_thread(list, FileList.of(folder.file_list or b"").shards())}
     with_faces |= set(with_folders(shards)) - shards
     is_archive = not folder.path.is_dir()
     top = Path("FOLDER") if is_archive else folder.path
-    targets = dict.fromkeys(str(top / _highest_folder(path, with_faces)) for path in paths)
-    named = list(targets) if len(targets) <= PATHS_MAX + len(shards) else ["IMAGES"]
+    targets = _with_patterns(
+        {_highest_folder(path, with_faces): None for path in paths}, shards, folder.names
+    )
+    is_short = len(targets) <= PATHS_MAX + _TARGETS_PER_SHARD * len(shards)
+    named = [str(top / target) for target in targets] if is_short else ["IMAGES"]
     options = ["--keep-attached", "--reason", "not AI-generated", "--key", draft.key or "KEY", *node_options]
     unpack = f"unpack {folder.path} into FOLDER, and " if is_archive else ""
     counted = counted_images(group_images(paths))
@@ -72,6 +82,22 @@ async def still_claimed(
         f"{describe_groups(counted, len(counted))}. To end that claim and keep this version whole, "
         f"{unpack}run `{join_words(['facechain', 'retract', *named, *options])}`"
     )
+
+
+def _with_patterns(targets: Collection[str], shards: Collection[str], registered: Sequence[str]) -> list[str]:
+    """Replace many single images of a shard, such as a WebDataset's masks, by a pattern that fits no registered one."""
+    inside, kept = defaultdict[str, list[str]](list), defaultdict[str, list[str]](list)
+    for paths, by_shard in ((targets, inside), (registered if shards else (), kept)):
+        for path in paths:
+            shard = shard_holding(path, shards) or ""
+            by_shard[shard].append(path.removeprefix(f"{shard}/"))
+    found = inside.pop("", [])
+    for shard, names in inside.items():
+        for group in group_images(names):
+            is_many = len(group.paths) > _TARGETS_PER_SHARD and Path(group.pattern).suffix
+            is_exact = is_many and not any(fnmatchcase(name, group.pattern) for name in kept[shard])
+            found += (f"{shard}/{name}" for name in ([group.pattern] if is_exact else group.paths))
+    return found
 
 
 def _highest_folder(path: str, with_faces: Collection[str]) -> str:

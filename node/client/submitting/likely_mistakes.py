@@ -45,6 +45,7 @@ from facechain.node.client.batch.published_folder import matching_names
 from .batch_parts import all_parts, clustering_details
 from .earlier_claims import still_claimed
 from .lost_batches import is_wholly_withdrawn
+from .outbox_archive import with_archived
 from .planning import DraftOptions, draft_batch
 from .predecessor import find_predecessor
 
@@ -65,7 +66,7 @@ class LikelyMistake:
     """A property of a batch that its author probably did not intend."""
 
     warning: str
-    options: tuple[tuple[str, str], ...] = ()
+    options: tuple[tuple[str, str | None], ...] = ()
     """The options of `submit`, with their values, that follow from an earlier version of the batch."""
     is_asked_about: bool = True
     """Whether the user is asked to confirm. Otherwise the warning only informs."""
@@ -129,6 +130,8 @@ async def likely_mistakes(
         found += await _privacy_mistakes(
             client, outbox, draft.replaces, draft.publication, is_uploaded=draft.with_objects
         )
+    elif (before := await in_thread(_most_public_of_folder, folder, saved)) is not None:
+        found += _more_public(None, before, draft.publication, is_uploaded=draft.with_objects)
     if same:
         return found
     with suppress(ClientError):
@@ -168,7 +171,8 @@ async def planned_version_mistakes(
     with suppress(ClientError):
         earlier = await _earlier_version(client, outbox, replaces)
         found += earlier.dropped(has_title=has_title, has_terms=has_terms)
-    return found
+    # `produce` has no option --unpublished.
+    return [replace(item, options=()) if ("--unpublished", None) in item.options else item for item in found]
 
 
 def with_warnings(folder: BatchFolder, mistakes: Sequence[LikelyMistake]) -> BatchFolder:
@@ -250,12 +254,29 @@ def _more_public(
         )
     else:
         return []
-    return [LikelyMistake(warning=f"{warning}. To prevent that, give {option}", is_about_privacy=True)]
+    return [
+        LikelyMistake(
+            warning=f"{warning}. To prevent that, give {option}",
+            options=((option, None),),
+            is_about_privacy=True,
+        )
+    ]
+
+
+def _most_public_of_folder(folder: BatchFolder, saved: Sequence[tuple[OutboxBatch, Draft]]) -> Draft | None:
+    """Return the most public batch that was signed from this folder, and shares an image with it."""
+    drafts = []
+    for group, earlier in saved:
+        with suppress(CheckFailedError, OSError):
+            is_here = Path(earlier.path).resolve() == folder.path.resolve()
+            if is_here and not set(group.records().pixel_hashes()).isdisjoint(folder.records.pixel_hashes()):
+                drafts.append(earlier)
+    return max(drafts, key=lambda draft: (draft.publication.openness, draft.with_objects), default=None)
 
 
 def _saved_draft(outbox: Outbox, batch: bytes) -> Draft | None:
     """Return the draft from which this author submitted a batch, given the id of the batch or of a part."""
-    for group in reversed(outbox.groups()):
+    for group in with_archived(outbox):
         with suppress(CheckFailedError, OSError):
             if batch.hex() in {group.batch_id(), *(group.receipt() or {}).get("batches", ())}:
                 return group.draft()

@@ -9,6 +9,7 @@ import asyncio
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -155,7 +156,7 @@ async def plan_image_retractions(
 
 
 def _images_at(path: Path) -> Iterator[tuple[str, bytes]]:
-    """Yield the name and bytes of each image in a file, folder or archive, or under a path inside a shard."""
+    """Yield the name and bytes of each image in a file, folder or archive, or under a path or pattern inside a shard."""
     from facechain.media.dataset.shards import read_shard, shard_around
 
     if is_folder_or_archive(path) or (shard := shard_around(path)) is None:
@@ -163,7 +164,7 @@ def _images_at(path: Path) -> Iterator[tuple[str, bytes]]:
         return
     is_empty = True
     for name, data in read_shard(str(shard), lambda: shard.open("rb")):
-        if (shard / name).is_relative_to(path):
+        if (shard / name).is_relative_to(path) or fnmatchcase(name, path.relative_to(shard).as_posix()):
             is_empty = False
             yield str(shard / name), data
     if is_empty:

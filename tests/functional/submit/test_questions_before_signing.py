@@ -158,8 +158,24 @@ def test_more_public_version_is_asked_about_even_if_piped(typed, capsys, data_di
         shutil.rmtree(data_dir / "outbox")
     write_tree("ours", {"fake/9.png": image(9)})
     for _ in range(2):  # also after the same version was signed with the option
-        assert f"give {option}" in words(typed(*version, code=5, is_piped=True))
+        assert meant(typed(*version, "--json", code=5, is_piped=True))[-1] == option
         assert "more public" not in words(typed(*version, option))
+
+
+def test_encrypted_folder_that_is_submitted_again_in_plain_is_asked_about(typed):
+    write_tree("ours", FACES)
+    typed(*PLAIN, "--encrypt")
+    assert meant(typed(*PLAIN, code=5, is_piped=True))[-1] == "--encrypt"
+
+
+def test_masks_among_the_faces_of_a_shard_are_withdrawn_by_a_pattern(typed, capsys):
+    files = {f"{n}.{kind}.png": image(10 * k + n) for n in range(5) for k, kind in enumerate(("face", "seg"))}
+    shutil.make_archive("ours/00000", "tar", write_tree("loose", files))
+    first = output(capsys, *PUBLISH, "--no-objects")["link"]
+    command = meant(typed(*PUBLISH, "--no-objects", "--attach", "*.seg.png", "--replaces", first))
+    assert command[1] == "ours/00000.tar/*.seg.png"
+    typed(*command, "--wait", "1")
+    assert [is_registered(capsys, f"loose/4.{kind}.png") for kind in ("face", "seg")] == [True, False]
 
 
 def test_crops_are_known_by_their_record(typed):

@@ -214,7 +214,11 @@ class Auditor(AuditOptions):
         if not unlisted or any(map(lacks_own_list, unlisted)):  # the latter fails later, with a full report
             return
         inner = [str(folder.path) for folder, *_ in found if folder.is_listed]
-        step = f"name {inner[0]} itself, which has the list" if inner else "fetch the batch into a new folder"
+        step = (
+            f"name {inner[0]} itself, which has the list"
+            if inner
+            else "fetch the batch into a new folder, and if its list was erased, from a node after release 0.10.0"
+        )
         raise CheckFailedError(
             f"{data_set.path} cannot be compared with the file list that the author signed: it lacks {OWN_LIST}, "
             "or the files that `fetch` writes beside that",

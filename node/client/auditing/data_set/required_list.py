@@ -21,9 +21,12 @@ def is_list_erased(batch: RegisteredBatch) -> bool:
         batch.evidence.parts[0].evidence,
         Erasure(batch=batch.parts[0].id, record=ATTACHMENTS_RECORD),
     )
-    administrators = {key for link in evidence.links for key in link.administrators_after}
-    administrators |= set() if batch.seen is None else batch.seen.administrators
-    signers = {batch.provenance.author, *administrators, *read_known_genesis(evidence.genesis).administrators}
+    administrators = (
+        read_known_genesis(evidence.genesis).administrators
+        if batch.seen is None
+        else batch.seen.administrators
+    )
+    signers = {batch.provenance.author, *administrators}
     statements = (proof.statement for proof in evidence.statements if proof.statement.kind is Kind.CANCEL)
     return any(
         item.author in signers and Erasure.read(item.decode_payload()) == request for item in statements

@@ -130,6 +130,8 @@ class TrustStore:
             shown = replace(shown, descent=None)
         if shown.genesis.network_id == self.network_id:
             seen, conflict = await compare_checkpoints(node, shown, own, headers_max=HEADERS_FOLLOWED_MAX)
+            if self._read_link() not in {own.seen, seen}:  # another audit has moved the checkpoint meanwhile
+                return await self.follow(node, digest, genesis)
             if conflict is None:
                 self.remember(seen)
                 own = await self._follow_headers(node, shown, replace(own, seen=seen))

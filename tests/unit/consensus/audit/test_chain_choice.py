@@ -114,6 +114,12 @@ def test_old_headers_that_begin_above_the_checkpoint_give_a_caution():
     assert reason.cause == "descent-unproven"
 
 
+def test_higher_checkpoint_with_an_earlier_time_is_not_taken_on_its_quorum_alone():
+    own = replace(auditor(), seen=replace(auditor().seen, time_ms=10**14))
+    placed = place_evidence(evidence("fork", 20, ADMIN), own)
+    assert (placed.seen, placed.reasons[0].cause) == (own.seen, "descent-unproven")
+
+
 def test_light_client_moves_to_the_checkpoint_and_no_work_moves_it_back():
     client = headers("fork")
     assert client.obey_checkpoint(FINAL, auditor().seen.block_hash)
