@@ -164,6 +164,10 @@ def _no_answer(errors: Mapping[Endpoint, WireError], node_key: bytes) -> ClientE
     admission = f"ask its operator to admit this machine's address or the node key {node_key.hex()}"
     for peer, error in errors.items():
         if error.reason == DisconnectReason.BANNED:
+            if "mirror_peers" in error.message:
+                admission = (
+                    "ask its operator for the genesis file, or to add this machine's address to mirror_peers"
+                )
             return RefusedError(
                 f"{peer} does not give its genesis to this node: {error.message}", advice=admission
             )
