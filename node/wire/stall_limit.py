@@ -53,7 +53,7 @@ async def stall_limit(
             limit.reschedule(loop.time())
         else:
             kept_seconds = left_seconds if by_average else min(left_seconds, seconds)
-            timer = loop.call_later(step_seconds, check, kept_seconds, moved)
+            timer = loop.call_later(step_seconds, check, kept_seconds, moved)  # noqa: F821 - deleted after its last call
 
     timer = loop.call_later(step_seconds, check, seconds, moved_bytes())
     try:
@@ -65,6 +65,8 @@ async def stall_limit(
         raise
     finally:
         timer.cancel()
+        # `check` refers to itself, and would keep the transferred body until the cycle collector runs.
+        del check
 
 
 def sent_bytes(transport: asyncio.WriteTransport) -> int:
