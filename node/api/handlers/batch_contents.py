@@ -38,9 +38,8 @@ from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.views.batch_parts import linked_parts
 from facechain.node.api.views.batch_proof import BatchProof, has_statements_after
 from facechain.node.api.views.batch_summary import BatchSummary, SummaryReader
-from facechain.node.api.views.served_folder import is_served, served_folder
+from facechain.node.api.views.served_folder import file_rule, is_served, served_folder
 from facechain.node.image_store.due.attachment_status import AttachingBatch
-from facechain.node.image_store.due.label_status import why_not_kept
 
 from .folder_archive import ZIP_TOO_LARGE, FolderArchive
 from .server_config_and_context import ApiContext
@@ -272,8 +271,8 @@ def hidden_by_operator(context: ApiContext, digests: Iterable[bytes]) -> set[byt
 
 def serves_labels(snapshot: ChainSnapshot, parts: Sequence[bytes], header: BatchHeader) -> bool:
     """Return whether this node hands out a batch's published labels, if it has them."""
-    is_kept = why_not_kept(snapshot.chain, snapshot.files, parts, header.clustering) is None
-    return is_kept and header.part_index == 0 and parts[0] not in snapshot.hidden_ids
+    batch = None if header.part_index else AttachingBatch.read(snapshot.chain, parts)
+    return batch is not None and file_rule(snapshot).is_served(batch, AttachmentKind.LABELS)
 
 
 def _read(

@@ -16,7 +16,7 @@ from facechain.media.errors import FileRejected
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.image_store.due.attachment_status import AttachingBatch
-from facechain.node.image_store.due.file_rule import FileRule
+from facechain.node.image_store.due.file_rule import NO_UPLOADS, FileRule
 from facechain.node.image_store.storage.stored_list import FolderOverview, StoredList
 
 README_BYTES: Final = 2**16
@@ -87,15 +87,15 @@ def served_folder(
     return ServedFolder(attaching=batch, recorded=batch.recorded[kind], objects=objects)
 
 
-def file_rule(snapshot: ChainSnapshot, objects: ImageFileStore) -> FileRule:
+def file_rule(snapshot: ChainSnapshot, objects: ImageFileStore | None = None) -> FileRule:
     """Return the rule that decides which attached files this node hands out."""
     return FileRule(
         chain=snapshot.chain,
         states=snapshot.files,
         groups=snapshot.catalogue,
-        uploads=objects.files,
+        uploads=NO_UPLOADS if objects is None else objects.files,
         hidden_ids=snapshot.hidden_ids,
-        has_marker=objects.hides,
+        has_marker=snapshot.hidden_files.has_marker if objects is None else objects.hides,
     )
 
 

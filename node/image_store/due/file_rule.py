@@ -11,6 +11,8 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from enum import Enum, StrEnum, auto
 from functools import cache
+from pathlib import Path
+from typing import Final
 
 from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.media.dataset.attachments import AttachmentKind
@@ -23,6 +25,9 @@ from facechain.node.proofs.key_successors import with_successors
 
 from .attachment_status import AttachingBatch, withholds_image
 from .label_status import parts_of
+
+NO_UPLOADS: Final = UploadedFiles(Path())
+"""A storage that is never opened. Only the state of a listed attachment depends on the real one."""
 
 
 class Holding(StrEnum):

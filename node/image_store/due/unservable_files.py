@@ -9,12 +9,11 @@ from pathlib import Path
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.operator_hidden import HiddenImages
-from facechain.node.image_store.storage.uploaded import UploadedFiles
 from facechain.node.index.batch_groups import GroupIndex
 from facechain.node.keys.image_encryption import MAGIC, is_encrypted_image
 from facechain.node.proofs.file_serving_status import FileStates
 
-from .file_rule import FileRule
+from .file_rule import NO_UPLOADS, FileRule
 
 
 class WithheldFiles(HiddenImages):
@@ -39,7 +38,6 @@ class WithheldFiles(HiddenImages):
         self._chain = chain
         self._held = held
         self._states, self._groups = FileStates(), GroupIndex()
-        self._uploads = UploadedFiles(Path()) if held is None else held.uploaded
 
     def __contains__(self, digest: bytes) -> bool:
         return bool(self.among((digest,)))
@@ -67,7 +65,7 @@ class WithheldFiles(HiddenImages):
                 chain=chain,
                 states=self._states,
                 groups=self._groups,
-                uploads=self._uploads,
+                uploads=NO_UPLOADS,
                 hidden_ids=self.statements.ids(),
                 has_marker=super().by_operator(digests).__contains__,
                 is_plain=self._is_plain,
