@@ -109,6 +109,16 @@ def test_one_grant_opens_all_parts(private: Private, tmp_path: Path, capsys: Cap
         assert output(capsys, *private.shown(part, out=part))["images"] == count
 
 
+def test_a_viewer_is_granted_a_batch_whose_first_part_is_erased(private, tmp_path, capsys):
+    folder = images(tmp_path / "two-sizes", 1, start=10)
+    (folder / "larger.png").write_bytes(make_picture(20, side=48).data)
+    link = output(capsys, *submit(folder, "--encrypt", "--wait", "1"))["link"]
+    output(capsys, "erase", str(folder / "00000010.png"), "--key", "sam", "--wait", "1")
+    output(capsys, "view", "grant", link, "vera", "--key", "sam", "--wait", "1")
+    assert output(capsys, *private.shown(link))["removed"] == [0]
+    assert contents(private.out) == [(folder / "larger.png").read_bytes()]
+
+
 def test_one_image_is_found_by_its_hash_and_by_its_file(private: Private, capsys: Capture) -> None:
     grant(capsys, private)
     file = sorted(private.images.iterdir())[1]
