@@ -11,8 +11,6 @@ from facechain.consensus.audit.combine_registrations import Result
 from facechain.node.client.auditing.image.bulk_audit import ImageProblem
 from facechain.node.client.base.errors import ExitCode
 
-from .required_list import is_list_erased
-
 if TYPE_CHECKING:
     from pathlib import Path
 
@@ -156,6 +154,8 @@ class BatchAudit:
     @property
     def is_list_erased(self) -> bool:
         """Whether the proof shows that the batch's file list was erased."""
+        from .required_list import is_list_erased
+
         return is_list_erased(self.batch)
 
     @property
@@ -295,6 +295,8 @@ class LooseAudit:
     @property
     def is_list_erased(self) -> bool:
         """Whether the proofs show that the file list of each batch was erased."""
+        from .required_list import is_list_erased
+
         return bool(self.shares) and all(is_list_erased(share.batch) for share in self.shares)
 
     @property
