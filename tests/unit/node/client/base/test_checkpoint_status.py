@@ -126,7 +126,7 @@ def test_votes_stay_and_a_line_that_was_cut_short_does_not_count(tmp_path: Path)
 def test_a_damaged_file_is_not_guessed_at(tmp_path: Path) -> None:
     file = VoteFile(tmp_path / "key.jsonl")
     file.path.write_text('{"height": 1}\n')
-    with pytest.raises(CheckFailedError, match="without it the key may contradict itself"), file.held():
+    with pytest.raises(CheckFailedError, match="remove only that line"), file.held():
         pass
 
 
