@@ -647,11 +647,16 @@ class BatchDelivery:
         If `header` is given, the statement registers images. If it is None, the statement records a step in
         how they were made.
         """
+        from .sent_decisions import SentDecisions
+
         key, kind = self._author(), Kind.STAGE if header is None else Kind.IMAGE_BATCH
         sequence = await next_sequence(self._client, key.public)
         statement = await sign_now(
             key, self.genesis.network_id, kind, payload, sequence=sequence, batch=header
         )
+        if (earlier := self._group.statement(slot)) is not None:
+            decisions = SentDecisions(self._outbox.root, self.genesis.network_id)
+            await in_thread(decisions.note_new_id, earlier.id, statement.id)
         await in_thread(self._group.keep_statement, slot, statement)
         return statement
 

@@ -4,6 +4,7 @@ A restore or a reorganisation can take such a *decision* off the chain. `adminis
 
     outbox/decisions/v1/NETWORK/TIME-ID.json    one decision; TIME is in Unix nanoseconds
     outbox/decisions/v1/NETWORK/ID.dismissed    exists once `outbox drop` has dismissed it
+    outbox/decisions/v1/NETWORK/OLD-NEW.signed  exists if the batch or stage OLD was lost, and signed again as NEW
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from __future__ import annotations
 import json
 import logging
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -20,6 +21,7 @@ from typing import TYPE_CHECKING, Final, Self
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.payloads import KeyRotate, Retract, RoleApproval, RoleProposal
+from facechain.consensus.reinstatement import split_targets
 from facechain.consensus.statement import Statement
 from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.media.files.atomic_write import write_durably
@@ -34,6 +36,7 @@ if TYPE_CHECKING:
 
 FOLDER: Final = "decisions/v1"
 Change = Retract | Erasure | RoleProposal | RoleApproval | KeyRotate
+_ID: Final = "[0-9a-f]" * 64
 _DAMAGED: Final = (DecodeError, CheckFailedError, ValueError, LookupError, TypeError)
 
 _log = logging.getLogger(__name__)
@@ -85,9 +88,19 @@ class SentDecisions:
                 "statement %s was sent, but the outbox cannot record it: %s", statement.id.hex(), error
             )
 
+    def note_new_id(self, old: bytes, new: bytes) -> None:
+        """Record that a batch or stage was signed again, so that the decisions about it apply to the new id."""
+        if self._folder.exists():
+            for unsent in list(self._folder.glob(f"{old.hex()}-*.signed")):  # left by an interrupted run
+                unsent.unlink(missing_ok=True)
+            write_durably(self._folder / f"{old.hex()}-{new.hex()}.signed", b"")
+
     def oldest_first(self) -> list[SentDecision]:
-        """Return all decisions, also the dismissed ones."""
-        recorded = list(filter(None, map(_read, sorted(self._folder.glob("[0-9]*.json")))))
+        """Return all decisions, also the dismissed ones. Each names its batch or stage by the newest id."""
+        pairs = (path.stem.split("-") for path in self._folder.glob(f"{_ID}-{_ID}.signed"))
+        new_ids = {bytes.fromhex(old): bytes.fromhex(new) for old, new in pairs}
+        saved = filter(None, map(_read, sorted(self._folder.glob("[0-9]*.json"))))
+        recorded = [replace(item, change=_with_new_ids(item.change, new_ids)) for item in saved]
         changes = (item.change for item in recorded)
         known = {item.target for item in changes if isinstance(item, Retract) and item.record is None}
         dismissed = {path.stem for path in self._folder.glob("*.dismissed")}
@@ -111,6 +124,27 @@ class SentDecisions:
         write_durably(self._folder / f"{decision.hex()}.dismissed", b"")
 
 
+def _with_new_ids(change: Change, new_ids: Mapping[bytes, bytes]) -> Change:
+    def newest(statement: bytes) -> bytes:
+        seen = set()
+        while statement in new_ids and statement not in seen:
+            seen.add(statement)
+            statement = new_ids[statement]
+        return statement
+
+    match change:
+        case Retract():
+            return replace(change, target=newest(change.target))
+        case Erasure():
+            return replace(change, batch=newest(change.batch))
+        case RoleProposal(targets=bytes(packed)):
+            targets = {
+                replace(item, statement=newest(item.statement)).encode() for item in split_targets(packed)
+            }
+            return replace(change, targets=b"".join(sorted(targets)))
+    return change
+
+
 def _read(path: Path) -> SentDecision | None:
     try:
         content = json.loads(path.read_bytes())
@@ -124,7 +158,7 @@ def _read(path: Path) -> SentDecision | None:
 
 def dismiss_decision(outbox: Outbox, start: str) -> bytes | None:
     """Dismiss the only decision whose id begins with the digits `start`, and return that id. Otherwise return None."""
-    networks = {bytes.fromhex(path.name) for path in (outbox.root / FOLDER).glob("[0-9a-f]" * 64)}
+    networks = {bytes.fromhex(path.name) for path in (outbox.root / FOLDER).glob(_ID)}
     for group in with_archived(outbox):
         with suppress(*_DAMAGED):
             if any(group.path.glob("*.withdrawn")) and (network := group.draft().network):

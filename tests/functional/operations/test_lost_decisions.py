@@ -116,15 +116,15 @@ def test_a_repeated_erasure_is_the_one_that_proofs_use(lab):
         lose(lab)
 
 
-def mark(lab, *numbers, withdraws=False):
+def mark(lab, *numbers, then=None):
     """Register marked images as one batch, and let it leave the queue."""
     with MarkingClient(key=PRODUCER, data_dir=lab.layout.root, **signer_files(Path.cwd())) as client:
         for number in numbers:
             noise = np.random.default_rng(number).integers(0, 256, (16, 16, 3), np.uint8)
             Path(f"{number}.png").write_bytes(client.mark(noise, "m", watermark=False).data)
         client.flush(wait=1)
-        if withdraws:
-            lab.json(f"retract {numbers[0]}.png --reason consent --key publisher --wait 1")
+        if then:
+            lab.json(f"{then} --key publisher --wait 1")
         lab.node.seal(6)
         client.flush(wait=6)
 
@@ -146,11 +146,26 @@ def test_marked_images_come_back(lab, marks_first):
         assert named(lab) == []
 
 
-def test_a_withdrawn_marked_image_comes_back_only_on_request(lab, capsys):
+def test_the_erasure_of_a_marked_image_follows_its_batch_to_a_new_id(lab):
     with lab.running():
-        mark(lab, 1, 2, withdraws=True)
+        mark(lab, 1, 2, then="erase 1.png")
     lose(lab)
     with lab.running():
+        lab.publish("bb")
+        lab.json("submit --resume --wait 1")
+        (lost,) = named(lab)
+        typed(lab, lost["repeat"])
+        assert named(lab) == []
+
+
+@pytest.mark.parametrize("keeps_id", [True, False])
+def test_a_withdrawn_marked_image_comes_back_only_on_request(lab, capsys, keeps_id):
+    with lab.running():
+        mark(lab, 1, 2, then="retract 1.png --reason consent")
+    lose(lab)
+    with lab.running():
+        if not keeps_id:
+            lab.publish("bb")
         assert run(["submit", "--resume"]) == 5
         assert follow(capsys.readouterr().err, "rm") == 0
         typed(lab, named(lab)[0]["repeat"])
