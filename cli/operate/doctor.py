@@ -101,8 +101,9 @@ def _examine_secrets(settings: NodeConfig) -> list[DoctorFinding]:
 
 
 def _examine_stored_votes(layout: DataDir) -> list[DoctorFinding]:
-    """Compare the recorded votes with the chain of a node that is not running, and check its quorum and producers."""
+    """Compare the recorded votes and decisions with the chain of a stopped node, and check its quorum and producers."""
     from facechain.consensus.base.errors import ConsensusError
+    from facechain.node.client.administering.lost_decisions import describe_unstored_decisions
     from facechain.node.client.witnessing.lost_votes import stored_refusals
     from facechain.node.maintenance.doctor_checks import warning
     from facechain.node.maintenance.doctor_quorum_checks import examine_producers
@@ -118,6 +119,8 @@ def _examine_stored_votes(layout: DataDir) -> list[DoctorFinding]:
         votes = [warning("votes", *refusal) for refusal in stored_refusals(layout, chain)]
         quorum = minority_warning(chain.quorum, len(chain.administrators), chain.version)
         votes += [] if quorum is None else [warning("quorum", *quorum)]
+        for number, lost in enumerate(describe_unstored_decisions(layout, chain), start=1):
+            votes.append(warning(f"lost decision {number}", *lost))
         return [*votes, *examine_producers(len(chain.administrators), len(chain.producers))]
     return []
 

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
+from functools import cache, partial
 
+from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.params import Genesis
+from facechain.consensus.payloads import Retract
 from facechain.consensus.state import StateView
+from facechain.consensus.statement import Statement
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.index.role_holders import producers_at
 from facechain.node.settings.data_dir import DataDir
@@ -32,6 +36,10 @@ class StoredChain:
     producers: frozenset[bytes] = frozenset()
     """The keys that may mine the next block."""
     block_hash: Callable[[int], bytes | None]
+    has_statement: Callable[[bytes], bool] = lambda _: False
+    """Tells whether the statement with an id is in a block or in the mempool."""
+    withdrawals_of: Callable[[bytes], Iterable[Retract]] = lambda _: ()
+    """Lists the withdrawals that name a batch or stage, also the reinstated ones."""
 
 
 @contextmanager
@@ -44,6 +52,8 @@ def stored_chain(layout: DataDir, *, is_exclusive: bool = True) -> Iterator[Stor
     with lock, ReadOnlyStore.open(layout.store) as store, store.read() as reader:
         state = StateView(reader)
         checkpoint = state.checkpoint()
+        chain = ChainReader(reader)
+        pooled = cache(lambda: {Statement.decode(data).id for _, data in reader.scan(Table.MEMPOOL)})
         yield StoredChain(
             network_id=reader.get(Table.META, NETWORK_KEY) or b"",
             height=reader.count(Table.ACTIVE) - 1,
@@ -51,6 +61,13 @@ def stored_chain(layout: DataDir, *, is_exclusive: bool = True) -> Iterator[Stor
             administrators=tuple(state.administrators()),
             quorum=state.quorum() or Genesis.decode(reader.get(Table.META, GENESIS_KEY) or b"").params.quorum,
             version=state.schedule().version_at(reader.count(Table.ACTIVE)),
-            producers=frozenset(producers_at(ChainReader(reader), reader.count(Table.ACTIVE))),
-            block_hash=ChainReader(reader).block_hash,
+            producers=frozenset(producers_at(chain, reader.count(Table.ACTIVE))),
+            block_hash=chain.block_hash,
+            has_statement=lambda statement: chain.place_of(statement) is not None or statement in pooled(),
+            withdrawals_of=partial(_withdrawals_of, chain),
         )
+
+
+def _withdrawals_of(chain: ChainReader, target: bytes) -> list[Retract]:
+    statements = map(chain.statement_at, chain.naming(target, Kind.RETRACT))
+    return [Retract.decode(item.payload) for item in statements if item]

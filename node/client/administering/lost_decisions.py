@@ -8,10 +8,10 @@ that is itself lost is named once that batch is back.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Hashable, Sequence
+from collections.abc import Callable, Container, Hashable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from facechain.consensus.enums_and_permissions import Role, RoleAction
 from facechain.consensus.payloads import ImageBatch, KeyRotate, Retract, RoleApproval, RoleProposal
@@ -45,25 +45,35 @@ class LostDecision:
     repeat: str
     """The command that repeats it."""
     dismiss: str
+    may_return: bool = False
+    """Whether the node still waits for lost final blocks, which may bring the decision back."""
 
     def describe(self) -> tuple[str, str]:
         """Return the finding and its advice."""
+        first = (
+            "if no peer or backup has the lost final blocks, give them up; then " if self.may_return else ""
+        )
         return (
             f"the chain has lost {self.what}",
-            f"repeat it with `{self.repeat}`, or dismiss it with `{self.dismiss}`",
+            f"{first}repeat it with `{self.repeat}`, or dismiss it with `{self.dismiss}`",
         )
 
 
 async def find_lost_decisions(
     client: NodeApi, data_dir: DataDir, *, api_options: Sequence[str] = ()
 ) -> list[LostDecision]:
-    """Return the lost decisions in the order in which they were made. None is lost while the node catches up."""
+    """Return the lost decisions in the order in which they were made.
+
+    None is lost while the node catches up, unless it lacks final blocks that it once had.
+    """
     status = await client.status()
-    if status.syncing:
+    may_return = bool(status.content.get("lost_final_blocks"))
+    if status.syncing and not may_return:
         return []
     sent = await in_thread(SentDecisions(Outbox.of(data_dir).root, status.network_id).oldest_first)
     lost, waiting = [], set[Hashable]()
-    for item in await _not_repeated(client, sent):
+    held = {item.id for item in sent if await status_if_held(client, item.id)}
+    for item in _not_repeated(sent, held):
         # Repeating an earlier decision on the same subject would undo the effect that the chain shows now.
         if waiting & _subjects(item.change) or not await _is_needless(client, item):
             waiting |= _subjects(item.change)
@@ -75,12 +85,67 @@ async def find_lost_decisions(
         what, words = await _command(client, item, names)
         key = ["--key", names.get(signers[item.author], "KEY"), "--wait", "1"]
         repeat = join_words(["facechain", *words, *key, *api_options, *place])
-        dismiss = join_words(["facechain", "outbox", "drop", item.id.hex()[:16], *place])
-        found.append(LostDecision(id=item.id.hex(), what=what, repeat=repeat, dismiss=dismiss))
+        dismiss = _dismissal(item, data_dir)
+        found.append(
+            LostDecision(id=item.id.hex(), what=what, repeat=repeat, dismiss=dismiss, may_return=may_return)
+        )
     return found
 
 
-async def _not_repeated(client: NodeApi, sent: Sequence[SentDecision]) -> list[SentDecision]:
+class StoredStatements(Protocol):
+    """What the store of a stopped node tells of its statements."""
+
+    @property
+    def network_id(self) -> bytes: ...
+    @property
+    def has_statement(self) -> Callable[[bytes], bool]: ...
+    @property
+    def withdrawals_of(self) -> Callable[[bytes], Iterable[Retract]]: ...
+
+
+def describe_unstored_decisions(data_dir: DataDir, chain: StoredStatements) -> list[tuple[str, str]]:
+    """Return a finding and its advice for each decision that a stopped node lacks.
+
+    The command that repeats a decision depends on the node's answers, so only `find_lost_decisions` has it.
+    """
+    sent, found = SentDecisions(Outbox.of(data_dir).root, chain.network_id).oldest_first(), []
+    for item in _not_repeated(sent, {item.id for item in sent if chain.has_statement(item.id)}):
+        match change := item.change:
+            case Retract(target=target) | Erasure(batch=target) if not chain.has_statement(target):
+                continue
+            case Retract() if item.is_only_marked and any(
+                other.record is None for other in chain.withdrawals_of(change.target)
+            ):
+                continue
+        advice = (
+            "start the node, and `facechain submit --resume` prints the command that repeats it, unless others have "
+            f"repeated it; to dismiss it, run `{_dismissal(item, data_dir)}`"
+        )
+        found.append((f"the store lacks {_what(item)}", advice))
+    return found
+
+
+def _dismissal(item: SentDecision, data_dir: DataDir) -> str:
+    return join_words(["facechain", "outbox", "drop", item.id.hex()[:16], "--data-dir", str(data_dir.root)])
+
+
+def _what(item: SentDecision) -> str:
+    match change := item.change:
+        case Erasure() if change.record == ATTACHMENTS_RECORD:
+            return f"the erasure of the attachments of {change.batch.hex()}"
+        case Retract(target=target, record=record) | Erasure(batch=target, record=record):
+            image = "" if record is None else f"image {record} of "
+            return (
+                f"the {'withdrawal' if isinstance(change, Retract) else 'erasure'} of {image}{target.hex()}"
+            )
+        case KeyRotate():
+            return f"the rotation of key {item.author.hex()}"
+        case RoleApproval():
+            return f"the approval of proposal {change.proposal.hex()}"
+    return _proposal_command(change)[0]
+
+
+def _not_repeated(sent: Sequence[SentDecision], held: Container[bytes]) -> list[SentDecision]:
     """Return the decisions that the node lacks. Each later one that it has stands for the oldest that says the same."""
     lost: dict[bytes, SentDecision] = {}
     by_meaning: dict[Hashable, list[bytes]] = defaultdict(list)
@@ -88,7 +153,7 @@ async def _not_repeated(client: NodeApi, sent: Sequence[SentDecision]) -> list[S
     for item in sent:
         meaning, subjects = _meaning(item), _subjects(item.change)
         same = by_meaning[meaning]
-        if await status_if_held(client, item.id):
+        if item.id in held:
             if same:
                 del lost[same.pop(0)]
         else:
@@ -190,23 +255,14 @@ async def _command(client: NodeApi, item: SentDecision, names: dict[bytes, str])
         case Retract():
             reason = change.reason.removesuffix(KEEP_ATTACHED_TAG)
             words = ["retract", change.target.hex(), *_option("--record", change.record), "--reason", reason]
-            image = "" if change.record is None else f"image {change.record} of "
             kept = [] if reason == change.reason else ["--keep-attached"]
-            return f"the withdrawal of {image}{change.target.hex()}", [*words, *kept]
+            return _what(item), [*words, *kept]
         case Erasure():
-            return await _erasure_command(client, change)
+            return _what(item), await _erasure_command(client, change)
         case KeyRotate():
-            return f"the rotation of key {item.author.hex()}", [
-                "key",
-                "rotate",
-                names.get(change.new_key, "NEW"),
-            ]
+            return _what(item), ["key", "rotate", names.get(change.new_key, "NEW")]
         case RoleApproval():
-            return f"the approval of proposal {change.proposal.hex()}", [
-                "role",
-                "approve",
-                change.proposal.hex(),
-            ]
+            return _what(item), ["role", "approve", change.proposal.hex()]
     what, words = _proposal_command(change)
     listed = await client.proposals()
     proposals = [other for other in (*listed.entries, *listed.pending) if item.author not in other.approvals]
@@ -221,18 +277,18 @@ async def _command(client: NodeApi, item: SentDecision, names: dict[bytes, str])
     return what, [*words, *_option("--note", change.note or None)]
 
 
-async def _erasure_command(client: NodeApi, erasure: Erasure) -> tuple[str, list[str]]:
+async def _erasure_command(client: NodeApi, erasure: Erasure) -> list[str]:
     batch = erasure.batch.hex()
     if erasure.record is None:
-        return f"the erasure of {batch}", ["erase", batch]
+        return ["erase", batch]
     if erasure.record == ATTACHMENTS_RECORD:
-        return f"the erasure of the attachments of {batch}", ["erase", batch, "--attachments"]
+        return ["erase", batch, "--attachments"]
     image = "IMAGE"
     with suppress(NotFoundError):  # the node has pruned the batch
         image = (
             ImageBatch.decode(await _payload(client, erasure.batch)).records[erasure.record].file_hash.hex()
         )
-    return f"the erasure of image {erasure.record} of {batch}", ["erase", image]
+    return ["erase", image]
 
 
 def _proposal_command(proposal: RoleProposal) -> tuple[str, list[str]]:

@@ -1,5 +1,6 @@
 """After a restore, marked images come back, and lost withdrawals, erasures and role changes are named."""
 
+import asyncio
 import shlex
 import shutil
 from functools import partial
@@ -9,13 +10,14 @@ import numpy as np
 import pytest
 
 from facechain.cli.main import run
-from facechain.cli.operate.doctor import _examine_outbox
+from facechain.cli.operate.doctor import _examine_outbox, _examine_stored_votes
 from facechain.node.client import MarkingClient
 from facechain.node.client.base.api_tokens import ask_node
 from facechain.node.client.submitting import outbox_archive
 from facechain.node.keys.keystore import Keystore
 from support.chain import ADMIN, PRODUCER, STRANGER, keys, make_genesis
 from support.lab import GENESIS, Lab, follow
+from support.live import live_node
 from support.marking import signer_files
 from support.submitting import PAST_MS, images
 
@@ -53,6 +55,10 @@ def named(lab):
     return lost
 
 
+def named_while_stopped(lab):
+    return [row for row in _examine_stored_votes(lab.layout) if row.name.startswith("lost decision")]
+
+
 def typed(lab, command):
     code, said = run(shlex.split(command)[1:]), lab.capsys.readouterr().err
     assert code == 0, said
@@ -63,8 +69,10 @@ def test_each_lost_decision_is_named_in_order_until_its_command_has_run(lab):
     revoke = f"role propose submitter {NEXT.public.hex()} --revoke --suspect-since 2 --key admin"
     undo, erase = "reinstate set/00000000.png --key admin", "erase set/00000001.png --key publisher"
     lose(lab, retract, undo, retract, erase, GRANT, "key rotate next --key museum", revoke)
+    stopped = [row.found for row in named_while_stopped(lab)]
     with lab.running():
         lost = named(lab)
+        assert stopped == [f"the store lacks {item['what']}" for item in lost]
         kinds = "withdrawal reinstatement withdrawal erasure grant rotation revocation"
         assert " ".join(item["what"].split()[1] for item in lost) == kinds
         assert lab.result("audit set/00000000.png", "reader") == "verified", "nothing is sent unasked"
@@ -72,6 +80,33 @@ def test_each_lost_decision_is_named_in_order_until_its_command_has_run(lab):
             typed(lab, lost.pop(0)["repeat"])
             assert named(lab) == lost
         assert lab.result("audit set/00000000.png", "reader") == "withdrawn"
+    assert named_while_stopped(lab) == []
+
+
+def test_an_earlier_releases_withdrawal_is_named_only_once_the_store_lacks_it(lab):
+    with lab.running():
+        lab.json(f"retract {lab.batch} --reason consent --key publisher --wait 1")
+    shutil.rmtree("lab/outbox/decisions")
+    assert named_while_stopped(lab) == []
+    lose(lab)
+    (row,) = named_while_stopped(lab)
+    assert (follow(row.cure, "facechain outbox drop"), named_while_stopped(lab)) == (0, [])
+
+
+def test_a_withdrawal_is_named_while_the_node_waits_for_its_final_blocks(lab):
+    with lab.running():
+        lab.json(f"retract {lab.batch} --reason consent --key publisher --wait 1")
+        lab.json("", *lab.vote)
+    lab.restore("--replace")
+
+    async def examine():
+        async with live_node(lab.layout.root, GENESIS) as server:
+            check = partial(_examine_outbox, layout=lab.layout)
+            return await asyncio.to_thread(ask_node, f"http://{server.addresses.api}", lab.layout, check)
+
+    lab.monkeypatch.delenv("FACECHAIN_API_TOKEN")
+    (row,) = asyncio.run(examine())
+    assert row.cure.index("give them up") < row.cure.index(f"facechain retract {lab.batch}")
 
 
 @pytest.mark.parametrize("end", ["dismissed", "repeated elsewhere"])
