@@ -59,6 +59,7 @@ def _examine(settings: NodeConfig) -> list[DoctorFinding]:
     import time
 
     from facechain.node.maintenance.doctor_checks import (
+        CheckSeverity,
         examine_files,
         examine_onnx_runtime,
         examine_opencv,
@@ -66,8 +67,10 @@ def _examine(settings: NodeConfig) -> list[DoctorFinding]:
         examine_start,
     )
     from facechain.node.maintenance.doctor_image_checks import examine_image_files
-    from facechain.node.maintenance.doctor_start_checks import examine_store
+    from facechain.node.maintenance.doctor_start_checks import examine_reading, examine_store
     from facechain.node.maintenance.find_and_stop_node import process_using_store
+
+    from .node import check_can_start
 
     try:
         findings = [*examine_opencv(), *examine_onnx_runtime(), *examine_files(settings)]
@@ -81,7 +84,12 @@ def _examine(settings: NodeConfig) -> list[DoctorFinding]:
             return findings
         raise
     if user is None:
-        findings += examine_store(settings)
+        if all(item.state is not CheckSeverity.PROBLEM for item in findings):  # or a key is reported twice
+            findings += examine_reading("settings", partial(check_can_start, settings))
+        store = list(examine_store(settings))
+        findings += store
+        if any(item.state is CheckSeverity.PROBLEM for item in store):  # LMDB can crash on a damaged page
+            return findings
         findings += examine_start(settings, now_ms=time.time_ns() // 1_000_000)
         return [*findings, *_examine_stored_votes(settings.layout)]
     return [*findings, *_examine_running_node(settings, user)]

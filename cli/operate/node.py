@@ -145,6 +145,7 @@ def _run(config: NodeConfig, passphrases: Passphrases, *, named: Container[str])
     config.layout.create()
     genesis = obtain_genesis(config, approves=_approves)
     config = _on_free_ports(config, named)
+    check_can_start(config)
     keys = _keys(config, passphrases)
     witness = _witness(config, genesis, keys, passphrases)
     marking = MarkingClients(config, genesis.network_id)
@@ -211,11 +212,6 @@ def _witness(
     from facechain.node.client.submitting.statement_signing import Author
     from facechain.node.client.witnessing.node_witness import NodeWitness
 
-    if config.api_detect_only:
-        raise UsageError(
-            "witness_key needs the whole API, which api_detect_only turns off",
-            advice="remove one of the two settings",
-        )
     key = open_key(config.layout, config.witness_key, passphrases)
     return NodeWitness(
         Author(key=key, network_id=genesis.network_id),
@@ -226,11 +222,9 @@ def _witness(
     )
 
 
-def _keys(config: NodeConfig, passphrases: Passphrases) -> NodeKeys:
-    from facechain.node.api.auth.token_file import load_or_create_token
-    from facechain.node.keys.node_key import open_node_key
+def check_can_start(config: NodeConfig) -> None:
+    """Raise an error if the miner or the witness cannot work with these settings."""
     from facechain.node.mining.backends import MiningBackend, has_graphics_card
-    from facechain.node.service import NodeKeys
 
     if config.mine and config.mining_key is None:
         raise UsageError(
@@ -241,13 +235,29 @@ def _keys(config: NodeConfig, passphrases: Passphrases) -> NodeKeys:
             "mining_backend is cuda, but no NVIDIA graphics card with a driver was found",
             advice="set it to auto",
         )
+    if (
+        config.mine
+        and config.mining_key is not None
+        and ledger_key_info(config.layout, config.mining_key).external
+    ):
+        raise RefusedError(
+            f"key {config.mining_key} signs through a command, so it cannot be a mining key",
+            advice="name a key from 'facechain key new'",
+        )
+    if config.witness_key is not None and config.api_detect_only:
+        raise UsageError(
+            "witness_key needs the whole API, which api_detect_only turns off",
+            advice="remove one of the two settings",
+        )
+
+
+def _keys(config: NodeConfig, passphrases: Passphrases) -> NodeKeys:
+    from facechain.node.api.auth.token_file import load_or_create_token
+    from facechain.node.keys.node_key import open_node_key
+    from facechain.node.service import NodeKeys
+
     mining = None
     if config.mine and config.mining_key is not None:
-        if ledger_key_info(config.layout, config.mining_key).external:
-            raise RefusedError(
-                f"key {config.mining_key} signs through a command, so it cannot be a mining key",
-                advice="name a key from 'facechain key new'",
-            )
         mining = open_key(config.layout, config.mining_key, passphrases)
     return NodeKeys(
         identity=open_node_key(config.data_dir),

@@ -264,6 +264,11 @@ def test_doctor_names_a_damaged_file_that_the_node_can_make_again(lab, name):
     assert (start_once(lab)["height"], findings(lab)) == (TIP, {})
 
 
+def test_doctor_names_settings_with_which_the_node_refuses_to_start(lab):
+    lab.layout.config_file.write_text(f"{SETTINGS}api_detect_only = true\n")
+    assert "remove one of the two settings" in findings(lab, 2)["settings"]
+
+
 def test_a_damaged_vote_costs_no_other_vote(lab):
     first, second, third = lab.votes.read()
     lab.votes.path.write_bytes(first.encode() + b"\0" + second.encode() + third.encode())
