@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from facechain.consensus.audit.combine_registrations import oldest_undisputed, result_of
+from facechain.consensus.audit.combine_registrations import Result, oldest_undisputed, result_of
 from facechain.consensus.audit.not_found_reliability import Search
 from facechain.consensus.enums_and_permissions import Kind, StageType
 from facechain.consensus.image_records import NO_CLUSTER, RECORD_BYTES, Records
@@ -268,14 +268,20 @@ def _lookup_result(snapshot: ChainSnapshot, digest: bytes, search: Search) -> Js
     deciding = oldest_undisputed(
         view["claims"][:REGISTRATIONS_MAX], lambda claim: claim.get("disputed", False)
     )
+    result, batch = view["result"], deciding.get("batch")
+    if deciding["pruned"] and view["matched"] == "pixel-hash":
+        place = snapshot.files.deciding_place(snapshot.chain, digest).place
+        batch = snapshot.chain.header_at(place)[0].hex()
+        if snapshot.files.stays_withdrawn(snapshot.chain, digest):
+            result = Result.WITHDRAWN.value
     file_hash = digest if view["matched"] == "file-hash" else bytes.fromhex(first.get("file_hash", ""))
     status = snapshot.files.status(snapshot.chain, file_hash) if file_hash else None
     return {
         "hash": digest.hex(),
-        "result": view["result"],
+        "result": result,
         "headline": view["headline"],
         "claims": len(view["claims"]),
         "first": {name: first.get(name) for name in ("height", "batch", "record_index", "author")},
-        "deciding_batch": deciding.get("batch"),
+        "deciding_batch": batch,
         "file": None if status is None else {"state": status.state.value, "author": status.author.hex()},
     }

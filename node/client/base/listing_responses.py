@@ -98,8 +98,8 @@ class ImageStatus:
         first = Fields.of("first", fields.content.get("first") or {})
         return cls(
             hash=fields.hash("hash"),
-            result=fields.text("result"),
-            headline=fields.text("headline"),
+            result=fields.optional_text("result") or "cannot-tell",
+            headline=fields.optional_text("headline") or "the node has pruned the image's first registration",
             claims=fields.number("claims"),
             file_state=None if file is None else _FILE_STATES.get(file.text("state")),
             file_author=None if file is None else file.hash("author"),

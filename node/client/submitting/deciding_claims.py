@@ -5,8 +5,7 @@ The rule is that of audits (`combine_registrations.oldest_undisputed`). The node
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
@@ -87,25 +86,33 @@ def _deciding(claims: Sequence[RegistrationRecord]) -> RegistrationRecord:
     return oldest_undisputed(claims[:AUDITED_MAX], lambda item: item.is_disputed)
 
 
-async def valid_elsewhere(client: NodeApi, parts: Sequence[bytes], record: int | None) -> dict[bytes, bytes]:
-    """Map the pixel hash of each image that outlasts the withdrawal of `parts` to the batch that decides for it."""
+async def valid_elsewhere(
+    client: NodeApi, parts: Sequence[bytes], record: int | None, on_warning: Callable[[str], None]
+) -> dict[bytes, bytes]:
+    """Map the pixel hash of each image that outlasts the withdrawal of `parts` to the batch that decides for it.
+
+    If the node cannot tell, for example because it has pruned a part, that is reported through `on_warning`.
+    """
     from facechain.consensus.payloads import ImageBatch
     from facechain.consensus.statement import Statement
 
-    found = {}
+    found, unknown = {}, None
     for part in parts:
-        with suppress(
-            NotFoundError, RefusedError, DecodeError
-        ):  # the node has pruned blocks, or has release 0.1.0
+        try:
             statement = Statement.decode(await client.statement_bytes(part))
             if statement.kind is not Kind.IMAGE_BATCH:
                 continue
             hashes = list(ImageBatch.decode(statement.payload).records.pixel_hashes())
-            for image in await client.find(hashes if record is None else hashes[record : record + 1]):
-                if (
-                    image.result != Result.WITHDRAWN
-                    and image.deciding_batch
-                    and image.deciding_batch not in parts
-                ):
-                    found[image.hash] = image.deciding_batch
+            images = await client.find(hashes if record is None else hashes[record : record + 1])
+        except (NotFoundError, RefusedError, DecodeError) as error:
+            unknown = error
+            continue
+        is_later_copy = record is not None and hashes[record] in hashes[:record]
+        for image in images:
+            if image.result == Result.WITHDRAWN or image.deciding_batch is None:
+                continue
+            if is_later_copy or image.deciding_batch not in parts:
+                found[image.hash] = image.deciding_batch
+    if unknown is not None:
+        on_warning(f"it is not known whether images stay valid through older batches: {unknown}")
     return found

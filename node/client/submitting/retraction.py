@@ -83,10 +83,12 @@ async def plan_retractions(
     payloads = [
         await draft_retraction(client, outbox, part, record=at, reason=reason) for part, at in targets
     ]
-    still_valid = _deciding_batches(left) if chosen else await valid_elsewhere(client, parts, record)
+    still_valid = (
+        _deciding_batches(left) if chosen else await valid_elsewhere(client, parts, record, guard.on_warning)
+    )
     if still_valid and record is not None:
         unfinished = RefusedError(
-            f"record {record} is withdrawn only from this batch: {_describe_still_valid(still_valid)}",
+            f"only record {record} is withdrawn: {_describe_still_valid(still_valid)}",
             advice="the author of that batch or an administrator can do that",
         )
     elif still_valid and not chosen:
@@ -217,7 +219,7 @@ def _describe_still_valid(still_valid: Mapping[bytes, bytes]) -> str:
     batches = join_names([batch.hex() for batch in dict.fromkeys(still_valid.values())])
     count = "1 image stays" if len(still_valid) == 1 else f"{len(still_valid):,} images stay"
     return (
-        f"{count} valid, because the oldest undisputed registration is in another batch ({batches}). To withdraw "
+        f"{count} valid, because another registration decides (in batch {batches}). To withdraw "
         "an image everywhere, give `facechain retract` its file or its pixel hash: "
         f"{join_names([digest.hex() for digest in still_valid])}"
     )

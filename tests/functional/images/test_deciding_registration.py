@@ -243,3 +243,31 @@ def test_an_encrypted_batch_opens_whichever_images_are_gone(net):
     retract(net, "one/2.png")
     code, text = net.run(line)
     assert (code, "withdrawn or erased" in text) == (1, True)
+
+
+def test_a_batch_is_withdrawn_at_a_node_that_has_pruned_its_earlier_version(net):
+    first = publish(net, "one")
+    retract(net, "one/0.png")
+    prune_store(net.node.node.chain.store, 1)
+    line = f"retract {publish(net, 'two')} --reason wrong --key lab --wait 1"
+    assert [net.run(f"{line} --record {record}")[0] for record in (0, 1)] == [0, 5]
+    assert [item["batch"] for item in net.json(line)["still_valid"]] == [first, first]
+    code, text = retract(net, first)
+    assert (code, "not known whether images stay valid" in text) == (0, True)
+
+
+def test_a_pruned_registration_does_not_stop_the_withdrawal_of_other_files(net):
+    net.register(LAB, 7)
+    net.node.seal()
+    prune_store(net.node.node.chain.store, 1)
+    publish(net, "one")
+    code, text = retract(net, "7.png one/0.png")
+    assert (code, "not withdrawn: 7.png" in text) == (5, True)
+    assert not download(net, f"v1/objects/{digest('one/0.png').hex()}")
+
+
+def test_withdrawing_the_second_record_of_the_same_pixels_fails(net):
+    Path("two/0.png").rename("one/3.png")
+    batch = publish(net, "one")
+    assert (retract(net, f"{batch} --record 3")[0], net.result("audit one/3.png")) == (5, "verified")
+    assert (retract(net, f"{batch} --record 0")[0], fate(net, "one/3.png")) == (0, GONE)
