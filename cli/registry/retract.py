@@ -113,8 +113,7 @@ def retract(
     ]
     lines = [line for status in sent for line in receipt_lines("withdrawal", status)]
     emit(content, as_json=signing.as_json, lines=lines)
-    if plan.unfinished is not None:
-        raise plan.unfinished
+    signing.ask(partial(plan.confirm, is_mined=wait > 0))
 
 
 def _plan(

@@ -725,8 +725,7 @@ class AsyncNodeClient:
         sent = await send_retractions(
             self.api, outbox, author, plan.payloads, wait=wait, timeout_seconds=timeout_seconds
         )
-        if plan.unfinished is not None:
-            raise plan.unfinished
+        await plan.confirm(self.api, is_mined=wait > 0)
         return sent[-1]
 
     async def erase(

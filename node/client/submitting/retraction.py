@@ -13,6 +13,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.enums_and_permissions import Kind
@@ -47,6 +48,19 @@ class RetractionPlan:
     """For the pixel hash of each image that audits will not call withdrawn, the batch that decides."""
     unfinished: RefusedError | None = None
     """The error to raise after sending `payloads`, if the user named such an image."""
+    disputed: Sequence[bytes] = ()
+    """The pixel hashes of the named images that only disputed keys have registered. A new registration would decide."""
+
+    async def confirm(self, client: NodeApi, *, is_mined: bool) -> None:
+        """Raise RefusedError if a named image is not withdrawn, although `payloads` have been sent."""
+        if self.unfinished is not None:
+            raise self.unfinished
+        found = await client.find(self.disputed) if self.disputed and is_mined else ()
+        if valid := [image.hash.hex() for image in found if image.result == Result.VERIFIED]:
+            raise RefusedError(
+                f"another key has registered these images again, so they are not withdrawn: {join_names(valid)}",
+                advice="run the same command again, as an administrator or with that key",
+            )
 
 
 async def plan_retractions(
@@ -94,7 +108,10 @@ async def plan_retractions(
     elif still_valid and not chosen:
         guard.on_warning(_describe_still_valid(still_valid))
     await guard.check(client, "withdraw", targets, is_image=bool(chosen), keep_attached=keep_attached)
-    return RetractionPlan(payloads=payloads, still_valid=still_valid, unfinished=unfinished)
+    disputed = _warn_of_disputed(chosen, guard)
+    return RetractionPlan(
+        payloads=payloads, still_valid=still_valid, unfinished=unfinished, disputed=disputed
+    )
 
 
 async def plan_image_retractions(
@@ -122,7 +139,7 @@ async def plan_image_retractions(
     images = await in_thread(_hash_images, paths)
     found = () if keep_attached else await client.find([target.digest for _, target in images])
     still_served = {image.hash for image in found if image.attached_by}
-    chosen, left = dict[tuple[bytes, int], None](), dict[str, RegistrationRecord]()
+    chosen, left = dict[RegistrationRecord, None](), dict[str, RegistrationRecord]()
     skipped, pruned = list[str](), dict[str, RefusedError]()
     for name, target in images:
         try:
@@ -134,7 +151,7 @@ async def plan_image_retractions(
             continue
         allowed = [] if image is None else image.to_withdraw(key, is_admin=is_admin)
         due = [item for item in allowed if not item.is_retracted or target.digest in still_served]
-        chosen |= {(item.batch, item.record): None for item in due}
+        chosen |= dict.fromkeys(due)
         if image is not None and image.stays_valid(due):
             left[name] = image.deciding
         elif not due:
@@ -150,11 +167,23 @@ async def plan_image_retractions(
         raise unfinished or NotFoundError(f"nothing is withdrawn, because {reasons}")
     if skipped:
         guard.on_warning(f"some images are skipped, because {reasons}")
-    part, record = next(iter(chosen))
-    await draft_retraction(client, outbox, part, record=record, reason=reason)  # it checks the reason
-    await guard.check(client, "withdraw", list(chosen), is_image=True, keep_attached=keep_attached)
-    payloads = [Retract(target=part, record=record, reason=reason) for part, record in chosen]
-    return RetractionPlan(payloads=payloads, still_valid=_deciding_batches(left), unfinished=unfinished)
+    targets = [(item.batch, item.record) for item in chosen]
+    await draft_retraction(client, outbox, targets[0][0], record=targets[0][1], reason=reason)
+    await guard.check(client, "withdraw", targets, is_image=True, keep_attached=keep_attached)
+    payloads = [Retract(target=part, record=record, reason=reason) for part, record in targets]
+    valid, disputed = _deciding_batches(left), _warn_of_disputed(list(chosen), guard)
+    return RetractionPlan(payloads=payloads, still_valid=valid, unfinished=unfinished, disputed=disputed)
+
+
+def _warn_of_disputed(chosen: Sequence[RegistrationRecord], guard: LossGuard) -> list[bytes]:
+    """Return the pixel hashes for which only disputed registrations are withdrawn, and warn if there are any."""
+    settled = {item.pixel_hash for item in chosen if not item.is_disputed}
+    if disputed := sorted({item.pixel_hash for item in chosen} - settled):
+        guard.on_warning(
+            "this withdraws a disputed key's registration. If another key registers the image, or its batch is "
+            "waiting for a block now, withdraw the image again after that block"
+        )
+    return disputed
 
 
 def _images_at(path: Path) -> Iterator[tuple[str, bytes]]:

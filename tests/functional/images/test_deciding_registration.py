@@ -271,3 +271,15 @@ def test_withdrawing_the_second_record_of_the_same_pixels_fails(net):
     batch = publish(net, "one")
     assert (retract(net, f"{batch} --record 3")[0], net.result("audit one/3.png")) == (5, "verified")
     assert (retract(net, f"{batch} --record 0")[0], fate(net, "one/3.png")) == (0, GONE)
+
+
+@pytest.mark.parametrize("named", ["one/0.png", "one"])
+def test_retract_fails_if_the_owners_waiting_batch_comes_to_decide(net, named):
+    publish(net, "one")
+    recover_from_theft(net)
+    net.node.node.blocks_after_submit = 0
+    net.json("submit --batch one --key new --wait 0")
+    net.node.node.blocks_after_submit = 1
+    code, text = retract(net, named, "alice")
+    assert (code, "waiting for a block" in text, net.result("audit one/0.png")) == (5, True, "verified")
+    assert (retract(net, named, "alice")[0], fate(net, "one/0.png")) == (0, GONE)
