@@ -8,6 +8,7 @@ disk to be submitted. It is then excluded from the upload, which needs no node.
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -324,7 +325,7 @@ async def _plan_batch(client: NodeApi, batch: bytes, key: bytes | None, *, is_ol
             f"{staying} of the {len(files)} files of the batch stay, since other keys registered them first"
         )
     return _Plan(
-        requests=(*recovered, request) if staying < len(files) else (),
+        requests=(request, *await _merged(client, recovered)) if staying < len(files) else (),
         files=len(files) - staying,
         warnings=tuple(warnings),
     )
@@ -343,6 +344,13 @@ async def _after_theft(client: NodeApi, files: Sequence[bytes], owner: bytes) ->
         if deciding.author == owner and first.batch is not None:
             requests.append(Erasure(batch=first.batch, record=first.record))
     return requests
+
+
+async def _merged(client: NodeApi, requests: Sequence[Erasure]) -> list[Erasure]:
+    """Replace the distinct requests for all images of a part with one for that part."""
+    counts = Counter(request.batch for request in requests)
+    whole = [part for part, count in counts.items() if count == await client.record_count(part)]
+    return [*(Erasure(batch=part) for part in whole), *(item for item in requests if item.batch not in whole)]
 
 
 async def _belongs_to_another(client: NodeApi, file: ImageStatus, author: bytes) -> bool:

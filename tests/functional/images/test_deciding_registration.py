@@ -283,3 +283,19 @@ def test_retract_fails_if_the_owners_waiting_batch_comes_to_decide(net, named):
     code, text = retract(net, named, "alice")
     assert (code, "waiting for a block" in text, net.result("audit one/0.png")) == (5, True, "verified")
     assert (retract(net, named, "alice")[0], fate(net, "one/0.png")) == (0, GONE)
+
+
+@pytest.mark.parametrize("is_whole, statements", [(True, 2), (False, 3)])
+def test_after_a_theft_the_new_batch_is_erased_although_the_old_one_has_versions(net, is_whole, statements):
+    publish(net, "two", more=f"--replaces {publish(net, 'one')}")
+    recover_from_theft(net)
+    last = digest("one/2.png")
+    if not is_whole:
+        Path("one/2.png").unlink()
+    receipt = net.json(f"erase {publish(net, 'one', 'new')} --key alice --wait 1")
+    assert len(receipt["statements"]) == statements
+    with net.node.node.chain.snapshot() as chain:
+        assert [FileStates().must_delete(chain, item) for item in (digest("one/0.png"), last)] == [
+            True,
+            is_whole,
+        ]
