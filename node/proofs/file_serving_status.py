@@ -299,7 +299,9 @@ def _withdrawing(first: _Claim, same_pixels: Sequence[_Claim]) -> list[_Claim]:
     if same_pixels:
         counting.append(_deciding(same_pixels))
     if first.is_disputed:  # a dispute must not bring back what was withdrawn before it
-        counting += [claim for claim in same_pixels if claim.at < first.at][:1]
+        passed = takewhile(lambda claim: claim.is_disputed and claim.at < first.at, same_pixels)
+        oldest_by_key = {claim.author: claim for claim in reversed(list(passed))}
+        counting += oldest_by_key.values()
     return [claim for claim in counting if claim.is_withdrawn]
 
 

@@ -299,3 +299,13 @@ def test_after_a_theft_the_new_batch_is_erased_although_the_old_one_has_versions
             True,
             is_whole,
         ]
+
+
+def test_a_second_theft_brings_no_withdrawn_file_back(net):
+    publish(net, "one")
+    recover_from_theft(net)
+    publish(net, "two", "new")
+    publish(net, "three", "new")
+    assert (retract(net, "two/0.png", "new")[0], fate(net, "three/0.png")) == (0, GONE)
+    agree(net, f"role revoke-stolen {NEW.public.hex()} --suspect-since 1")
+    assert [fate(net, f"three/{number}.png")[1] for number in (0, 1)] == [False, True]
