@@ -22,6 +22,7 @@ from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.error_responses import ApiProblem, batch_not_found, not_found
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.index.chain_index import Place, RecordPlace
+from facechain.node.index.record_hashes import file_hash_at
 from facechain.node.index.removals import revocations_above
 from facechain.node.proofs.batch_cache import CachedBatch
 from facechain.node.proofs.file_serving_status import BatchChoice
@@ -275,7 +276,9 @@ def _lookup_result(snapshot: ChainSnapshot, digest: bytes, search: Search) -> Js
         if snapshot.files.stays_withdrawn(snapshot.chain, digest):
             result = Result.WITHDRAWN.value
     file_hash = digest if view["matched"] == "file-hash" else bytes.fromhex(first.get("file_hash", ""))
-    status = snapshot.files.status(snapshot.chain, file_hash) if file_hash else None
+    if not file_hash:  # its block is pruned
+        file_hash = file_hash_at(snapshot.chain, snapshot.chain.claims_of_pixels(digest, limit=1)[0])
+    status = snapshot.files.status(snapshot.chain, file_hash)
     return {
         "hash": digest.hex(),
         "result": result,

@@ -309,3 +309,11 @@ def test_a_second_theft_brings_no_withdrawn_file_back(net):
     assert (retract(net, "two/0.png", "new")[0], fate(net, "three/0.png")) == (0, GONE)
     agree(net, f"role revoke-stolen {NEW.public.hex()} --suspect-since 1")
     assert [fate(net, f"three/{number}.png")[1] for number in (0, 1)] == [False, True]
+
+
+def test_a_pruned_node_says_that_an_image_is_public_already(net):
+    publish(net, "one")
+    net.node.seal()
+    prune_store(net.node.node.chain.store, 1)
+    code, text = net.run("submit --batch two --encrypt --key lab --wait 1")
+    assert (code, "already public" in text) == (0, True), text
