@@ -27,6 +27,7 @@ from facechain.node.client.batch.batch_rejection import BatchRejected
 
 from .batch_parts import target_parts
 from .deciding_claims import image_claims, valid_elsewhere
+from .key_rotation_lookup import NO_ROLE
 from .lost_batches import note_withdrawal
 from .shared_images import DEFAULT_GUARD, LossGuard
 from .withdrawal_targets import RegistrationRecord, WithdrawalTarget, is_administrator
@@ -276,6 +277,11 @@ async def send_retractions(
             error.advice = (
                 f"{len(sent):,} of the {len(payloads):,} withdrawals were sent. When they are in a block, run the "
                 "command again for the rest"
+            )
+        elif error.code == NO_ROLE:
+            error.advice = (
+                "only the author's key can withdraw this, and only until it is rotated or revoked. An administrator "
+                "always can, by running the same command with their --key"
             )
         raise
     if not wait:

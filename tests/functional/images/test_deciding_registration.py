@@ -317,3 +317,10 @@ def test_a_pruned_node_says_that_an_image_is_public_already(net):
     prune_store(net.node.node.chain.store, 1)
     code, text = net.run("submit --batch two --encrypt --key lab --wait 1")
     assert (code, "already public" in text) == (0, True), text
+
+
+def test_both_keys_of_a_rotation_are_sent_to_an_administrator(net):
+    batch = publish(net, "one")
+    net.json("key rotate new --key lab --wait 1")
+    for code, text in (retract(net, "one/0.png"), retract(net, batch, "new")):
+        assert (code, "An administrator always can" in text) == (5, True)
