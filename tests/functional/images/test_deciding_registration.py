@@ -246,8 +246,8 @@ def test_an_encrypted_batch_opens_whichever_images_are_gone(net):
 
 
 def test_a_batch_is_withdrawn_at_a_node_that_has_pruned_its_earlier_version(net):
-    first = publish(net, "one")
-    retract(net, "one/0.png")
+    first = net.register(LAB, 0, 1, 2).id.hex()  # `submit` would leave the batch in the node's cache
+    net.put(LAB, Retract(target=bytes.fromhex(first), record=0, reason=""))
     prune_store(net.node.node.chain.store, 1)
     line = f"retract {publish(net, 'two')} --reason wrong --key lab --wait 1"
     assert [net.run(f"{line} --record {record}")[0] for record in (0, 1)] == [0, 5]
@@ -312,7 +312,7 @@ def test_a_second_theft_brings_no_withdrawn_file_back(net):
 
 
 def test_a_pruned_node_says_that_an_image_is_public_already(net):
-    publish(net, "one")
+    net.register(LAB, 0, public=True)
     net.node.seal()
     prune_store(net.node.node.chain.store, 1)
     code, text = net.run("submit --batch two --encrypt --key lab --wait 1")
