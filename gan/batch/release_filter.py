@@ -44,6 +44,9 @@ FACES_PER_COMPONENT = 16
 
 The limit applies only to data sets in which every person has a single image.
 """
+EXACT_ROWS_MAX = 3_072
+"""The most rows of a matrix that is decomposed in full. The time for that grows with their cube."""
+POWER_ITERATIONS = 4
 SHRINKAGE = 0.1
 RIDGE = 1e-6
 DEFAULT_FALSE_MATCH_RATE = 1e-5
@@ -121,11 +124,10 @@ class PixelEmbedder:
             centred[start : start + BLOCK] = pixel_rows(_at_side(faces.images[start : start + BLOCK], side))
         mean = centred.mean(axis=0)
         centred -= mean
-        variances, directions = np.linalg.eigh(centred.T @ centred / len(centred))
-        kept = min(COMPONENTS, len(faces) - 1, len(variances))
+        kept = min(COMPONENTS, len(faces) - 1, len(mean))
         if _count_people(faces) == len(faces):
             kept = min(kept, max(len(faces) // FACES_PER_COMPONENT, FACES_PER_COMPONENT))
-        basis = directions[:, np.argsort(variances)[::-1][:kept]]
+        basis = principal_directions(centred, kept)
         whitening = _within_class_whitening(centred @ basis, people_of(faces))
         return cls(mean=mean.astype(np.float32), matrix=(basis @ whitening).astype(np.float32))
 
@@ -137,6 +139,34 @@ class PixelEmbedder:
         lengths = np.linalg.norm(points, axis=1, keepdims=True)
         unit: Floats = (points / np.maximum(lengths, 1e-12)).astype(np.float32)
         return unit
+
+
+def principal_directions(centred: NDArray[np.float64], count: int) -> NDArray[np.float64]:
+    """Return the `count` leading principal directions of the rows `centred`, as orthonormal columns.
+
+    They are exact if there are few rows or few columns. Otherwise they come from a subspace iteration (Halko et al.
+    2011, arXiv 0909.4061), whose start is fixed so that every worker and every resumed run gets the same ones.
+    """
+    rows, columns = centred.shape
+    if columns <= min(rows, EXACT_ROWS_MAX):
+        return _leading_eigenvectors(centred.T @ centred / rows, count)
+    if rows <= EXACT_ROWS_MAX:
+        return _orthonormal(centred.T @ _leading_eigenvectors(centred @ centred.T, count))
+    start = hashlib.shake_256(b"facechain/release-filter").digest(columns * 2 * count)
+    basis: NDArray[np.float64] = np.frombuffer(start, np.int8).reshape(columns, -1).astype(np.float64)
+    for _ in range(POWER_ITERATIONS):
+        basis = _orthonormal(centred.T @ (centred @ basis))
+    points = centred @ basis
+    return basis @ _leading_eigenvectors(points.T @ points, count)
+
+
+def _leading_eigenvectors(matrix: NDArray[np.float64], count: int) -> NDArray[np.float64]:
+    values, vectors = np.linalg.eigh(matrix)
+    return np.asarray(vectors[:, np.argsort(values)[::-1][:count]], np.float64)
+
+
+def _orthonormal(columns: NDArray[np.float64]) -> NDArray[np.float64]:
+    return np.asarray(np.linalg.qr(columns)[0], np.float64)
 
 
 def compared_side(resolution: int) -> int:

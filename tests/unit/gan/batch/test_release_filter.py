@@ -5,7 +5,12 @@ import pytest
 from PIL import Image
 
 from facechain.gan.batch.build_release_filter import reference_resolution
-from facechain.gan.batch.release_filter import PixelEmbedder, ReferenceFilter, ReleaseFilter
+from facechain.gan.batch.release_filter import (
+    PixelEmbedder,
+    ReferenceFilter,
+    ReleaseFilter,
+    principal_directions,
+)
 from facechain.gan.data import generated_duplicates
 from facechain.gan.data.datasets import split_by_identity
 from facechain.gan.data.generated_duplicates import unique_images
@@ -118,3 +123,20 @@ def test_duplicates_agree_with_comparing_every_pair(block: int, monkeypatch: pyt
         if all(np.sqrt(((image - stack[kept]) ** 2).mean()) > 4 for kept in expected):
             expected.append(row)
     assert np.flatnonzero(unique_images(stack, rms_levels=4.0)).tolist() == expected
+
+
+@pytest.mark.parametrize("shape", [(300, 90), (90, 300), (300, 400)])
+def test_each_decomposition_finds_the_leading_directions_and_repeats_exactly(monkeypatch, shape) -> None:
+    monkeypatch.setattr("facechain.gan.batch.release_filter.EXACT_ROWS_MAX", 100)
+    rows = np.random.default_rng(0).normal(size=shape) / np.arange(1, shape[1] + 1)
+    found, exact = principal_directions(rows, 16), np.linalg.svd(rows, full_matrices=False)[2][:16]
+    assert np.abs(np.diag(exact @ found)).min() > 0.999
+    assert np.array_equal(found, principal_directions(rows, 16))
+
+
+@pytest.mark.slow
+def test_copies_of_64_pixels_are_rejected() -> None:
+    training, held_out = split_by_identity(made_faces(people=160, per_person=2, side=64), holdout_share=0.4)
+    found = ReferenceFilter(training, held_out, false_match_rate=1e-4)
+    assert not found.check(training.images[:5]).accepted.any()
+    assert found.check(held_out.images).accepted.mean() > 0.5
