@@ -16,7 +16,7 @@ from facechain.node.api.views.batch_parts import stage_details
 from facechain.node.api.views.served_folder import README_BYTES, file_rule, served_folder
 
 from .file_groups import FileGroup, groups_of
-from .readme_html import readme_html
+from .readme_html import readme_html, readme_plain_text
 
 
 def folder_view(
@@ -65,7 +65,7 @@ def folder_view(
         "is_elsewhere": summary.shards > 0 or (has_no_image and not any(held)),
         "has_files_beside_shards": summary.shards > 0 and (any(held) or has_loose_image),
         "fits_in_zip": overview.fits_in_zip,
-        "readme": readme,
+        "readme": readme_plain_text(readme) if readme and is_markdown else readme,
         "readme_html": readme_html(readme) if readme and is_markdown else None,
         "is_readme_cut": overview.readme is not None and overview.readme.size_bytes > README_BYTES,
     }

@@ -1,16 +1,19 @@
 """Renders an author's README from Markdown, for a batch's page.
 
-The README is untrusted input. HTML in it is escaped, and each image is replaced by its alt text. Only
-absolute HTTP and HTTPS URLs become links.
+The README is untrusted input. HTML tags in it are dropped, and each image is replaced by its alt text. Only
+absolute HTTP and HTTPS URLs become links. The parser needs quadratic time for some texts, so its time is limited.
 """
 
 from __future__ import annotations
 
 import re
+import time
 from functools import lru_cache
 from typing import Final
 
 from markdown_it import MarkdownIt
+from markdown_it.rules_block import StateBlock
+from markdown_it.rules_inline import StateInline
 from markdown_it.token import Token
 
 TABLE_CELLS_MAX: Final = 50_000
@@ -19,6 +22,10 @@ TABLE_CELLS_MAX: Final = 50_000
 Markdown pads short rows with empty cells, so a small text could describe a huge table.
 """
 HTML_CHARACTERS_MAX: Final = 2**20
+PARSE_SECONDS_MIN: Final = 0.2
+PARSE_SECONDS_MAX: Final = 0.75
+_CHARACTERS_PER_SECOND: Final = 50_000
+"""Between those limits, a text gets processor time by its length. Ordinary Markdown is parsed several times as fast."""
 _HEADINGS_ABOVE: Final = 2
 """Number of levels by which the author's headings are lowered.
 
@@ -29,18 +36,35 @@ _WEB_ADDRESS: Final = re.compile(r"https?://.{1,500}", re.IGNORECASE)
 
 Its length is limited, because a short README can refer to one URL thousands of times.
 """
-_FRONT_MATTER: Final = re.compile(r"\A---\r?\n\w+:.*?\n---\r?\n", re.DOTALL)
-"""Matches the YAML front matter at the start of a Hugging Face data set card."""
+_FRONT_MATTER: Final = re.compile(
+    r"\A\s*+(?:---|\+\+\+)[ \t\r]*+\n(?:\s|#[^\n]*+)*+(?:(?:[\w\"'.-]++ *+[:=]|\{).*?)?^(?:---|\.\.\.|\+\+\+)[ \t\r]*+$",
+    re.DOTALL | re.MULTILINE,
+)
+"""Matches front matter, such as the YAML at the start of a Hugging Face data set card."""
+_TAG: Final = re.compile(
+    r"""<[/!?]?[A-Za-z][A-Za-z0-9-]*+(?:\s(?:"[^"<]*+"|'[^'<]*+'|[^<>])*+|/)?>|<!--[^<>]*+>"""
+)
+"""Matches an HTML tag. It never reads past the next `<`, so a search takes linear time."""
+_SEPARATING_TAG: Final = re.compile(r"<(?:br|/(?:t[dh]|li|p|div|h\d|summary))\b", re.IGNORECASE)
+_UNSEEN: Final = re.compile(r"<!--.*?-->|<(script|style)\b.*?</\1>", re.DOTALL | re.IGNORECASE)
 
 
-@lru_cache(maxsize=8)
+def readme_plain_text(text: str) -> str:
+    """Return Markdown without its front matter and its HTML tags, for when `readme_html` gives up."""
+    return _TAG.sub("", _FRONT_MATTER.sub("", text)).strip()
+
+
+@lru_cache(maxsize=16)
 def readme_html(text: str) -> str | None:
-    """Return the text as HTML that is safe to embed, or None if that would be too long."""
+    """Return the text as HTML that is safe to embed, or None if that would be too long or take too long."""
     text = _FRONT_MATTER.sub("", text)
-    markdown = MarkdownIt("commonmark", {"html": False}).enable("strikethrough")
+    markdown = _parser(min(max(len(text) / _CHARACTERS_PER_SECOND, PARSE_SECONDS_MIN), PARSE_SECONDS_MAX))
     if _table_cells(text) <= TABLE_CELLS_MAX:
         markdown.enable("table")
-    tokens = markdown.parse(text)
+    try:
+        tokens = markdown.parse(text)
+    except (TimeoutError, RecursionError):
+        return None
     for token in tokens:
         token.attrs.pop("style", None)  # the page's policy forbids inline styles
         if token.type in {"heading_open", "heading_close"}:
@@ -49,6 +73,48 @@ def readme_html(text: str) -> str | None:
             _disarm(child)
     html: str = markdown.renderer.render(tokens, markdown.options, {})
     return html if len(html) <= HTML_CHARACTERS_MAX else None
+
+
+def _parser(seconds: float) -> MarkdownIt:
+    """Return a parser that drops HTML, and raises TimeoutError once this thread has worked for `seconds`."""
+    deadline = time.thread_time() + seconds
+
+    def check_time(*_: object) -> bool:
+        if time.thread_time() > deadline:
+            raise TimeoutError
+        return False
+
+    markdown = MarkdownIt("commonmark", {"html": False}).enable("strikethrough")
+    # These rules look ahead for the end of their block, and try their alternatives on each line.
+    searching = ["paragraph", "reference", "blockquote", "list"]
+    markdown.block.ruler.before("table", "time", check_time, {"alt": searching})
+    markdown.inline.ruler.before("text", "time", check_time)
+    markdown.block.ruler.at("html_block", _skip_unseen_lines, {"alt": ["paragraph"]})
+    markdown.inline.ruler.at("html_inline", _skip_tag)
+    return markdown
+
+
+def _skip_unseen_lines(state: StateBlock, line: int, end: int, silent: bool) -> bool:  # noqa: FBT001
+    """Skip a comment, script or style that has its lines to itself. Unlike a paragraph, it may have empty ones."""
+    found = _UNSEEN.match(state.src, state.bMarks[line] + state.tShift[line], state.eMarks[end - 1])
+    if found is None:
+        return False
+    last = line + found[0].count("\n")
+    if state.src[found.end() : state.eMarks[last]].strip():
+        return False
+    if not silent:
+        state.line = last + 1
+    return True
+
+
+def _skip_tag(state: StateInline, silent: bool) -> bool:  # noqa: FBT001
+    rest = state.src, state.pos, state.posMax
+    if (found := _UNSEEN.match(*rest) or _TAG.match(*rest)) is None:
+        return False
+    if not silent and _SEPARATING_TAG.match(found[0]):
+        state.push("text", "", 0).content = " "
+    state.pos = found.end()
+    return True
 
 
 def _table_cells(text: str) -> int:
@@ -63,6 +129,7 @@ def _table_cells(text: str) -> int:
 def _disarm(token: Token) -> None:
     if token.type == "image":
         token.type, token.attrs, token.children = "text", {}, None
+        token.content = _TAG.sub("", token.content)
     elif token.type == "link_open":
         address = str(token.attrs["href"])
         token.attrs = (

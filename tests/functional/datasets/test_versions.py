@@ -294,9 +294,9 @@ def test_another_table_or_name_gives_another_link(publish, capsys):
 
 def test_page_shows_the_readme_and_the_paths_as_text_until_they_are_erased(publish, capsys):
     folder = faces(1, 10)
-    (folder / "README.md").write_text("<script>Our faces</script>")
+    (folder / "README.md").write_text("<b>Our</b> faces")
     link = publish(folder, "One", None, "--publish-folder")["link"]
-    texts = ["01.png", "10.png", "&lt;script&gt;Our faces", "README.md"]
+    texts = ["01.png", "10.png", "<p>Our faces", "README.md"]
     assert [text for text in texts if text in get(link).decode()] == texts
     for target, left in ((str(folder / "01.png"), texts[1:]), (link, [])):
         output(capsys, *ERASE, target, *AS_AUTHOR)

@@ -4,15 +4,22 @@ import pytest
 
 from facechain.media.dataset.file_list import ListedFile
 from facechain.node.explorer.file_groups import group_files
-from facechain.node.explorer.readme_html import readme_html
+from facechain.node.explorer.readme_html import readme_html, readme_plain_text
 
 
 @pytest.mark.parametrize(
     "text, expected",
     [
         ("---\nlicense: mit\n---\n# Faces", "<h3>Faces</h3>"),
-        ("<img src=x onerror=y>", "<p>&lt;img src=x onerror=y&gt;</p>"),
-        ("![a <b>](https://other.example/a.png)", "<p>a &lt;b&gt;</p>"),
+        ("<img src=x onerror=y>", "<p></p>"),
+        ("--- \r\n# a card\r\npretty-name: x\r\n...\r\nFaces", "<p>Faces</p>"),
+        ("---\nlicense: mit\n---", ""),
+        ("---\nOur faces\n\n---", "<hr /><p>Our faces</p><hr />"),
+        ('<p align="center">\n<b title="a > b">Our</b><br>faces</p>', "<p>Our faces </p>"),
+        ("<!-- a\n\nb -->\n<style>\np {}\n\n</style>\nc<script>d</script>", "<p>c</p>"),
+        ("`<b>` 1 < 2 > 0 <i", "<p><code>&lt;b&gt;</code> 1 &lt; 2 &gt; 0 &lt;i</p>"),
+        ("<<b>script>", "<p>&lt;script&gt;</p>"),
+        ("![a <b>](https://other.example/a.png)", "<p>a </p>"),
         ("[a](javascript:alert(1))", "<p>[a](javascript:alert(1))</p>"),
         ("[a](../v1/status) [b](data:image/png;base64,AA)", "<p><a>a</a> <a>b</a></p>"),
         (
@@ -24,6 +31,13 @@ from facechain.node.explorer.readme_html import readme_html
 )
 def test_readme_loads_nothing_and_links_only_to_the_web(text, expected):
     assert readme_html(text).replace("\n", "") == expected
+
+
+@pytest.mark.slow
+def test_readme_that_would_take_minutes_is_left_as_plain_text():
+    body = "> " * 15 + "# Note\ntext\n"
+    text = "---\nlicense: mit\n---\n<b>" + body * 5_000
+    assert (readme_html(text), readme_plain_text(text)) == (None, (body * 5_000).strip())
 
 
 def test_small_readme_cannot_make_a_huge_table():
