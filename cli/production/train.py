@@ -442,6 +442,7 @@ def _announce(run: "TrainingRun", faces: "FaceSet") -> tuple[str, ...]:
     warnings = (
         *data_warnings(faces, run.config.privacy.unit, checks_framing=checks_framing),
         *run.people_warnings(),
+        *run.start_warnings,
     )
     for warning in warnings:
         say(f"warning: {warning}")

@@ -1,4 +1,4 @@
-"""Lists a run's training images, so that a release filter can count them among its reference faces.
+"""Lists a run's training images, so that a release filter and a later private run can look for them among their faces.
 
 The list has two short hashes for each image: one of its file, and one of its pixels as training saw them. An
 image is therefore recognised even if it was renamed or zipped.
@@ -80,8 +80,7 @@ def coverage_of(faces: FaceSet, *, run: Path | None, digest: str | None, is_fine
     if not rows:
         text = "the reference does not have the recorded hash of the training data, and it is unknown how much they share"
         return Coverage(text=text) if digests else Coverage()
-    present = {*_pixel_hashes(faces), *(item[:_HASH_BYTES] for item in faces.file_hashes.values())}
-    found = sum(row[:_HASH_BYTES] in present or row[_HASH_BYTES:] in present for row in rows)
+    found = _count_present(rows, faces)
     if found == len(rows):
         return complete
     if found:
@@ -89,6 +88,19 @@ def coverage_of(faces: FaceSet, *, run: Path | None, digest: str | None, is_fine
         return Coverage(reference=FilterReference.PART, text=f"{text}. {_ADVICE}")
     text = f"the reference has other faces, and none of the {len(rows):,} training images, so copies of those may pass"
     return Coverage(reference=FilterReference.OTHER, text=f"{text}. {_ADVICE}")
+
+
+def count_trained_on(faces: FaceSet, run: Path) -> int | None:
+    """Return how many of a run's training images are among `faces`, or None if its list is missing or damaged."""
+    rows = _read_list(run)
+    return _count_present(rows, faces) if rows else None
+
+
+def _count_present(rows: list[bytes], faces: FaceSet) -> int:
+    present = {*_pixel_hashes(faces), *(item[:_HASH_BYTES] for item in faces.file_hashes.values())}
+    near_duplicates = (file.pixels for file in faces.files if file.pixels is not None)
+    present.update(sha256(image.tobytes())[:_HASH_BYTES] for image in near_duplicates)
+    return sum(row[:_HASH_BYTES] in present or row[_HASH_BYTES:] in present for row in rows)
 
 
 def _pixel_hashes(faces: FaceSet) -> list[bytes]:

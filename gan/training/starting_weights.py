@@ -8,7 +8,7 @@ each of them, because the noise of their last batches cancels out (Wortsman et a
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -17,12 +17,21 @@ import torch
 
 from facechain.consensus.audit.model_terms import TRAINED_FROM, trained_from
 from facechain.consensus.enums_and_permissions import StageType
+from facechain.gan.data.datasets import FaceSet
 from facechain.gan.data.training_files import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - released under this path
+from facechain.gan.data.training_files import LIST_FILE, count_trained_on
 from facechain.gan.errors import ConfigError, PrivacyError, ProducerError
-from facechain.gan.faces.load_generator import BUILT_IN, DEFAULT_GENERATOR, built_in_ancestor, run_folder
+from facechain.gan.faces.load_generator import (
+    BUILT_IN,
+    DEFAULT_GENERATOR,
+    built_in_ancestor,
+    file_digest,
+    run_folder,
+)
 from facechain.gan.faces.onnx_generator import ONNX_FILE
 from facechain.gan.json_files import canonical_json, read_document
 from facechain.gan.model.checkpoints import (
+    CHECKPOINTS,
     GENERATOR_FILE,
     LoadedGenerator,
     load_generator,
@@ -32,6 +41,7 @@ from facechain.gan.model.checkpoints import (
 from facechain.gan.model.config import TrainingConfig, differences, hash_of_parts
 from facechain.gan.model.portrait_file import load_portrait_weights
 from facechain.gan.provenance_records import read_stages
+from facechain.media.built_in_generators import built_in_generator
 from facechain.media.dataset.layout import STAGE_FILE
 from facechain.media.files.atomic_write import write_file
 
@@ -54,6 +64,8 @@ class StartingWeights:
     """The folders that the weights came from. Files in them may say which data set the weights were trained on."""
     ancestor: str | None = None
     """The built-in generator from which these weights descend, if any."""
+    sources: tuple[LoadedGenerator, ...] = ()
+    """The generators that were averaged into `generator`, or that one alone."""
 
     @property
     def sha256(self) -> str:
@@ -67,7 +79,7 @@ class StartingWeights:
     def check_public(self, private_digest: str) -> None:
         """Check that these pretrained weights did not come from the data set that a private run is meant to protect.
 
-        `private_digest` is that data set's hash. A partial overlap with another data set cannot be detected.
+        `private_digest` is that data set's hash. `check_overlap` compares the images themselves.
 
         Raises:
             PrivacyError: the weights were trained on that data set.
@@ -80,6 +92,16 @@ class StartingWeights:
                     f"the generator in {folder} was trained on this data set, so the stated ε would not protect it",
                     advice="start from a generator that was trained on other, public faces",
                 )
+
+    def check_overlap(self, faces: FaceSet) -> tuple[str, ...]:
+        """Compare a private run's `faces` with the training images of these weights, and return any warnings.
+
+        Raises:
+            PrivacyError: a run without differential privacy has trained on some of them.
+        """
+        return tuple(
+            text for source in self.sources or (self.generator,) for text in _check_overlap(source, faces)
+        )
 
     def check(self, config: TrainingConfig) -> None:
         """Check that a run with the configuration `config` can start from these pretrained weights.
@@ -106,6 +128,37 @@ class StartingWeights:
             ).with_values(expected=str(config.discriminator), got=str(self.generator.config.discriminator))
 
 
+def _check_overlap(generator: LoadedGenerator, faces: FaceSet) -> Iterator[str]:
+    unchecked = "the overlap with the training images of {} was not checked, because {}. ε does not protect an image that is among them"
+    if (built_in := built_in_generator(generator.digest)) is not None:
+        yield unchecked.format(built_in.name, "facechain has no list of them")
+        return
+    run, config = run_folder(generator.path), generator.config
+    shared = count_trained_on(faces, run)
+    if shared is None:
+        yield unchecked.format(generator.path, f"{run / LIST_FILE} is missing or damaged")
+    elif not _is_of_run(generator, run):
+        yield unchecked.format(generator.path, f"the list in {run} is that of another run")
+    elif shared and not config.privacy.active:
+        raise PrivacyError(
+            f"the generator in {run} was trained without privacy on {shared:,} of these images, so the stated ε "
+            "would not protect them",
+            advice="start from a generator that was trained on other, public faces, or leave those images out",
+        )
+    elif shared:
+        yield f"the private run in {run} has also trained on {shared:,} of these images. For them, its ε adds to the stated one"
+    if config.start_sha256:
+        yield unchecked.format(f"the generator from which {generator.path} started", "its run is not known")
+
+
+def _is_of_run(generator: LoadedGenerator, run: Path) -> bool:
+    """Return False for a generator that was only copied into the folder of a run."""
+    if generator.path.resolve().name in {GENERATOR_FILE, ONNX_FILE}:
+        return True
+    own = (run / GENERATOR_FILE, run / ONNX_FILE, *run.glob(f"{CHECKPOINTS}/*/{GENERATOR_FILE}"))
+    return any(path.is_file() and file_digest(path) == generator.digest for path in own)
+
+
 def open_start(*names: str) -> StartingWeights:
     """Load starting weights. If several names are given, the weights of their generators are averaged.
 
@@ -119,6 +172,7 @@ def open_start(*names: str) -> StartingWeights:
     start = starts[0] if len(starts) == 1 else _mean([start.generator for start in starts])
     return replace(
         start,
+        sources=tuple(each.generator for each in starts),
         folders=tuple(run_folder(each.generator.path) for each in starts),
         ancestor=min(filter(None, (_ancestor_of(each.generator) for each in starts)), default=None),
     )

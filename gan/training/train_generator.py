@@ -9,7 +9,7 @@ RUN/checkpoints/N/   generator.safetensors, train_state.pt and variety.json afte
 RUN/tensorboard/     the same rows and grids as TensorBoard events
 RUN/generator.safetensors, RUN/stage.json   the trained generator and its provenance records
 RUN/ancestor.json    the built-in generator behind the starting weights, if those are another run's
-RUN/operator-only/training-images.bin   the hashes of the training images, for the release filter
+RUN/operator-only/training-images.bin   the hashes of the training images, for the release filter and later private runs
 RUN/run.lock         held by the process that trains into the folder
 RUN/secret/          with differential privacy: the noise, until the run is over, and the data set's salt
 """
@@ -153,8 +153,11 @@ class TrainingRun:
         start: StartingWeights | None = None,
     ) -> None:
         newest = state_to_resume(folder, resume=resume)
+        self.start_warnings: tuple[str, ...] = ()
+        """What a differentially private run could not rule out about the training data of its starting weights."""
         if start is not None and config.privacy.active:
             start.check_public(faces.digest)
+            self.start_warnings = start.check_overlap(faces)
         self.folder = folder
         self.group = group
         config = replace(config, people=self._people_rule(config, faces, resume=newest is not None))
