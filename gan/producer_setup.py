@@ -9,11 +9,12 @@ Describing is a step of its own, so that a caller can refuse a batch before a ce
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 
+from facechain.media.dataset.seed_store import SeedStore, SeedUse
 from facechain.media.watermark.interface import Watermarks
 
 from .batch.build_release_filter import ReferenceFaces
@@ -24,7 +25,6 @@ from .batch.imagestore import ImageStore
 from .batch.produce import FitClusters
 from .batch.producer import BatchProducer
 from .batch.provenance import ProduceOptions
-from .batch.seed_store import SeedStore
 from .batch.source import BatchSource
 from .batch.unfinished_run import stopped_description
 
@@ -53,7 +53,7 @@ class ProducerSetup:
     ray_address: str | None = None
     workers: int | None = None
     names_folder: Path | None = None
-    was_submitted_privately: Callable[[bytes], bool] = lambda _: False
+    submitted_uses: Callable[[bytes], Sequence[SeedUse]] = lambda _: ()
     find_submitted: Callable[[Path], Submitted | None] = lambda _: None
     fit_clusters: FitClusters = lambda options, _: options
     on_message: Callable[[str], object] = lambda _: None
@@ -93,7 +93,7 @@ class ProducerSetup:
                 description=description,
                 source=self.source,
                 seeds=self.seeds,
-                was_submitted_privately=self.was_submitted_privately,
+                submitted_uses=self.submitted_uses,
                 find_submitted=self.find_submitted,
                 names_folder=self.names_folder,
                 draws_seeds=self.draws_seeds,

@@ -473,8 +473,9 @@ def produce(
             _warn(producer)
             run_rounds(producer, out, schedule, deliver, as_json=as_json, verbose=verbose)
         return
-    with _open_producer(making, target.data_dir, key, out, schedule) as producer, ExitStack() as run:
-        warnings, may_ask, mistakes = _warn(producer), not (yes or as_json), []
+    opening = _open_producer(making, target.data_dir, key, out, schedule, api=target.api if submit else None)
+    with opening as producer, ExitStack() as run:
+        warnings, may_ask, mistakes = _warn(producer), not yes, []
         if submit and key and not out.exists():
             mistakes = _check_plan(producer, target, key, predecessor, may_ask=may_ask)
         with bars() as report:
@@ -536,14 +537,21 @@ def _folder_of_title(title: str | None) -> Path:
 
 @contextmanager
 def _open_producer(
-    making: _ProducerOptions, data_dir: "DataDir", key: str | None, out: Path, schedule: Schedule
+    making: _ProducerOptions,
+    data_dir: "DataDir",
+    key: str | None,
+    out: Path,
+    schedule: Schedule,
+    *,
+    api: str | None = None,
 ) -> "Iterator[BatchProducer]":
     """Pass the command's options to `ProducerSetup`, and show progress while the release filter opens."""
     from facechain.gan.batch.imagestore import ImageStore
-    from facechain.gan.batch.seed_store import SeedStore
     from facechain.gan.producer_setup import ProducerSetup
+    from facechain.media.dataset.seed_store import SeedStore
     from facechain.node.client.submitting.folder_draft import draft_of_folder
     from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.seed_uses import uses_before_producing
 
     asked, choice, cluster = making.asked, making.origin.choice, making.cluster
     watermarks = making.watermark.open()
@@ -570,7 +578,7 @@ def _open_producer(
         ray_address=cluster.ray_address,
         workers=cluster.workers,
         names_folder=data_dir.names,
-        was_submitted_privately=Outbox.of(data_dir).keeps_seed_private,
+        submitted_uses=partial(uses_before_producing, data_dir, api),
         find_submitted=partial(draft_of_folder, Outbox.of(data_dir)),
         fit_clusters=fit_default_clusters,
         on_message=say,

@@ -5,6 +5,7 @@ The folder also gets sample images and a JSON summary of the training run.
 
 from __future__ import annotations
 
+import io
 import json
 from collections.abc import Mapping
 from dataclasses import asdict
@@ -12,6 +13,8 @@ from pathlib import Path
 from typing import Final
 
 import numpy as np
+from PIL import Image
+from PIL.PngImagePlugin import PngInfo
 
 from facechain.gan.data.fairface import Network
 from facechain.gan.faces.contact_sheets import sample_grid
@@ -23,6 +26,7 @@ from facechain.gan.training.run_lock import lock_run_folder
 from facechain.media.anonymization.crop_geometry_and_attributes import AGE, BINARY, CROP, VALUES
 from facechain.media.anonymization.model_v1 import ModelV1
 from facechain.media.anonymization.painter import FacePainter
+from facechain.media.dataset.secret_files import REAL_FACES_KEYWORD
 from facechain.media.files.atomic_write import write_file
 
 from .assemble_generator import FaceSampler
@@ -155,4 +159,8 @@ def _write_samples(painter: FacePainter, examples: Examples, out: Path) -> None:
     """Write a sample image into `out`: one row of real faces, and below each face three synthetic replacements."""
     crops, rng = examples.crops[:SAMPLE_FACES, *CROP], np.random.default_rng(0)
     rows = [crops, *(painter.replace(crops, rng=rng) for _ in range(3))]
-    write_file(out / SAMPLES_FILE, sample_grid(np.concatenate(rows), columns=len(crops)))
+    mark, marked = PngInfo(), io.BytesIO()
+    mark.add_text(REAL_FACES_KEYWORD, "The first row shows real people. Do not publish this image.")
+    with Image.open(io.BytesIO(sample_grid(np.concatenate(rows), columns=len(crops)))) as grid:
+        grid.save(marked, "PNG", pnginfo=mark)
+    write_file(out / SAMPLES_FILE, marked.getvalue())

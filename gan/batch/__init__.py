@@ -1,6 +1,6 @@
 """Turn a generator, or a folder of faces that another program made (`image_folder`), into a batch folder.
 
-`producer` is the entry point. It takes a `description` of the batch, keeps a private seed in `seed_store`, and
+`producer` is the entry point. It takes a `description` of the batch, keeps a private seed in a `SeedStore`, and
 continues an `unfinished_run`. `produce` renders the generator's images number 0, 1, 2 and so on as candidates, and
 `selection` keeps those that pass the release filter and are not duplicates. A GAN can memorise its training
 images, so the release filter (`release_filter`, `face_recognition_filter`, `recognizer_filter`) rejects every

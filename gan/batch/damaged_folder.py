@@ -27,12 +27,12 @@ from facechain.media.dataset.layout import (
     RECORDS_FILE,
     REGISTRATION_FILE,
 )
+from facechain.media.dataset.seed_store import SeedStore
 from facechain.media.files.cut_short import is_cut_short
 from facechain.media.files.synced import sync_files, sync_tree
 
 from .folder import start_building
 from .imagestore import ImageStore
-from .seed_store import SeedStore
 
 
 class CannotRepair(BatchFolderError):

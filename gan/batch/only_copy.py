@@ -24,8 +24,9 @@ from facechain.media.errors import FileRejected
 from facechain.media.formats.chunks import png_chunks
 
 if TYPE_CHECKING:
+    from facechain.media.dataset.seed_store import SeedStore
+
     from .description import BatchDescription
-    from .seed_store import SeedStore
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -23,6 +23,7 @@ from facechain.consensus.statement import seed_commitment
 from facechain.gan.errors import CheckpointError, ConfigError, DatasetError, FilterError, MissingPackageError
 from facechain.gan.recognition.real_people import Progress as OpenProgress
 from facechain.media.dataset.folder_damage import is_damaged
+from facechain.media.dataset.seed_store import UNKNOWN_USE, SeedStore, SeedUse, has_private_batch
 from facechain.media.files.synced import sync_tree
 from facechain.media.watermark.interface import Watermarks
 
@@ -38,7 +39,6 @@ from .private_names import keep_names
 from .produce import FitClusters, ProducedBatch, produce
 from .ray_engine import open_ray_engine
 from .recognizer_filter import no_face_warning
-from .seed_store import SeedStore, SeedUse, has_private_batch
 from .selection import Progress
 from .source import BatchSource
 from .unfinished_run import UnfinishedRun, open_run, unfinished_folder
@@ -57,8 +57,8 @@ class BatchProducer:
     description: BatchDescription
     source: BatchSource
     seeds: SeedStore
-    was_submitted_privately: Callable[[bytes], bool] = lambda _: False
-    """Says of a seed's commitment whether the author has submitted it with private batches only."""
+    submitted_uses: Callable[[bytes], Sequence[SeedUse]] = lambda _: ()
+    """Returns the batches that were submitted from the seed with this commitment."""
     find_submitted: Callable[[Path], Submitted | None] = lambda _: None
     """Looks up a batch folder in the outbox, so that it can be repaired even if `batch.json` is lost."""
     names_folder: Path | None = None
@@ -128,7 +128,7 @@ class BatchProducer:
             check_new(run.out)
         seed = stopped or self._first_seed(damaged, is_drawn=is_drawn)
         description = self.description.with_seed(seed)
-        needed_people = self._guard_seed(seed, run.out) if self.has_seed else 0
+        required = self._guard_seed(seed, run.out) if self.has_seed else []
         if damaged is not None:
             self.on_message(f"{run.out} has empty or short files, so its batch is made again to repair them")
         elif stopped is None:
@@ -144,11 +144,11 @@ class BatchProducer:
             write_title(run.out, description.options.title)
             sync_tree(run.out)  # the stopped run may not have, and its candidates are deleted next
         run.drop_candidates()
-        if needed_people and self._use(batch.next_first or 0).next_person < needed_people:
+        if not all(map(self._use(batch.next_first or 0).includes, required)):
             if damaged is None:
                 shutil.rmtree(run.out)  # it has the seed
             run.clear()
-            raise self._private_seed_error(seed, needed_people)
+            raise self._private_seed_error(seed, required)
         if batch.blank:
             shown = ", ".join(batch.blank[:NAMES_SHOWN]) + (", ..." if batch.blank[NAMES_SHOWN:] else "")
             self.on_message(f"warning: blank images are left out ({len(batch.blank):,}): {shown}")
@@ -168,10 +168,10 @@ class BatchProducer:
             return self.description.options.seed
         return secrets.token_bytes(SEED_BYTES) if damaged is None else damaged.find_seed(self.seeds)
 
-    def _guard_seed(self, seed: bytes, out: Path) -> int:
-        """Keep the seed of a private batch, and refuse to publish one that was kept.
+    def _guard_seed(self, seed: bytes, out: Path) -> list[SeedUse]:
+        """Keep the seed of a private batch, and refuse to publish such a seed.
 
-        Return how many people the batch must have to be public, or 0 if that does not matter.
+        Return the private batches whose people the finished batch must have, if its count does not ensure that.
         """
         options = self.description.options
         if not options.public:
@@ -180,14 +180,8 @@ class BatchProducer:
                 self.on_message(
                     "warning: a public batch was made from this seed. Anyone who has that batch can generate this one"
                 )
-        elif options.first:
-            self._guard_extension(seed, out)
-        elif self.seeds.has(seed):
-            # A typed seed such as 7 was never a secret, and scripts use it for batches that are unrelated.
-            if options.is_seed_random is not False:
-                return self._guard_repeat(seed)
-            self.on_message(f"warning: {PRIVATE_SEED}")
-        return 0
+            return []
+        return self._guard_public(seed, out)
 
     def _keep_seed(self, seed: bytes) -> None:
         try:
@@ -199,39 +193,43 @@ class BatchProducer:
                 f"warning: {error.message}. Keep your --seed, and do not use it for a public batch"
             )
 
-    def _guard_repeat(self, seed: bytes) -> int:
-        """Let a public batch use a private seed only if it has all people of the private batches. Return their number."""
-        asked = self._use(self.description.options.count)
-        needed = self.seeds.private_people_end(seed, asked.generator_sha256)
+    def _guard_public(self, seed: bytes, out: Path) -> list[SeedUse]:
+        options, commitment = self.description.options, seed_commitment(seed)
+        submitted = [] if self.draws_seeds else list(self.submitted_uses(commitment))
+        is_known = self.seeds.has(seed) or bool(submitted)
+        if options.first and not is_known:
+            if has_private_batch(out.parent, commitment):  # release 0.5.0 kept no seed file
+                raise self._private_seed_error(seed, [UNKNOWN_USE])
+            if not self.seeds.uses(seed):
+                self.on_message(
+                    "warning: this batch publishes a seed that is new to this data directory. If its earlier batch "
+                    "is private, stop and add --private"
+                )
+        if not is_known or any(use.public for use in submitted):
+            return []
+        # A typed seed such as 7 was never a secret, and scripts use it for batches that are unrelated.
+        if options.is_seed_random is False and not options.first:
+            self.on_message(f"warning: {PRIVATE_SEED}")
+            return []
+        revealed = self.seeds.revealed_by(self._use(options.first + options.count), seed, submitted)
         # Rejected candidates and duplicates are replaced, so such a batch has more people than its count says.
-        may_grow = self.release_filter is not None or self.description.options.portraits is None
-        if needed is None or (asked.next_person < needed and not may_grow):
-            raise self._private_seed_error(seed, needed)
+        may_grow = self.release_filter is not None or options.portraits is None
+        if revealed and not (may_grow and self._count_with(revealed)):
+            raise self._private_seed_error(seed, revealed)
         self.on_message(f"warning: {PRIVATE_SEED}. That is allowed for a batch that has all their people")
-        return needed
+        return revealed
 
-    def _private_seed_error(self, seed: bytes, needed_people: int | None) -> ConfigError:
-        count = needed_people and needed_people * self.description.options.per_person
+    def _count_with(self, private: Sequence[SeedUse]) -> int | None:
+        """Return the --count with which this batch has all people of the private ones, or None if none does."""
+        options = self.description.options
+        stop = max(use.next_person for use in private) * options.per_person
+        return stop - options.first if all(map(self._use(stop).includes, private)) else None
+
+    def _private_seed_error(self, seed: bytes, revealed: Sequence[SeedUse]) -> ConfigError:
+        options, count = self.description.options, self._count_with(revealed)
         publish_all = f", or publish all its people with --count {count}" if count else ""
-        return ConfigError(
-            PRIVATE_SEED,
-            advice=f"add --private{publish_all}. To publish the seed on purpose, first remove {self.seeds.seed_file(seed)}",
-        )
-
-    def _guard_extension(self, seed: bytes, out: Path) -> None:
-        """Refuse to add public people to a private batch. Release 0.5.0 and `submit --private` keep no seed file."""
-        commitment = seed_commitment(seed)
-        if (
-            self.seeds.has(seed)
-            or self.was_submitted_privately(commitment)
-            or has_private_batch(out.parent, commitment)
-        ):
-            raise ConfigError(PRIVATE_SEED, advice="add --private")
-        if not self.seeds.uses(seed):
-            self.on_message(
-                "warning: this batch publishes a seed that is new to this data directory. If its earlier batch is "
-                "private, stop and add --private"
-            )
+        override = self.seeds.offer_override(self._use(options.first + options.count), seed, revealed)
+        return ConfigError(PRIVATE_SEED, advice=f"add --private{publish_all}{override}")
 
     def _keep_names(self, out: Path, indices: Sequence[int]) -> str | None:
         folder = self.source.loaded
@@ -267,11 +265,13 @@ class BatchProducer:
 
     def _use(self, stop: int) -> SeedUse:
         options = self.description.options
-        return SeedUse(
-            generator_sha256=self.description.generator_sha256 or "",
-            first_person=options.first // options.per_person,
-            next_person=-(-stop // options.per_person),
-            public=options.public,
+        details = {
+            "checkpoint_sha256": self.description.generator_sha256 or "",
+            "first_index": options.first,
+            **(options.portraits.details() if options.portraits else {}),
+        }
+        return SeedUse.of(
+            {name: str(value) for name, value in details.items()}, stop - 1, public=options.public
         )
 
     def _make(

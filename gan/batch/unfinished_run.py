@@ -22,6 +22,7 @@ from facechain.gan.errors import BatchFolderError, ProducerError
 from facechain.gan.faces.load_generator import file_digest
 from facechain.gan.json_files import canonical_json, read_document
 from facechain.media.dataset.layout import MANIFEST_FILE
+from facechain.media.dataset.seed_store import SeedStore
 from facechain.media.files.atomic_write import sync_folder, write_file
 from facechain.media.files.locks import file_lock
 from facechain.media.files.synced import make_folders
@@ -29,7 +30,6 @@ from facechain.media.files.synced import make_folders
 from .description import BatchDescription
 from .folder import building_path
 from .image_spool import ImageSpool
-from .seed_store import SeedStore
 
 FORMAT: Final = "facechain-unfinished-run-1"
 RUN_FILE: Final = "run.json"

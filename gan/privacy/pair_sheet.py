@@ -1,4 +1,7 @@
-"""Draw generated faces next to the real faces that are closest to them. Only the operator may see such a sheet."""
+"""Draw generated faces next to the real faces that are closest to them. Only the operator may see such a sheet.
+
+`secret_files` recognises a sheet by its size and its red warning, so that it is not published.
+"""
 
 from __future__ import annotations
 
@@ -12,13 +15,13 @@ from PIL import Image, ImageDraw, ImageFont
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.faces.contact_sheets import BACKGROUND, CAPTION_HEIGHT, FACE_SIDE, FONT_SIZE, INK, MARGIN
 from facechain.gan.faces.generation import encode_png
+from facechain.media.dataset.secret_files import WARNING_RED
 from facechain.media.files.atomic_write import write_file
 
 FOLDER: Final = "operator-only"
 PAIRS: Final = 24
 PAIR_COLUMNS: Final = 4
 WARNING: Final = "FOR THE OPERATOR ONLY: every right-hand face is a real person of the training set. Do not publish or pass on."
-_RED: Final = (180, 0, 0)
 
 
 def write_pair_sheet(path: Path, pairs: Sequence[tuple[Pixels, Pixels, str]], caption: str) -> Path:
@@ -29,7 +32,7 @@ def write_pair_sheet(path: Path, pairs: Sequence[tuple[Pixels, Pixels, str]], ca
     sheet = Image.new("RGB", (PAIR_COLUMNS * cell[0] + MARGIN, top + rows * cell[1] + MARGIN), BACKGROUND)
     draw = ImageDraw.Draw(sheet)
     font = ImageFont.load_default(size=FONT_SIZE)
-    draw.text((MARGIN, MARGIN), WARNING, fill=_RED, font=font)
+    draw.text((MARGIN, MARGIN), WARNING, fill=WARNING_RED, font=font)
     draw.text((MARGIN, CAPTION_HEIGHT), caption, fill=INK, font=font)
     for number, (generated, real, label) in enumerate(pairs):
         row, column = divmod(number, PAIR_COLUMNS)

@@ -1,4 +1,4 @@
-"""Detects private keys and packed images in an attachment, so that they are not published by mistake.
+"""Detects private keys, secret files and packed images in an attachment, so that they are not published by mistake.
 
 Images inside an archive or a table would not be registered, so nobody could audit or erase them individually.
 The check guards against accidents. It does not find data that was hidden on purpose.
@@ -16,18 +16,20 @@ import tarfile
 import zipfile
 import zlib
 from collections.abc import Iterator
+from functools import partial
 from itertools import chain
 from typing import IO, Final, cast
 
 from facechain.media.files.tar_archive import BLOCK_BYTES, is_tar
-from facechain.media.files.unreadable_forms import why_unreadable
-from facechain.media.files.zip_archive import ARCHIVE_STARTS, MAX_NESTING
+from facechain.media.files.unreadable_forms import SPLIT_ZIP, why_unreadable
+from facechain.media.files.zip_archive import ARCHIVE_STARTS, MAX_NESTING, is_split_zip
 from facechain.media.files.zip_bomb_limits import NestingBudget
-from facechain.media.formats.identification import format_of
+from facechain.media.formats.identification import MAX_FILE_BYTES, format_of
 
 from .attachments import ATTACHMENT_BYTES_MAX, pieces_of
 from .columnar_files import describe_columnar, read_rows
 from .forms import is_columnar
+from .secret_files import START_BYTES, SecretSearch
 
 UNPACKED_BYTES_MAX: Final = 4 * ATTACHMENT_BYTES_MAX
 """Most bytes that are unpacked from one attachment."""
@@ -75,38 +77,50 @@ _ARCHIVE_ERRORS: Final = (
 )
 
 
-def why_not_attached(name: str, file: IO[bytes]) -> str | None:
+def why_not_attached(name: str, file: IO[bytes], secrets: SecretSearch | None = None) -> str | None:
     """Return why a seekable file must not become an attachment, with the next step, or None if it may.
+
+    The files of one folder should share `secrets`, because one of them may show that another is secret.
 
     Raises:
         FileRejected: a Parquet or Arrow file is damaged.
         MissingPackageError: there is such a file, and `pyarrow` is not installed.
     """
-    return _Search().run(name, file, depth=0)
+    if ".zip" in name.rpartition("/")[2].lower():
+        if is_split_zip(name, file):
+            return SPLIT_ZIP
+        file.seek(0)
+    return _Search().run(name, file, secrets or SecretSearch(), depth=0)
 
 
 class _Search:
     def __init__(self) -> None:
         self._read_bytes = 0
 
-    def run(self, name: str, file: IO[bytes], *, depth: int) -> str | None:
-        head = file.read(BLOCK_BYTES)
+    def run(self, name: str, file: IO[bytes], secrets: SecretSearch, *, depth: int) -> str | None:
+        start = file.read(START_BYTES)
+        head = start[:BLOCK_BYTES]
+        if reason := secrets.why_secret(name, start, lambda: start + file.read(MAX_FILE_BYTES)):
+            return reason.replace("it is", "it holds", 1) if depth else reason
         if format_of(head) is not None:
             return _IMAGES if depth and not name.startswith(_PREVIEWS) else None
         if _DER_KEY.match(head):
             return _KEY
         if is_columnar(name, head):
-            return _IMAGES if _has_image_column(name, file) else None
+            return _in_columns(name, file)
         if (members := _members(name, file, head)) is not None:
             file.seek(0)  # only here, since going back in a compressed stream reads it again from its start
             return self._in_archive(members, depth)
-        return why_unreadable(head) or self._in_bytes(name, file, head)
+        return why_unreadable(head) or self._in_bytes(name, file, start)
 
     def _in_archive(self, members: Iterator[tuple[str, IO[bytes]]], depth: int) -> str | None:
         if depth > MAX_NESTING:
             return _CLOSED
+        secrets = SecretSearch()
         try:
-            return next(filter(None, (self.run(*member, depth=depth + 1) for member in members)), None)
+            return next(
+                filter(None, (self.run(*member, secrets, depth=depth + 1) for member in members)), None
+            )
         except _ARCHIVE_ERRORS:
             return _CLOSED
 
@@ -167,8 +181,8 @@ def _tar_members(file: IO[bytes]) -> Iterator[tuple[str, IO[bytes]]]:
                 yield member.name, inner
 
 
-def _has_image_column(name: str, file: IO[bytes]) -> bool:
-    """Return whether a Parquet or Arrow file contains images.
+def _in_columns(name: str, file: IO[bytes]) -> str | None:
+    """Return why a Parquet or Arrow file must not be attached, if it contains images or secret files.
 
     All binary values are searched, but text values only in the first row.
     """
@@ -178,9 +192,12 @@ def _has_image_column(name: str, file: IO[bytes]) -> bool:
     for number, row in enumerate(read_rows(file, name, budget)):
         text = b"" if number else ascii(row.labels).encode()
         if any(pattern.search(text) for pattern in _IMAGES_IN_TABLE):
-            return True
+            return _IMAGES
         if any(data and format_of(data) for _, data in row.files):
-            return True
+            return _IMAGES
+        for path, data in row.files:
+            if data and (reason := SecretSearch().why_secret(path, data[:START_BYTES], partial(bytes, data))):
+                return reason
         if not has_files:
             break
-    return False
+    return None

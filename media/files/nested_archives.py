@@ -349,7 +349,7 @@ class _ArchiveOpener:
     def _open_outer(self, what: Path, opening: AbstractContextManager[IO[bytes]]) -> ZipSource:
         """Open a zip archive that is a file on disk. `what` is its path, and `opening` opens that file."""
         file = self._keep_open(what, opening)
-        return self._list_zip(what, file, open_zip(file, max_members=FILES_MAX))
+        return self._list_zip(what, file, open_zip(file, max_members=FILES_MAX, name=what.name))
 
     def _list_zip(self, what: Path, file: IO[bytes], archive: ZipFile) -> ZipSource:
         return ZipSource(

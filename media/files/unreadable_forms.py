@@ -8,6 +8,11 @@ from typing import Final
 POINTER: Final = (
     "it is a Git LFS pointer, so the file itself was not downloaded; install Git LFS and run `git lfs pull`"
 )
+SPLIT_ZIP: Final = (
+    "it is one part of a split zip archive, which cannot be read in parts; unpack the archive with the program that "
+    "made it, or pack the files into zip archives that each open alone"
+)
+_SPLIT_ZIP_START: Final = b"PK\x07\x08PK\x03\x04"
 _POINTER_START: Final = b"version https://git-lfs.github.com/spec/"
 _ARCHIVES: Final = {
     "xz": rb"\xfd7zXZ\x00",
@@ -24,6 +29,8 @@ def why_unreadable(head: bytes) -> str | None:
     """Return the cause and the next step for a file that starts with `head` and is no tar archive, or else None."""
     if head.startswith(_POINTER_START):
         return POINTER
+    if head.startswith(_SPLIT_ZIP_START):
+        return SPLIT_ZIP
     for name, start in _ARCHIVES.items():
         if re.match(start, head):
             return f"it is an archive or a compressed file in the format of {name}; unpack it first"

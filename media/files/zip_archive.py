@@ -5,6 +5,7 @@ The caller opens the stream. The limits that nested archives share are in `zip_b
 
 from __future__ import annotations
 
+import re
 import struct
 import zlib
 from collections.abc import Iterator
@@ -18,6 +19,7 @@ from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.base.exit_codes import truncate
 
 from .file_names import member_paths
+from .unreadable_forms import SPLIT_ZIP
 
 ARCHIVE_SUFFIX: Final = ".zip"
 
@@ -38,6 +40,10 @@ The table may take this many bytes, multiplied by the maximum number of files al
 """
 
 _ENTRY_START: Final = b"PK\x01\x02"
+_END_START: Final = b"PK\x05\x06"
+_END_RECORD: Final = struct.Struct("<4xH14xH")
+"""The number of the part that has the end record, and the length of the comment after it."""
+_FIRST_PIECE: Final = re.compile(r"\.zip[._-]?(?:part[._-]?)?(?:0*[01]|a+)\Z", re.IGNORECASE)
 _LOCAL_HEADER_BYTES: Final = 30
 _NO_OVERLAP: Final = "members that do not overlap"
 _PIECE_BYTES: Final = 2**20
@@ -64,6 +70,8 @@ class ArchiveUnreadable(ConsensusError):
         """Create the error. `code` is ``archive-size`` (too many members), ``archive-bomb`` or ``archive-damaged``."""
         damaged = f"the zip data is damaged or unsupported ({truncate(got, 200)})"
         unsafe = f"the archive exceeds a safety limit: it must have {expected}, but has {got}"
+        if got == SPLIT_ZIP:
+            damaged = got
         super().__init__(code, damaged if code == "archive-damaged" else unsafe)
         self.expected = expected
         self.got = got
@@ -73,9 +81,24 @@ def is_archive_name(path: str) -> bool:
     return path.lower().endswith(ARCHIVE_SUFFIX)
 
 
-def open_zip(file: IO[bytes], *, max_members: int) -> ZipFile:
+def is_split_zip(name: str, file: IO[bytes]) -> bool:
+    """Return whether a file is the last part from `zip -s`, or the first piece of a cut archive, such as `a.zip.001`."""
+    file.seek(max(0, file.seek(0, SEEK_END) - END_RECORD_BYTES))
+    end = file.read()
+    at = end.rfind(_END_START)
+    if not 0 <= at <= len(end) - _END_RECORD.size:
+        return _FIRST_PIECE.search(name) is not None
+    part, comment_bytes = _END_RECORD.unpack_from(end, at)
+    if part == 0xFFFF:  # with ZIP64, the number of parts precedes the record
+        part = int.from_bytes(end[at - 4 : at], "little") - 1
+    return bool(part > 0 and at + _END_RECORD.size + comment_bytes == len(end))
+
+
+def open_zip(file: IO[bytes], *, max_members: int, name: str = "") -> ZipFile:
     """Open a zip archive. Raise ArchiveUnreadable if it is damaged or has more than `max_members` members."""
     with _unpacking("a zip archive"):
+        if is_split_zip(name, file):
+            raise BadZipFile(SPLIT_ZIP)
         file.seek(max(0, file.seek(0, SEEK_END) - END_RECORD_BYTES))
         _check_count(count_members(file.read()), max_members)
         archive = ZipFile(cast("IO[bytes]", _CheckedDirectory(file, max_members)))

@@ -57,6 +57,7 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "get_looks": "Searches the public batches that include perceptual hashes, by the Hamming distance of the 256-bit "
     "hash, and returns 5 results by default. A hash within 48 bits is only a candidate, not yet a match. Use `also` "
     "for the hashes of the query transforms, which `facechain.media.pixels.query_transforms.query_hashes` computes.",
+    "get_seed": "`hash` is the seed's commitment. Never send the seed itself. Batches that wait for a block are included.",
     "get_watermark": "`code` is the watermark's 8 bytes in hex.",
     "get_evidence": "The proof leads to the tip, or with `version=2` or higher to the newest checkpoint that covers "
     "it. From protocol version 2 on, proof files have version 3 or 4, and `version=1` gets 409 `proof-version`.",
@@ -253,6 +254,10 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
         "complete": "If it is false, an empty result proves nothing.",
         "matches.look": "Which of your hashes was near.",
         "older": "If `matches` is full: those of the `limit` oldest matches that it lacks.",
+    },
+    "get_seed": {
+        "batches": "For each batch: whether it is public, its clustering stage, and its highest generator index.",
+        "complete": "False if the seed has too many batches to list.",
     },
     "get_watermark": {
         "complete": "False if there are too many claims, or if the node has pruned records that might match."

@@ -495,6 +495,7 @@ batches_waiting=FLAG,
             complete=FLAG,
             height=NUMBER,
         ),
+        "get_seed": record(batches=some(record(public=FLAG, clustering=maybe(HEX), last_index=NUMBER)), complete=FLAG),
         "get_stages": record(
             height=NUMBER,
             next_before=maybe(NUMBER),

@@ -360,6 +360,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     _get(
         "/v1/watermarks/{code}", read.get_watermark, "The registrations that a watermark names, oldest first"
     ),
+    _get("/v1/seeds/{hash}", read.get_seed, "The batches that were made from one seed"),
     _get(
         "/v1/evidence/{hash}",
         read.get_evidence,

@@ -49,15 +49,27 @@ class WatermarkIndex(BlockIndex):
         with self._wholly(chain):
             return tuple(place_at(position) for (position,) in self._rows(query, *split_code(code)))
 
+    def batches_of_seed(self, chain: ChainReader, commitment: bytes, limit: int) -> list[tuple[Place, int]]:
+        """Return the oldest batches that may have this seed commitment, each with its highest generator index.
+
+        Raises IndexIncomplete.
+        """
+        query = "SELECT position, highest FROM watermarks WHERE beginning = ? ORDER BY 1 LIMIT ?"
+        with self._wholly(chain):
+            return [
+                (place_at(at), last) for at, last in self._rows(query, commitment[:COMMITMENT_BYTES], limit)
+            ]
+
     def _add(self, chain: ChainReader, item: IndexedStatement, /) -> None:
         super()._add(chain, item)
         batch = item.header.batch
         if batch is not None and batch.seed_commitment != ABSENT:
-            indices = ANY_INDEX if item.records is None else _index_range(item.records)
+            indices = ANY_INDEX if item.records is None else index_range(item.records)
             self._insert("watermarks", item.position, batch.seed_commitment[:COMMITMENT_BYTES], *indices)
 
 
-def _index_range(records: Records) -> tuple[int, int]:
+def index_range(records: Records) -> tuple[int, int]:
+    """Return the lowest and the highest generator index in a batch."""
     indices = [index for (index,) in _INDEX_IN_RECORD.iter_unpack(records.packed)]
     return min(indices), max(indices)
 

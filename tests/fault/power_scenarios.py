@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from facechain.gan.batch.seed_store import SeedStore
+from facechain.media.dataset.seed_store import SeedStore
 from facechain.node.client.batch.batch_reader import read_batch
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.genesis_file import read_genesis

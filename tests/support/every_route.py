@@ -54,6 +54,7 @@ def every_get(chain: ChainReader, number: int) -> dict[str, str]:
     special = {
         "/model/{id}": f"/model/{header.model.hex()}",
         "/v1/headers/{hash}": f"/v1/headers/{chain.tip_hash().hex()}",
+        "/v1/seeds/{hash}": f"/v1/seeds/{seed('absent').hex()}",
         "/v1/absence/{hash}": f"/v1/absence/{seed('absent').hex()}",
         "/v1/batch-ids": f"/v1/batch-ids?prefix={batch.hex()[:12]}",
         "/v1/matches/byBinding": f"/v1/matches/byBinding?alg=io.iscc.v0&value={binding}",

@@ -26,6 +26,7 @@ from numpy.typing import NDArray
 from torch import Tensor
 
 from facechain.gan.errors import PrivacyError
+from facechain.media.dataset.secret_files import SECRET_START
 from facechain.media.files.atomic_write import write_file
 from facechain.media.files.synced import make_folders
 
@@ -46,7 +47,7 @@ _COMMITMENT = b"facechain/dataset-commitment/v1"
 
 @dataclass(frozen=True, slots=True, kw_only=True, repr=False)
 class Secret:
-    """The 32-byte key from which differentially private training derives each step's sample and noise."""
+    """The key from which differentially private training derives each step's sample and noise."""
 
     key: bytes
 
@@ -115,7 +116,7 @@ class SecretFolder:
         """
         make_folders(self.path, mode=0o700)
         for name in (SALT_FILE, KEY_FILE):
-            write_file(self.path / name, secrets.token_bytes(KEY_BYTES), mode=0o600)
+            write_file(self.path / name, SECRET_START + secrets.token_bytes(KEY_BYTES), mode=0o600)
         return Secret(key=(self.path / KEY_FILE).read_bytes())
 
     def read(self) -> Secret | None:

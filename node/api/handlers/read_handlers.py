@@ -64,7 +64,7 @@ from facechain.node.api.views.signed_statements import (
 )
 from facechain.node.api.views.statements import statement_bytes, statement_view
 from facechain.node.api.views.upgrades import upgrades_view
-from facechain.node.api.views.watermarks import watermark_view
+from facechain.node.api.views.watermarks import seed_view, watermark_view
 from facechain.node.index.chain_index import Place
 from facechain.node.index.errors import RowDamaged
 from facechain.node.index.hamming_scan import HashQuery
@@ -321,6 +321,18 @@ async def get_watermark(request: web.Request) -> web.Response:
     """Handle `GET /v1/watermarks/{code}`: return the registrations that a watermark code refers to."""
     code = read_hash(request.match_info["code"], "code", CODE_BYTES)
     return await json_view(request, lambda snapshot: watermark_view(snapshot, code))
+
+
+async def get_seed(request: web.Request) -> web.Response:
+    """Handle `GET /v1/seeds/{hash}`: return the batches with a seed commitment, on the chain and in the mempool."""
+    commitment = read_hash(request.match_info["hash"], "hash")
+    # The mempool is read first, so that a batch which is mined in between is not missed.
+    pooled = [
+        item
+        for item in context_of(request).node.pool
+        if item.header.batch is not None and item.header.batch.seed_commitment == commitment
+    ]
+    return await json_view(request, lambda snapshot: seed_view(snapshot, commitment, pooled))
 
 
 async def get_evidence(request: web.Request) -> web.Response:

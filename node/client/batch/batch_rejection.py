@@ -49,7 +49,7 @@ def open_archive(path: Path, file: IO[bytes]) -> Iterator[BatchZipSource]:
     """Open a zip archive from a file object, without expanding nested archives. `path` names it in errors."""
     size = file.seek(0, os.SEEK_END)
     try:
-        archive = open_zip(file, max_members=file_sources.FILES_MAX)
+        archive = open_zip(file, max_members=file_sources.FILES_MAX, name=path.name)
     except ArchiveUnreadable as error:
         raise BatchRejected(str(path)).because(error) from error
     with archive:

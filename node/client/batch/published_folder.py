@@ -13,6 +13,7 @@ from facechain.media.dataset.attachment_contents import why_not_attached
 from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX, RecordedFile, pieces_of
 from facechain.media.dataset.file_list import FILES_MAX, LIST_BYTES_MAX, ListedFile, encode_list
 from facechain.media.dataset.layout import find_batches
+from facechain.media.dataset.secret_files import SecretSearch
 from facechain.media.dataset.shards import ShardForm
 from facechain.media.errors import FileRejected, MissingPackageError
 from facechain.media.files.file_names import is_system_file
@@ -31,6 +32,7 @@ from facechain.media.pixels.png_batch_decoder import has_only_pixels
 
 from .batch_reader import BatchFolder, read_plain_images
 from .batch_rejection import BatchFolderSource, BatchRejected, open_archive
+from .secret_checks import check_no_sheet, possible_sheets, refuse_files
 from .sharded_folder import ShardedFolder, find_shards, open_shards
 
 
@@ -77,10 +79,13 @@ def read_published_folder(
         chosen = attached_names(path, source, [*names, *packed], attach=attach, register=register)
         attached = sorted(chosen.union(plain).difference(packed, sharded.shards))
         with _advising_on_shards(tree, plain if upload else ()):
-            digests = _hash_attachments(tree, attached, partial(on_progress, "attach"))
+            digests = _hash_attachments(tree, attached, sharded.secrets, partial(on_progress, "attach"))
         digests |= _hash_shards(tree, sharded.shards, partial(on_progress, "hash shards"))
         beside = frozenset((*own, *plain, *chosen, *sharded.own_files))
         batch = _read_images(path, source, beside, partial(on_progress, "read"), skip_damaged=skip_damaged)
+        check_no_sheet(
+            source, sorted({*possible_sheets(batch), *chosen.intersection(packed)}), sharded.secrets
+        )
         digests.update(zip(batch.names, batch.records.file_hashes(), strict=True))
         names = [name for name in names if name in digests]
         listed = encode_list(_listed_files(tree, sharded, digests, beside))
@@ -217,7 +222,10 @@ def _size_of(source: FolderSource | ZipSource, name: str) -> int:
 
 
 def _hash_attachments(
-    source: FolderSource | ZipSource, names: Sequence[str], on_progress: Callable[[int, int], None]
+    source: FolderSource | ZipSource,
+    names: Sequence[str],
+    secrets: SecretSearch,
+    on_progress: Callable[[int, int], None],
 ) -> dict[str, bytes]:
     for name in names:
         check_size(_size_of(source, name), ATTACHMENT_BYTES_MAX, source.describe(name), BatchRejected)
@@ -225,7 +233,7 @@ def _hash_attachments(
     for done, name in enumerate(names, 1):
         with source.open(name) as file:
             try:
-                reason = why_not_attached(name, file)
+                reason = why_not_attached(name, file, secrets)
             except (FileRejected, MissingPackageError) as error:
                 reason = "; ".join(
                     filter(None, (f"it cannot be checked for images: {error.message}", error.advice))
@@ -235,8 +243,7 @@ def _hash_attachments(
             file.seek(0)
             digests[name] = RecordedFile.of_pieces(pieces_of(file)).digest
         on_progress(done, len(names))
-    if refused:
-        raise BatchRejected(f"nothing is published, because of {join_names(refused)}")
+    refuse_files(refused)
     return digests
 
 

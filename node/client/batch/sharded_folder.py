@@ -16,6 +16,7 @@ from facechain.media.anonymization.anonymization_json import RECORD_FILE
 from facechain.media.dataset import crop_folders
 from facechain.media.dataset.attachment_contents import why_not_attached
 from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX
+from facechain.media.dataset.secret_files import SecretSearch
 from facechain.media.dataset.shards import OpenFile, ShardForm, files_in_table, shard_form
 from facechain.media.errors import FileRejected, MissingPackageError
 from facechain.media.files.file_names import NUMBERING_FILE, is_system_file
@@ -94,6 +95,7 @@ class ShardedFolder:
         self.packed: dict[str, int] = {}
         """The size of each image that is in a shard."""
         self.own_files: list[str] = []
+        self.secrets = SecretSearch()
         self._copies: dict[str, _TableCopy] = {}
         """The temporary copies of recently read tables, the least recently used first."""
         self._lock = threading.Lock()
@@ -125,7 +127,7 @@ class ShardedFolder:
 
     def _check_other(self, name: str, file: IO[bytes]) -> None:
         """Check a non-image file inside a shard against the rules for attachments. Raises BatchRejected."""
-        if (reason := why_not_attached(name, file)) is not None:
+        if (reason := why_not_attached(name, file, self.secrets)) is not None:
             raise BatchRejected(
                 f"nothing is published, because of {self.describe(name)} ({reason})",
                 advice="then pack that shard again",

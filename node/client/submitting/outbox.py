@@ -370,15 +370,6 @@ class Outbox:
                     found.append((path.stat().st_mtime_ns, path))
         return tuple(OutboxBatch(path) for _, path in sorted(found))
 
-    def keeps_seed_private(self, commitment: bytes) -> bool:
-        """Return whether batches were submitted from the seed with this commitment, and all of them as private."""
-        are_public = set()
-        for group in self.groups():
-            with suppress(CheckFailedError, OSError):
-                if (draft := group.draft()).seed_commitment == commitment:
-                    are_public.add(draft.public)
-        return are_public == {False}
-
     def parts_of(self, group_id: bytes) -> tuple[bytes, ...]:
         """Return the ids of the statements into which a large batch was split.
 

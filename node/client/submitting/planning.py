@@ -109,13 +109,15 @@ def load_batch(
 ) -> BatchFolder:
     """Read a folder, a zip archive or a list of images as one batch, and report the progress as the step "read"."""
     from facechain.node.client.batch.batch_reader import read_batch, read_images
+    from facechain.node.client.batch.secret_checks import check_plain_folder
 
     def report_progress(done: int, total: int) -> None:
         on_progress("read", done, total)
 
     if (attach or register) and not publish_folder:
         raise UsageError(
-            f"{'--attach' if attach else '--register'} needs --publish-folder, which makes all paths and files of the folder public"
+            f"{'--attach' if attach else '--register'} needs --publish-folder, which makes all paths and files of the folder public",
+            advice="add --publish-folder --ask",
         )
     if publish_folder:
         from facechain.node.client.batch.published_folder import read_published_folder
@@ -127,7 +129,9 @@ def load_batch(
             images, attach, on_progress, skip_damaged=skip_damaged, register=register, upload=upload
         )
     if isinstance(images, Path):
-        return read_batch(images, on_progress=report_progress, skip_damaged=skip_damaged)
+        batch = read_batch(images, on_progress=report_progress, skip_damaged=skip_damaged)
+        check_plain_folder(batch)
+        return batch
     listed = [images] if isinstance(images, bytes | str) else list(images)
     return read_images(listed, on_progress=report_progress)
 

@@ -7,36 +7,36 @@ mistakes, and therefore take the node's word.
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import TYPE_CHECKING
 
 from facechain.consensus.audit.model_terms import CELEBA_TERMS, image_terms, model_terms
-from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.statement import seed_commitment
+from facechain.media.dataset.batch_file import FILE_BYTES_MAX, parse_batch_file
+from facechain.media.dataset.layout import BATCH_FILE
+from facechain.media.dataset.seed_store import SeedStore, SeedUse
+from facechain.media.errors import ExplainedError
 from facechain.node.client.base.asyncio_bridge import in_thread
-from facechain.node.client.base.errors import CheckFailedError, NotFoundError, UsageError
+from facechain.node.client.base.errors import ClientError, NotFoundError, UsageError
+from facechain.node.settings.data_dir import DataDir
+
+from .outbox import shared_outbox
+from .seed_uses import generation_of, last_index, uses_at_node, uses_in_outbox
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from facechain.consensus.image_records import Records
     from facechain.node.client.base.low_level_client import NodeApi
 
     from .outbox import Draft, Outbox
 
-PROBED_INDICES: Final = 8
-"""How many earlier generator indices of a seed are looked up. A batch lacks those that its filter rejected."""
 
-
-async def check_produced_batch(client: NodeApi, outbox: Outbox, draft: Draft) -> None:
-    """Raise `UsageError` if the batch must not be registered. Most batches need no request for this."""
-    stages = (dict(stage.details) for stage in draft.stages if stage.stage_type is StageType.GENERATION)
-    generation = next(stages, {})
-    first = generation.get("first_index", "")
-    if draft.seed is not None and draft.micro_batch and first.isdecimal() and int(first):
-        on_chain = await _openness_on_chain(client, draft.seed, int(first))
-        if True not in on_chain and (on_chain or await in_thread(_has_private_batch, outbox, draft)):
-            raise UsageError(
-                f"{draft.path} would publish the seed of a private batch, so that anyone could generate its images",
-                advice="submit it with --private, and share no copy of its batch.json, which has the seed",
-            )
+async def check_produced_batch(client: NodeApi, outbox: Outbox, draft: Draft, records: Records) -> None:
+    """Raise `UsageError` if the batch must not be registered."""
+    generation = generation_of(draft)
+    if draft.seed is not None and generation.get("seed_commitment") == seed_commitment(draft.seed).hex():
+        await _check_seed(client, outbox, draft, draft.seed, records)
     if generation and draft.model is not None and all(stage.label != draft.model for stage in draft.stages):
         await _check_model(client, draft.model, generation, is_published=draft.published_model is not None)
 
@@ -69,30 +69,29 @@ async def _check_model(
         )
 
 
-async def _openness_on_chain(client: NodeApi, seed: bytes, first: int) -> set[bool]:
-    """Return the flag `public` of the registered batches of this seed that are found before index `first`."""
-    from facechain.consensus.statement import seed_commitment
-    from facechain.media.watermark.registration_code import watermark_code
-
-    batches: set[bytes] = set()
-    for index in {first - 1, *range(0, first, -(-first // PROBED_INDICES))}:
-        # Nodes index every batch by its seed's hash, with or without watermarks. Release 0.1.0 lacks the route.
-        with suppress(NotFoundError):
-            batches |= {
-                found.batch for found in await client.watermarked(watermark_code(seed, index)) if found.batch
-            }
-    headers = [(await client.statement(batch)).content.get("batch") for batch in batches]
-    return {
-        bool(header.get("public"))
-        for header in headers
-        if isinstance(header, dict) and header.get("seed_commitment") == seed_commitment(seed).hex()
-    }
+async def _check_seed(client: NodeApi, outbox: Outbox, draft: Draft, seed: bytes, records: Records) -> None:
+    commitment, last = seed_commitment(seed), last_index(records)
+    submitted = await uses_at_node(client, commitment, last + 1)
+    submitted += await in_thread(uses_in_outbox, outbox, commitment, draft.network)
+    seeds = SeedStore(folder=DataDir(root=shared_outbox(outbox.root).parent).seeds)
+    batch = SeedUse.of(generation_of(draft), last, public=True)
+    revealed = await in_thread(seeds.revealed_by, batch, seed, submitted)
+    if not revealed:
+        return
+    if not batch.first_person and await in_thread(_has_typed_seed, draft):
+        return
+    override = await in_thread(seeds.offer_override, batch, seed, revealed)
+    raise UsageError(
+        f"{draft.path} would publish the seed of a private batch, so that anyone could generate its images",
+        advice=f"submit it with --private, and share no copy of its batch.json, which has the seed{override}",
+    )
 
 
-def _has_private_batch(outbox: Outbox, draft: Draft) -> bool:
-    for group in outbox.groups():
-        with suppress(CheckFailedError, OSError):
-            earlier = group.draft()
-            if not earlier.public and earlier.seed_commitment == draft.seed_commitment:
-                return True
+def _has_typed_seed(draft: Draft) -> bool:
+    """Return whether the batch's folder says that its seed is one such as 7, which was never a secret."""
+    from facechain.node.client.batch.batch_reader import read_produced_file
+
+    with suppress(ExplainedError, ClientError, OSError):
+        data = read_produced_file(Path(draft.path), BATCH_FILE, FILE_BYTES_MAX)
+        return parse_batch_file(data, BATCH_FILE).content.get("random_seed") is False
     return False

@@ -79,13 +79,17 @@ class Submitter:
             from .replacement_face_provenance import with_stand_in_source
 
             folder = await with_stand_in_source(self.client, folder)
+        if folder.file_list is not None:
+            from facechain.node.client.batch.secret_checks import check_no_own_secret
+
+            await in_thread(check_no_own_secret, folder, self.outbox.root.parent)
         folder, draft = draft_batch(folder, **options)
         for warning in folder.warnings:
             self.on_warning(warning)
         with suppress(
             UnreachableError
         ):  # the batch goes into the outbox, and is checked when it is delivered
-            await check_produced_batch(self.client, self.outbox, draft)
+            await check_produced_batch(self.client, self.outbox, draft, folder.records)
         if (draft.published_labels or draft.file_list or draft.published_model) and not self.lineage:
             from .inherited_labels import keys_back_to_author
 
@@ -201,7 +205,7 @@ class Submitter:
         if group.receipt() is not None:
             return
         try:
-            await check_produced_batch(self.client, self.outbox, group.draft())
+            await check_produced_batch(self.client, self.outbox, group.draft(), group.records())
         except UsageError as error:
             error.advice = f"delete {group.path}; then {error.advice}"
             raise

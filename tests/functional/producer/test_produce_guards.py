@@ -1,6 +1,7 @@
 """`produce` and `submit` neither lose nor publish a private seed, and keep the terms of `celeba-32`."""
 
 import json
+import re
 import shutil
 from pathlib import Path
 
@@ -8,6 +9,7 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.consensus.audit.model_terms import CELEBA_TERMS
+from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.client.submitting import produced_batch_checks
 from support.cluster_charts import skip_charts
 from support.commands import output
@@ -120,3 +122,48 @@ def test_stated_terms_are_added_to_those_of_a_folder(images, capsys):
     output(capsys, *PRODUCE, "--images", images, "--model", "mine", "--terms", "CC0", "--out", "batch")
     assert provenance_of(capsys, "batch")["terms"] == f"{CELEBA_TERMS}; the author also states: CC0"
     assert CELEBA_TERMS in Path("batch/README.md").read_text()
+
+
+@pytest.mark.parametrize("known_to", ["seeds", "outbox", "node", "older node"])
+def test_a_sample_does_not_publish_a_private_seed_until_its_file_is_removed(
+    known_to, silent, data_dir, monkeypatch, capsys
+):
+    seed = output(capsys, *OWN, "--out", "sample", "--no-submit")["seed"]
+    make = (*OWN, "--seed", seed)
+    first = "700" if known_to == "node" else "0"
+    options = ("--private",) if known_to == "seeds" else ()
+    output(capsys, *make, "--count", "6", "--first", first, "--out", "all", "--no-submit", *options)
+    if known_to == "outbox":
+        assert run(["submit", "--batch", "all", "--encrypt", *SEND, "--api", silent]) == 4
+    elif known_to != "seeds":
+        output(capsys, "submit", "--batch", "all", "--encrypt", *SEND)
+        shutil.rmtree(data_dir / "outbox")
+    asked, get = [], NodeApi.get
+
+    async def noting(client, path, *arguments, **options):
+        asked.append(path)
+        path = path.replace("/seeds/", "/no-such-route/") if known_to == "older node" else path
+        return await get(client, path, *arguments, **options)
+
+    monkeypatch.setattr(NodeApi, "get", noting)
+    submit = ("submit", "--batch", "sample", *SEND)
+    advice = refusal(capsys, *submit)
+    assert "private batch has this seed" in refusal(capsys, *make, "--out", "again", "--no-submit")
+    assert ("/v1/seeds/" in str(asked), seed in str(asked)) == (True, False)
+    Path(re.search(r"first remove\s+(\S+\.seed)", advice)[1]).unlink()
+    assert output(capsys, *submit)["link"]
+
+
+def test_all_people_of_a_private_batch_may_be_published_and_then_any_sample(data_dir, capsys):
+    make = (*PRODUCE, "--generator", "portraits")
+    make += ("--seed", output(capsys, *make, "--count", "3", "--private", "--out", "private")["seed"])
+    assert "with --count 3" in refusal(capsys, *make, "--out", "few")
+    assert "--count" not in refusal(capsys, *make, "--count", "3", "--with", "age=70+", "--out", "others")
+    output(capsys, *make, "--count", "3", "--out", "all")
+    shutil.rmtree(data_dir / "outbox")
+    assert output(capsys, *make, "--out", "few")["link"]
+
+
+def test_a_typed_seed_is_no_secret(capsys):
+    output(capsys, *OWN, "--seed", "7", "--count", "4", "--private", "--out", "private")
+    assert output(capsys, *OWN, "--seed", "7", "--out", "public")["link"]

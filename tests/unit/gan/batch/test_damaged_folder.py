@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
-from facechain.gan.batch.seed_store import SeedStore, SeedUse
+from facechain.media.dataset.seed_store import SeedStore, SeedUse
 from facechain.node.client.batch.batch_reader import read_batch
 from facechain.node.client.batch.batch_rejection import BatchRejected
 from support.cluster_charts import skip_charts

@@ -1,7 +1,7 @@
 """Stores the seeds of private batches in the author's data directory, and records which people each seed has generated.
 
-A public batch reveals its seed, and with it every private batch of that seed. `producer` reads these records to
-prevent that. It lets a public batch reuse a private seed only if the batch contains all people of the private ones,
+A public batch reveals its seed, and with it every private batch of that seed. `produce` and `submit` call
+`SeedStore.revealed_by` to prevent that. It lets a public batch reuse a private seed only if the batch contains all people of the private ones,
 so that an author can try a batch in private and then publish it.
 
 Files are named by the seed's commitment, which is also in the batch's generation stage and on the chain:
@@ -16,17 +16,21 @@ from __future__ import annotations
 import errno
 import json
 import secrets
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
-from typing import Final
+from typing import Final, Self
 
 from facechain.consensus.statement import seed_commitment
-from facechain.gan.errors import ConfigError, ProducerError
-from facechain.media.dataset.batch_file import read_batch_file
-from facechain.media.dataset.layout import BATCH_FILE
+from facechain.media.errors import ConfigError, ExplainedError
 from facechain.media.files.atomic_write import Durability, write_file
 from facechain.media.files.synced import make_folders, sync_files
+from facechain.media.portraits.options import PERSON_ATTRIBUTES
+
+from .batch_file import read_batch_file
+from .layout import BATCH_FILE
+from .secret_files import SECRET_START
 
 _UNWRITABLE: Final = frozenset(
     {errno.EACCES, errno.EPERM, errno.EROFS, errno.ENOTDIR, errno.EEXIST, errno.ENOENT}
@@ -41,6 +45,38 @@ class SeedUse:
     first_person: int
     next_person: int
     public: bool
+    sampling: str | None = field(default=None, compare=False)
+    """The portrait options that decide whom a number stands for. None if unknown, as in the store's files."""
+
+    @classmethod
+    def of(cls, generation: Mapping[str, str], last_index: int, *, public: bool) -> Self:
+        """Describe a batch by the details of its generation stage, and the generator index of its last image."""
+        numbers = {name: int(value) for name, value in generation.items() if value.isdecimal()}
+        first, per_person = numbers.get("first_index", 0), numbers.get("per_person") or 1
+        if "candidates" in numbers:  # a pruned node may only know that the last index is below 2**32
+            last_index = min(last_index, first + numbers["candidates"] - 1)
+        chosen = [
+            item for item in generation.get("with", "").split() if item.partition("=")[0] in PERSON_ATTRIBUTES
+        ]
+        return cls(
+            generator_sha256=generation.get("checkpoint_sha256", ""),
+            first_person=first // per_person,
+            next_person=last_index // per_person + 1,
+            public=public,
+            sampling=" ".join((generation["sampling"], *chosen)) if "sampling" in generation else None,
+        )
+
+    def includes(self, other: SeedUse) -> bool:
+        """Return whether this batch has all people of another one of the same seed."""
+        if self.generator_sha256 != other.generator_sha256:
+            return False
+        if other.sampling not in {None, self.sampling}:
+            return False
+        return self.first_person <= other.first_person and other.next_person <= self.next_person
+
+
+UNKNOWN_USE: Final = SeedUse(generator_sha256="unknown", first_person=0, next_person=0, public=False)
+"""Stands for a private batch whose people are not recorded. No batch includes it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -87,7 +123,8 @@ class SeedStore:
                 with path.open("a", encoding="ascii") as file:
                     if path.read_bytes()[-1:] not in {b"", b"\n"}:  # a power cut tore the last line
                         file.write("\n")
-                    file.write(json.dumps(asdict(use)) + "\n")
+                    stored = {name: value for name, value in asdict(use).items() if name != "sampling"}
+                    file.write(json.dumps(stored) + "\n")
             sync_files([path])
 
     def uses(self, seed: bytes) -> list[SeedUse]:
@@ -98,19 +135,41 @@ class SeedStore:
                     found.append(SeedUse(**json.loads(line)))
         return found
 
-    def private_people_end(self, seed: bytes, generator_sha256: str) -> int | None:
-        """Return the number of the first person after all those of a seed's private batches.
+    def revealed_by(self, batch: SeedUse, seed: bytes, submitted: Sequence[SeedUse]) -> list[SeedUse]:
+        """Return the private batches of which a public `batch` would reveal further people, by publishing `seed`.
 
-        Return None if no such batch is noted, or if another generator made one.
+        `submitted` are the seed's batches in the outbox or at a node. By removing the seed's file, the author gives
+        up the batches that are noted here. That does not count for `--first`, where `--private` is easily forgotten.
         """
-        uses = [use for use in self.uses(seed) if not use.public]
-        if {use.generator_sha256 for use in uses} != {generator_sha256}:
-            return None
-        return max(use.next_person for use in uses)
+        if any(use.public for use in submitted):
+            return []
+        private, noted = list(submitted), [use for use in self.uses(seed) if not use.public]
+        if self.has(seed):
+            private = [*private, *noted] or [UNKNOWN_USE]
+        elif not batch.first_person:
+            private = [use for use in private if use not in noted]
+        return [use for use in private if not batch.includes(use)]
+
+    def offer_override(self, batch: SeedUse, seed: bytes, revealed: Sequence[SeedUse]) -> str:
+        """Keep the seed of the batches `revealed`, and return a sentence on how to publish `batch` all the same.
+
+        The result is empty if there is no such way.
+        """
+        if batch.first_person:
+            return ""
+        try:
+            if not self.has(seed):
+                self.keep_private(seed)
+        except (ConfigError, OSError):
+            return ""
+        for use in revealed:
+            if use != UNKNOWN_USE:
+                self.note_use(seed, use)
+        return f". To publish the seed on purpose, first remove {self.seed_file(seed)}"
 
     def label_secret(self) -> bytes:
         """Return the author's secret for salting labels. A folder has its own salt, so losing this breaks no audit."""
-        path, drawn = self.folder / "labels.secret", secrets.token_bytes()
+        path, drawn = self.folder / "labels.secret", SECRET_START + secrets.token_bytes()
         with suppress(OSError):
             self._create()
             write_file(path, drawn, mode=0o600, replace=False)
@@ -126,7 +185,7 @@ class SeedStore:
 def has_private_batch(parent: Path, commitment: bytes) -> bool:
     """Return whether a batch folder in `parent` is private, and has the seed with this commitment."""
     for folder in parent.glob("*"):
-        with suppress(OSError, ProducerError, KeyError, TypeError, ValueError):
+        with suppress(OSError, ExplainedError, KeyError, TypeError, ValueError):
             batch = read_batch_file(folder / BATCH_FILE)
             if not batch.is_public and commitment.hex() in batch.details("seed_commitment"):
                 return True

@@ -1,0 +1,173 @@
+"""Recognises the files that facechain writes as secret, so that none is published by mistake.
+
+A file is known by its content, so renaming or moving it changes nothing, and a user's file of the same name passes.
+A few have no format of their own, or had none up to release 0.10.0. They are known by their form together with their
+place, or with the record of their folder. `attachment_contents` unpacks archives for this check, and finds private keys.
+
+Source: ``docs/formats.md``, section "Secret files".
+"""
+
+from __future__ import annotations
+
+import io
+import posixpath
+import re
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from facechain.consensus.statement import seed_commitment
+
+SECRET_START: Final = b"facechain-secret-1\n"
+"""Precedes the random bytes of a key or salt. It counts as part of the secret, so every release reads such a file."""
+REAL_FACES_KEYWORD: Final = "facechain-real-faces-1"
+"""The keyword of the text chunk that marks a PNG file as a sheet with real faces."""
+WARNING_RED: Final = (180, 0, 0)
+START_BYTES: Final = 2**13
+"""How much of a file's start the check needs."""
+
+_SECRET: Final = "a secret key or salt"  # noqa: S105
+_SEED: Final = "the seed of a private batch"
+_TOKEN: Final = "an API token"  # noqa: S105
+_NAMES: Final = "the table of names that a private batch omits"
+_SHEET: Final = "a sheet of real faces"
+_STATE: Final = "the state of a training run without privacy, which can reveal who was trained on"
+
+_JSON: Final = rb"(?:\xef\xbb\xbf)?\s*+\{"
+_PICKLE: Final = rb"\x80\x02\}q\x00\(?X.\0\0\0"
+_NO_PRIVACY: Final = rb'config(?!.*"unit": "(?:image|identity)")'
+_FORMATS: Final = (
+    (re.escape(SECRET_START), _SECRET),
+    (rb"facechain-training-images-\d+\n", "the list of a run's training images"),
+    (
+        rb"\x93NUMPY.{,200}" + "facechain-portrait-labels-".encode("utf-32-le"),
+        "a table of real faces' names and labels",
+    ),
+    (_PICKLE + _NO_PRIVACY + rb'(?=.*"preset": )(?=.*"latent_dimension": )', _STATE),
+    (_PICKLE + rb"config.*\0step.{,20}\0inherited_images", _STATE),
+    (_PICKLE + rb"plan(?=.*\0probe_steps)(?=.*\0data_digest)", _STATE),
+    (
+        _JSON + rb'(?=.*"digest": ?"[0-9a-f]{64}")(?=.*"heldout_share":)(?=.*"resizer":)',
+        "a run's record of its training data, with which a guess of an image can be confirmed",
+    ),
+    *(
+        (_JSON + rb'[^{]*"format": ?"facechain-%b-\d+"' % name, what)
+        for name, what in (
+            (b"(?:decisions|review-state)", "part of a review, and describes the original photographs"),
+            (b"token", _TOKEN),
+            (b"signer", "the file of a signing key"),
+            (b"backup", "part of a node's backup, all of which is secret"),
+        )
+    ),
+)
+_FORMAT: Final = re.compile(b"|".join(b"(%b)" % pattern for pattern, _ in _FORMATS), re.DOTALL)
+
+_HEX_LINE: Final = re.compile(rb"[0-9a-f]{64}\r?\n?\Z")
+_RAW_SECRET: Final = re.compile(rb"(?=.{,31}[^\s -~]).{32}\Z", re.DOTALL)
+_NAMES_TABLE: Final = re.compile(rb'\{"file_name": "images/\d+\.png", "source": ')
+_BY_PLACE: Final = (
+    (_HEX_LINE, re.compile(r"(^|/)(api|admin|signing)-token\Z"), _TOKEN),
+    (_RAW_SECRET, re.compile(r"(^|/)seeds/labels\.secret\Z"), _SECRET),
+    (_NAMES_TABLE, re.compile(r"-[0-9a-f]{16}\.jsonl\Z"), _NAMES),
+)
+_IN_DATA_DIR: Final = {"seeds/*.seed": _SEED, "seeds/*.secret": _SECRET, "*-token": _TOKEN, "names/*": _NAMES}
+_RECORDS: Final = {
+    _SECRET: re.compile(
+        _JSON + rb'.*(?:"noise_multiplier": [^{}]*"unit": "i|"salted commitment")', re.DOTALL
+    ),
+    _SHEET: re.compile(_JSON + rb'.*(?:"facechain-anonymizer-\d+"|"painter_steps":)', re.DOTALL),
+}
+"""Matches the records of a private run and of an anonymiser's run, by the secret that their folder holds."""
+_RECORD_NAMES: Final = frozenset({"config.json", "stage.json", "model.json", "training.json"})
+
+_PNG_START: Final = b"\x89PNG\r\n\x1a\n"
+_PAIRS_WIDTH: Final = 840
+_PAIRS_HEIGHTS: Final = range(64 + 124, 4_096, 124)
+_WARNING_BOX: Final = (0, 0, _PAIRS_WIDTH, 26)
+_WARNING_COLUMNS_MIN: Final = 300
+_SAMPLES_HEIGHT: Final = 512
+_SAMPLES_WIDTH: Final = 1_536
+_SAMPLES_FILE: Final = "samples.png"
+
+
+class SecretSearch:
+    """Checks the files of one folder or archive, in any order."""
+
+    def __init__(self) -> None:
+        self._records: set[tuple[str, str]] = set()
+        self._suspects: dict[tuple[str, str], str] = {}
+
+    def why_secret(self, name: str, start: bytes, read_all: Callable[[], bytes]) -> str | None:
+        """Return why a file must not be published, with the next step, or None. `start` has its first `START_BYTES`."""
+        what = _by_content(name, start, read_all)
+        if what is not None:
+            return refusal(what)
+        folder, base = posixpath.split(name)
+        if (suspicion := _suspicion(folder, base, start)) is not None:
+            self._suspects[suspicion] = name
+            return refusal(suspicion[1]) if suspicion in self._records else None
+        for held, record in _RECORDS.items() if base in _RECORD_NAMES else ():
+            if record.match(start) and (folder, held) not in self._records:
+                self._records.add((folder, held))
+                if suspect := self._suspects.get((folder, held)):
+                    return f"it shows that {suspect} is {held}; move that out of the folder"
+        return None
+
+
+def refusal(what: str) -> str:
+    """Return the reason for refusing a file that is `what`, with the next step."""
+    return f"it is {what}; move it out of the folder"
+
+
+def may_be_sheet(name: str, width: int, height: int) -> bool:
+    """Return whether an image needs the check, so that the others need not be read again."""
+    if height == _SAMPLES_HEIGHT:
+        return width == _SAMPLES_WIDTH or posixpath.basename(name) == _SAMPLES_FILE
+    return width == _PAIRS_WIDTH and height in _PAIRS_HEIGHTS
+
+
+def secrets_in(data_dir: Path) -> Iterator[tuple[Path, str]]:
+    """Yield the secret files of a data directory whose renamed copies only a comparison can find, and what each is."""
+    for pattern, what in _IN_DATA_DIR.items():
+        yield from ((path, what) for path in data_dir.glob(pattern))
+
+
+def _by_content(name: str, start: bytes, read_all: Callable[[], bytes]) -> str | None:
+    if (found := _FORMAT.match(start)) is not None and found.lastindex:
+        return _FORMATS[found.lastindex - 1][1]
+    if start.startswith(_PNG_START):
+        width, height = _png_size(start)
+        if b"tEXt" + REAL_FACES_KEYWORD.encode() in start:
+            return _SHEET
+        is_sized = width == _PAIRS_WIDTH and height in _PAIRS_HEIGHTS
+        return _SHEET if is_sized and _has_warning(read_all()) else None
+    if _HEX_LINE.match(start) and seed_commitment(bytes.fromhex(start.decode())).hex() in name:
+        return _SEED
+    return next((what for form, place, what in _BY_PLACE if form.match(start) and place.search(name)), None)
+
+
+def _suspicion(folder: str, base: str, start: bytes) -> tuple[str, str] | None:
+    """Return the folder whose record would show that a file is secret, and what the file would then be."""
+    if _RAW_SECRET.match(start):
+        return posixpath.dirname(folder), _SECRET
+    if base == _SAMPLES_FILE and _png_size(start)[1] == _SAMPLES_HEIGHT:
+        return folder, _SHEET
+    return None
+
+
+def _png_size(start: bytes) -> tuple[int, int]:
+    return int.from_bytes(start[16:20], "big"), int.from_bytes(start[20:24], "big")
+
+
+def _has_warning(data: bytes) -> bool:
+    """Return whether an image begins with a long line of `WARNING_RED` text on white, in whatever font."""
+    import numpy as np
+    from PIL import Image
+
+    with suppress(OSError, SyntaxError, ValueError), Image.open(io.BytesIO(data), formats=["PNG"]) as image:
+        ink = 255 - np.asarray(image.crop(_WARNING_BOX).convert("RGB"), float)
+        expected = ink[..., 1:2] * (255 - np.array(WARNING_RED)) / 255
+        is_text = not ink[0].any() and ink.any(axis=(0, 2)).sum() >= _WARNING_COLUMNS_MIN
+        return bool(is_text and np.allclose(ink, expected, atol=3))
+    return False

@@ -1,0 +1,68 @@
+"""Applies the check for secret files to a batch's images, and compares its attachments with the author's own secrets."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from functools import partial
+from itertools import chain, repeat
+from pathlib import Path
+
+from facechain.consensus.base.hashing import sha256
+from facechain.media.dataset.file_list import FileList
+from facechain.media.dataset.secret_files import START_BYTES, SecretSearch, may_be_sheet, refusal, secrets_in
+from facechain.media.files.file_sources import Source
+from facechain.media.files.image_finder import join_names
+
+from .batch_reader import BatchFolder
+from .batch_rejection import BatchRejected
+from .open_folder_or_archive import open_source
+
+
+def possible_sheets(batch: BatchFolder) -> Iterator[str]:
+    """Yield the names of the images that have the size of a sheet of real faces."""
+    in_runs = chain.from_iterable(repeat((run.width, run.height), run.count) for run in batch.sizes)
+    sizes = in_runs if batch.sizes else repeat((batch.width, batch.height), len(batch.names))
+    return (name for name, size in zip(batch.names, sizes, strict=True) if may_be_sheet(name, *size))
+
+
+def check_no_sheet(source: Source, names: Iterable[str], secrets: SecretSearch) -> None:
+    """Raise BatchRejected if one of these images is a sheet of real faces."""
+    refused = []
+    for name in names:
+        read = partial(source.read, name)
+        if reason := secrets.why_secret(name, read()[:START_BYTES], read):
+            refused.append(f"{source.describe(name)} ({reason})")
+    refuse_files(refused)
+
+
+def check_plain_folder(batch: BatchFolder) -> None:
+    """Raise BatchRejected if a folder without a file list has a sheet of real faces among its images."""
+    if names := list(possible_sheets(batch)):
+        with open_source(batch.path, keep_broken=True) as source:
+            check_no_sheet(source, sorted(set(names).intersection(source.names)), SecretSearch())
+
+
+def check_no_own_secret(batch: BatchFolder, data_dir: Path) -> None:
+    """Raise BatchRejected if an attachment is a copy of a seed, a token or another secret in `data_dir`."""
+    if batch.file_list is None:
+        return
+    known = {}
+    for path, what in secrets_in(data_dir):
+        with suppress(OSError):
+            if content := path.read_bytes():
+                known[sha256(content)] = what
+    files = FileList.of(batch.file_list).attachments() if known else ()
+    refuse_files(
+        [
+            f"{batch.path / file.path} ({refusal(known[file.digest])})"
+            for file in files
+            if file.digest in known
+        ]
+    )
+
+
+def refuse_files(refused: list[str]) -> None:
+    """Raise BatchRejected unless the list, of files with their reasons, is empty."""
+    if refused:
+        raise BatchRejected(f"nothing is published, because of {join_names(refused)}")
