@@ -87,7 +87,7 @@ def _deciding(claims: Sequence[RegistrationRecord]) -> RegistrationRecord:
 
 
 async def valid_elsewhere(
-    client: NodeApi, parts: Sequence[bytes], record: int | None, on_warning: Callable[[str], None]
+    client: NodeApi, parts: Sequence[bytes], record: int | None, on_warning: Callable[[str], object]
 ) -> dict[bytes, bytes]:
     """Map the pixel hash of each image that outlasts the withdrawal of `parts` to the batch that decides for it.
 
