@@ -44,6 +44,11 @@ class SetProgress:
     """The free space that the next attempt needs, if the obstacle is `NO_ROOM`."""
     first_group: int = 0
     """The index of the group of files at which the next attempt resumes after an interruption."""
+    is_in_doubt: bool = False
+    """Whether the last bytes raised the doubt of their sender. The peer that has waited longest is then next.
+
+    The set remembers this, because a peer can shed its own doubt by connecting again.
+    """
 
 
 class _InterruptedError(Exception):
@@ -72,6 +77,7 @@ class Attempt:
         """The peers that stalled or broke a rule, and are not asked again in this attempt."""
         self._slow_peer: PeerId | None = None
         """The most recent peer that was slow in its turn. All other peers are asked first."""
+        self._has_doubted = False
         self.search_seconds = 0.0
         self.stored = self.left = 0
         """`stored` counts the files that this attempt has stored, and `left` those that are still missing."""
@@ -145,7 +151,7 @@ class Attempt:
                 return
             source, asked = chosen
             if self._has_used_its_time():
-                if source.doubt and source.peer in lacking and len(self._sources) > 1:
+                if self._jumps_the_queue(source):
                     # The next attempt asks all peers again, and begins with the later files.
                     self._slow_peer = source.peer
                     raise _InterruptedError
@@ -157,6 +163,11 @@ class Attempt:
                 # A peer that trickles must not keep the files, so the others are asked again. They may have them by now.
                 self._slow_peer = source.peer
                 lacking = {source.peer: lacking[source.peer]}
+
+    def _jumps_the_queue(self, source: SetSource) -> bool:
+        """Return whether more unchecked bytes could keep a peer waiting that this attempt no longer asks."""
+        has_waited = source.waits_since < self._began
+        return self._has_doubted and not has_waited and len(self._sources) > 1
 
     def _why_nobody_is_left(self) -> Obstacle:
         if not self._sources:
@@ -178,7 +189,10 @@ class Attempt:
             is_preferred = source.is_named and not source.is_slow
             return source.peer != self._slow_peer, -source.doubt, is_preferred, source.bytes_per_second
 
-        for source in sorted(self._sources.values(), key=rank, reverse=True):
+        queue = sorted(self._sources.values(), key=rank, reverse=True)
+        if self._progress.is_in_doubt:
+            queue.sort(key=lambda source: source.waits_since)
+        for source in queue:
             if not source.is_ready:
                 self._failed.add(source.peer)
             if source.peer in self._failed:
@@ -207,16 +221,19 @@ class Attempt:
         resumed = await asyncio.to_thread(writer.resumed, group.batch, files, source.peer)
         image_bytes_max = self._contents.folders.policy.image_bytes_max
         download = SetDownload(group.batch, resumed, image_bytes_max=image_bytes_max)
-        checked_before = writer.checked_bytes
+        checked_before, doubt_before = writer.checked_bytes, source.doubt
         try:
             received_bytes = await source.take_turn(download, partial(writer.store, group, peer=source.peer))
         except (DecodeError, ForgedFileError) as error:
             self._perform([Punish(source.peer, BAD_FILE, str(error))])
             self._failed.add(source.peer)
+            self._has_doubted = self._progress.is_in_doubt = True
             return set()
         if received_bytes:
             is_checked = 2 * (writer.checked_bytes - checked_before) >= received_bytes
             source.unchecked_turns = 0 if is_checked else source.unchecked_turns + 1
+            self._progress.is_in_doubt = source.doubt > doubt_before
+            self._has_doubted |= self._progress.is_in_doubt
         if not received_bytes and not download.lacking:
             self._failed.add(source.peer)
             source.rest()

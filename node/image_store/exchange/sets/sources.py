@@ -70,6 +70,8 @@ class SetSource:
         self._window, self._fastest_seconds = 1, math.inf
         self._rests_until = 0.0
         self.is_connected = True
+        self.waits_since = time.monotonic()
+        """When the peer connected, or when its last turn began."""
         self.unchecked_turns = 0
         """The number of consecutive turns in which most of the peer's bytes completed no file."""
         self.bytes_per_second = math.inf if is_named else float(UNTRIED_BYTES_PER_SECOND)
@@ -123,6 +125,7 @@ class SetSource:
         DecodeError for a reply that breaks the protocol.
         """
         began, received_bytes = time.monotonic(), 0
+        self.waits_since = began
         asked: deque[_OpenRequest] = deque()
         writer = _Writer(store)
         try:
