@@ -10,10 +10,11 @@ from collections.abc import Callable, Container, Generator, Iterable, Iterator
 from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import partial
+from itertools import islice
 from typing import Final
 
 from facechain.media.dataset.attachments import AttachmentKind
-from facechain.node.image_store.storage.upload_list import SetNote
+from facechain.node.image_store.storage.upload_list import ATTACHING_MAX, SetNote
 from facechain.node.wire.messages import IMAGES
 
 from .contents import FileGroup, SetContents, SetFacts
@@ -142,7 +143,9 @@ class FileCounts:
 
     @property
     def has_unseen_files(self) -> bool:
-        wanted = self.images | self.attached if self.facts.is_kept else self.images
+        """Attached files count on a mirror, and on a node that was given one of them, such as the file list."""
+        takes_attached = self.facts.is_kept or not self.attached.isdisjoint(_SEEN)
+        wanted = self.images | self.attached if takes_attached else self.images
         return not wanted.isdisjoint(_UNSEEN)
 
     def state(self) -> SetState | None:
@@ -226,28 +229,45 @@ class SetCount:
     def _without_uploads(self) -> Generator[bool, None, set[bytes]]:
         """Return the sets of which this node has seen no sign of an upload."""
         shared: dict[bytes, set[frozenset[bytes]]] = {}
+        known = self.contents.folders.uploaded.listed.noted(SetNote.AT_NO_PEER)
         for set_id, counts in self.sets.items():
-            if not counts.has_unseen_files:
+            if not counts.has_unseen_files and not self._has_lost_bare_list(counts):
                 continue
             shared[set_id] = set()
-            for owners in self._owners_of_seen_files(counts):
+            # A shared licence may outlive the set that it came with. A late upload would begin with the images.
+            only_images = set_id in known and not counts.images.isdisjoint(_UNSEEN)
+            for owners in self._owners_of_seen_files(counts, only_images=only_images):
                 if frozenset((set_id,)) in owners:
                     del shared[set_id]
                     break
                 shared[set_id] |= owners
                 yield True
+        short = {set_id for set_id in shared if self.sets[set_id].has_unseen_files}
         # If only such sets have a file, one of them was uploaded, and it may be any.
         return {
-            set_id for set_id, owners in shared.items() if not any(some <= shared.keys() for some in owners)
+            set_id
+            for set_id, owners in shared.items()
+            if not any(some - {set_id} <= short for some in owners)
         }
 
-    def _owners_of_seen_files(self, counts: FileCounts) -> Iterator[set[frozenset[bytes]]]:
+    def _has_lost_bare_list(self, counts: FileCounts) -> bool:
+        """Return whether a set's file list came without attachments and is lost, so that it may name unseen ones."""
+        batch, listed = counts.facts.batch, self.contents.folders.uploaded.listed
+        if Holding.LOST not in counts.attached or AttachmentKind.FILE_LIST not in batch.recorded:
+            return False
+        return list(islice(listed.attachments_of(batch.id), 2)) == [
+            batch.recorded[AttachmentKind.FILE_LIST].digest
+        ]
+
+    def _owners_of_seen_files(
+        self, counts: FileCounts, *, only_images: bool
+    ) -> Iterator[set[frozenset[bytes]]]:
         """For each file that is here or lost, find the sets that have it. Yield the results for a few files at a time."""
         batch, listed = counts.facts.batch, self.contents.folders.uploaded.listed
         if (counts.images | counts.attached).isdisjoint(_SEEN) or self.contents.has_shards(batch):
             return
         for group in self.contents.groups(counts.facts):
-            seen = group.having(*_SEEN)
+            seen = [] if only_images and group.batch != IMAGES else group.having(*_SEEN)
             if group.is_recorded:
                 seen = [digest for digest in seen if batch.kind_of(digest) is not AttachmentKind.FILE_LIST]
             for start in range(0, len(seen) + 1, FILES_PER_STEP):
@@ -261,7 +281,8 @@ class SetCount:
                         frozenset((batch.id, *find(digest)))
                         for digest in seen[start : start + FILES_PER_STEP]
                     }
-                yield owners
+                # The look-up of an attachment is cut short, so it may have left out the set that brought the file.
+                yield {some for some in owners if group.batch == IMAGES or len(some) < ATTACHING_MAX}
 
     def _count(self, set_id: bytes) -> Iterator[bool]:
         yield True

@@ -23,6 +23,7 @@ from facechain.node.sqlite_files import connect, delete_database, is_damage, sta
 VERSION: Final = 1
 ROWS_PER_STEP: Final = 512
 """Maximum number of files in one query, and in one step of a scan of the list."""
+ATTACHING_MAX: Final = 16
 REPLACEMENT_TABLE: Final = "replaces_damaged_1"
 """The name of an empty table whose presence shows that this list replaced a damaged list.
 
@@ -248,12 +249,12 @@ class UploadList:
         return [row[0] for row in self._rows("SELECT DISTINCT batch FROM attachments")]
 
     def batches_attaching(self, digest: bytes, *, with_lost: bool = False) -> list[bytes]:
-        """Return the ids of up to 16 batches that have an attachment with this hash.
+        """Return the ids of up to `ATTACHING_MAX` batches that have an attachment with this hash.
 
         A batch whose copy of the file has gone missing from this node is included only if `with_lost` is set.
         """
-        query = "SELECT batch FROM attachments WHERE digest = ? AND (? OR NOT is_lost) LIMIT 16"
-        return [row[0] for row in self._rows(query, digest, with_lost)]
+        query = "SELECT batch FROM attachments WHERE digest = ? AND (? OR NOT is_lost) LIMIT ?"
+        return [row[0] for row in self._rows(query, digest, with_lost, ATTACHING_MAX)]
 
     def is_longer_than(self, count: int) -> bool:
         return bool(self._rows("SELECT 1 FROM files LIMIT 1 OFFSET ?", count))

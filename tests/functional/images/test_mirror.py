@@ -4,7 +4,9 @@ import asyncio
 import json
 import re
 import shutil
+from contextlib import AsyncExitStack
 from dataclasses import replace
+from itertools import count
 
 import pytest
 
@@ -523,3 +525,54 @@ async def test_no_advice_for_a_lost_list_publishes_a_set_that_is_hosted_elsewher
             advice = [item.cure for node in (lab, library) for item in await findings(node) if item.cure]
     advice += (LostUploads.find(lab.node.config.layout).advice(), caplog.text)
     assert re.findall("--upload-only(.*?)`", " ".join(advice)) == [" --no-objects"] * 4
+
+
+async def test_no_advice_publishes_the_kept_back_table_of_a_version_with_public_images(lab, authors):
+    await publish(lab, authors, PICTURES[:2])
+    gated = await register(lab, authors, SUBMITTER, PICTURES[:2], TABLE)
+    await counted(lab, 1, (gated, "not-uploaded"))
+    shutil.rmtree(folder_of(lab) / "labels" / gated.id.hex())
+    await lab.node.hub.images.upkeep.survey()
+    await counted(lab, 1, (gated, "lost"))
+    advice = " ".join(item.cure for item in await findings(lab) if item.cure)
+    assert set(re.findall("--upload-only(.*?)`", advice)) == {" --no-objects"}
+
+
+@pytest.mark.parametrize("sets", [1, 17])
+async def test_licence_that_outlives_its_set_is_no_sign_of_an_upload(lab, authors, start, sets):
+    first = await publish(lab, authors, PICTURES[:1], b"licence")
+    gated = [
+        await register(lab, authors, SUBMITTER, PICTURES[1:2], b"licence", b"%d" % at) for at in range(sets)
+    ]
+    async with start(lab) as library:
+        await counted(library, 1, *((batch, "not-uploaded") for batch in gated))
+        await picture_command(library, "hide", first.id.hex(), "--delete")
+        await library.until(lambda: len(kept(library)) == 2 * sets)
+        await library.node.hub.images.upkeep.count()
+        assert {item.state for item in library.node.status().data_sets.others} == {"not-uploaded"}
+
+
+async def test_peer_that_connects_anew_for_each_turn_does_not_keep_a_mirror_from_the_lab(
+    lab, authors, start, monkeypatch
+):
+    monkeypatch.setattr(sources, "TURN_SECONDS", 0.1)
+    monkeypatch.setattr(attempt, "SHARE_SECONDS", 0.1)
+    monkeypatch.setattr(sources.SetSource, "is_slow", False)
+    batch = await register(lab, authors, SUBMITTER, PICTURES[:1])
+    async with start(lab) as library, AsyncExitStack() as stack:
+        await counted(library, 0, (batch, "not-uploaded"))
+        peers = (stack.enter_async_context(peer_of(library, authors.genesis, f"peer {at}")) for at in count())
+
+        async def send_zeros():
+            peer = await next(peers)
+            while await receive(peer, GetSetFiles):
+                assert await offer(lab, PICTURES[0]) == 200
+                successor = await next(peers)
+                await asyncio.sleep(0.2)  # the line's speed
+                await peer.send(SetFiles(sizes=((24 << 20).to_bytes(4, "big"),), data=bytes(CHUNK)))
+                await peer.close()
+                peer = successor
+
+        sending = asyncio.create_task(send_zeros())
+        await library.until(lambda: sending.done() or library.node.status().data_sets.whole)
+        assert sending.cancel(), sending.exception()
