@@ -78,12 +78,15 @@ class S3Bucket:
         with suppress(NoSuchKeyError), self._request() as client:
             client.delete(self._path(digest))
 
-    def page(self, token: str | None) -> tuple[list[tuple[bytes, int]], str | None]:
+    def page(
+        self, token: str | None, *, may_fail: bool = False
+    ) -> tuple[list[tuple[bytes, int]], str | None]:
         """List the (hash, size in bytes) of up to 1,000 S3 objects, and return them with the next page's token.
 
         Pass None as `token` for the first page. The returned token is None after the last page.
+        With `may_fail`, a failure does not stop other requests.
         """
-        with self._request() as client:
+        with self._request(may_fail=may_fail) as client:
             files, next_token = client.page(self._root, token)
         found = [(bytes.fromhex(match[2]), size) for name, size in files if (match := _NAME.fullmatch(name))]
         return found, next_token
@@ -93,7 +96,7 @@ class S3Bucket:
         return self._root / name[:2] / name
 
     @contextmanager
-    def _request(self, *, is_probe: bool = False) -> Iterator[S3Client]:
+    def _request(self, *, is_probe: bool = False, may_fail: bool = False) -> Iterator[S3Client]:
         if not self.is_available and not is_probe:
             raise StorageUnavailable
         client = self.client()
@@ -105,6 +108,9 @@ class S3Bucket:
             if self.is_available:
                 cause = error.__cause__ or error
                 _log.error("the image store %s failed: %s: %s", self.url, type(cause).__name__, cause)
-            if is_probe or not isinstance(error, PermissionError):  # a refused write must not stop reads
+            is_harmless = may_fail or isinstance(
+                error, PermissionError
+            )  # a refused write must not stop reads
+            if is_probe or not is_harmless:
                 self.is_available = False
             raise StorageUnavailable from error

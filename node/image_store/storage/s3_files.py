@@ -97,7 +97,7 @@ class BucketFiles:
         """List the whole bucket, and yield True after each page. This changes nothing."""
         found, token = BucketListing(), None
         while True:
-            files, token = self.bucket.page(token)
+            files, token = self.bucket.page(token, may_fail=True)
             for file in files:
                 found.add(*file)
             if token is None:

@@ -129,8 +129,9 @@ class BucketIndex:
         return [row[0] for row in self._rows(query, bytes([first]), bytes([first]) + b"\xff" * 32, before_s)]
 
     def unsettled(self, limit: int) -> list[bytes]:
-        """Return the hashes of up to `limit` files with a pending write or deletion."""
-        return [row[0] for row in self._rows("SELECT digest FROM files WHERE state != 0 LIMIT ?", limit)]
+        """Return the hashes of up to `limit` files with a pending write or deletion. Deletions come first."""
+        query = "SELECT digest FROM files WHERE state != 0 ORDER BY state DESC LIMIT ?"
+        return [row[0] for row in self._rows(query, limit)]
 
     def begin_write(self, digest: bytes, data: bytes) -> None:
         """Record that a new file is about to be uploaded to S3, so that the upload is checked after a crash."""

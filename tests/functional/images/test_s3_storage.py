@@ -380,7 +380,7 @@ def test_a_listing_marks_files_as_lost_until_they_are_back_and_a_failed_one_chan
     server.is_down = True
     with pytest.raises(StorageUnavailable):
         list(files.compare_with_bucket())
-    assert (files.count, files.awaited(hashes)) == (3, set())
+    assert (files.count, files.awaited(hashes), files.remote.bucket.is_available) == (3, set(), True)
     server.is_down = False
     settle(files)
     for lost in (hashes[:2], hashes[1:2]):
@@ -411,3 +411,16 @@ async def test_a_mirror_fills_its_emptied_bucket_after_a_start_and_while_it_runs
                     if left:
                         s3.rm_file(key(url, ONE))
             s3.rm_file(key(url, ONE))
+
+
+def test_an_erasure_does_not_wait_for_the_checks_of_lost_files(open_files, s3, url, monkeypatch):
+    files = open_files()
+    settle(files)
+    for picture in (ONE, TWO):
+        files.write(picture.file_hash, picture.data)
+    s3.rm_file(key(url, ONE))
+    list(files.compare_with_bucket())
+    files.remove([TWO.file_hash])
+    monkeypatch.setattr("facechain.node.image_store.storage.s3_files.FILES_PER_STEP", 1)
+    files.maintain()
+    assert not s3.exists(key(url, TWO))
