@@ -9,8 +9,8 @@ import click
 
 from facechain.cli.common.options import api_option, data_dir_option, examples, json_option
 from facechain.cli.common.output import emit, say
-from facechain.cli.common.questions import can_ask, confirm, yes_option
-from facechain.cli.errors import CommandError, NotFoundError, RefusedError, UsageError
+from facechain.cli.common.questions import confirm_loss, yes_option
+from facechain.cli.errors import CommandError, NotFoundError, UsageError
 
 if TYPE_CHECKING:
     from facechain.node.client.administering.hiding import HidingTarget
@@ -50,8 +50,7 @@ def hide_command(*, image: str, api: str, data_dir: DataDir, delete: bool = Fals
 
     target = _find(image, api, data_dir)
     _warn_of_other_sets(target, api, data_dir)
-    if delete and not yes and can_ask() and not confirm("This node may have the only copy. Delete it?"):
-        raise RefusedError("nothing was hidden or deleted, because you answered no")
+    confirm_loss("This node may have the only copy. Delete it?", is_waived=yes or not delete)
     for digest in target.files:
         hide(data_dir.hidden_pictures, digest)
     for statement in target.statements:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from facechain.cli.common.output import emit, facts, say
 from facechain.cli.common.progress import bars
-from facechain.cli.common.questions import can_ask, confirm
+from facechain.cli.common.questions import can_ask, confirm, is_script
 from facechain.cli.errors import ExitCode, RefusedError
 
 if TYPE_CHECKING:
@@ -40,7 +40,11 @@ def upload_files(
         shown.extend(warnings)
         for warning in warnings:
             say(f"warning: {warning}")
-        if not (yes or as_json or dry_run) and can_ask() and not confirm("Publish these files?"):
+        if (
+            not (yes or as_json or dry_run or is_script())
+            and can_ask()
+            and not confirm("Publish these files?")
+        ):
             raise RefusedError("nothing was uploaded, because you answered no")
 
     async def upload(client: NodeApi) -> UploadedCopy:

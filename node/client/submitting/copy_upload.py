@@ -12,7 +12,7 @@ from contextlib import AbstractContextManager, ExitStack, suppress
 from dataclasses import asdict, dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any
+from typing import IO, TYPE_CHECKING, Any, Final
 
 from facechain.consensus.audit.batch_versions import version_key
 from facechain.consensus.withhold_or_erase_requests import FileState, Publication
@@ -38,6 +38,9 @@ if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
 
     from .outbox import Outbox
+
+SAMPLE_IMAGES: Final = 256
+"""Most images of a batch that are looked up, to find one that the node can only have got with that batch."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -198,7 +201,7 @@ async def _first_uploads(
     named = {item["id"]: item for item in sets.get("others", ())}
     kept, warnings = list(others), []
     for batch in (*own, *others):
-        if not await _was_kept_back(client, batch, named.get(batch.parts[0].hex(), {})):
+        if not await _was_kept_back(client, batch, named.get(batch.parts[0].hex(), {}), is_own=batch in own):
             continue
         lists = await _BatchRepair(client, copy, batch, dry_run=True, list_only=True).run()
         if batch in others and (batch.saved is not None or lists.held):
@@ -213,7 +216,9 @@ async def _first_uploads(
     return kept, warnings
 
 
-async def _was_kept_back(client: NodeApi, batch: CopiedBatch, on_node: Mapping[str, Any]) -> bool:
+async def _was_kept_back(
+    client: NodeApi, batch: CopiedBatch, on_node: Mapping[str, Any], *, is_own: bool
+) -> bool:
     """Return whether a batch's files were never uploaded. Without the author's outbox, that is only likely."""
     if batch.saved is not None and (receipt := await in_thread(batch.saved.receipt)):
         return UploadResult.from_json(receipt["objects"]).files_state is UploadState.KEPT_BACK
@@ -222,7 +227,10 @@ async def _was_kept_back(client: NodeApi, batch: CopiedBatch, on_node: Mapping[s
     if on_node.get("state") == "lost":
         return False
     missing = await client.missing_objects(batch.images)
-    return missing is None or set(batch.images) <= set(missing)
+    held = [] if missing is None else [digest for digest in batch.images if digest not in missing]
+    # The status names few sets, and none just after a start. Images that came with another batch prove no upload.
+    sample = held[:: len(held) // SAMPLE_IMAGES + 1]
+    return not held or (is_own and all(image.claims > 1 for image in await client.find(sample)))
 
 
 async def _no_batch(client: NodeApi, copy: HashedCopy) -> NotFoundError:
