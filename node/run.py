@@ -83,7 +83,12 @@ def _announce_start(path: Path, node: Node, started: asyncio.Future[ListenAddres
         }
     )
     try:
-        note_start(node.config.layout, str(addresses.api), has_peers=bool(node.config.peers))
+        note_start(
+            node.config.layout,
+            str(addresses.api),
+            has_peers=bool(node.config.peers),
+            public_url=node.config.public_url,
+        )
     except OSError as error:
         _log.warning("cannot write to %s: %s", node.config.layout.last_start_file, error.strerror)
     try:

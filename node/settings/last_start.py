@@ -24,14 +24,17 @@ if TYPE_CHECKING:
 VERSION: Final = 1
 
 
-def note_start(layout: DataDir, api: str | None, *, has_peers: bool = False) -> None:
-    """Save the HOST:PORT on which the node has opened its API, and whether it was given peers.
+def note_start(
+    layout: DataDir, api: str | None, *, has_peers: bool = False, public_url: str | None = None
+) -> None:
+    """Save the HOST:PORT on which the node has opened its API, its `public_url`, and whether it was given peers.
 
     Pass None during the first start, before any port is open.
     """
     from facechain.media.files.atomic_write import write_file  # noqa: PLC0415 - most commands only read
 
     content = {"version": VERSION, "api": api} | ({"has_peers": True} if has_peers else {})
+    content |= {"public_url": public_url} if public_url else {}
     write_file(layout.last_start_file, f"{json.dumps(content)}\n".encode())
 
 
@@ -82,6 +85,9 @@ def is_own_api(layout: DataDir, url: str) -> bool:
     from .config import load_config  # noqa: PLC0415 - most commands ask their own node
 
     with suppress(OSError, ReportedError, ValueError):
+        last = _read(layout.last_start_file).get("public_url")  # the node may have its own settings file
+        if isinstance(last, str) and _url_parts(last) == _url_parts(url):
+            return True
         public = load_config(overrides={"data_dir": layout.root}, environment=os.environ).public_url
         if public and _url_parts(public) == _url_parts(url):
             return True

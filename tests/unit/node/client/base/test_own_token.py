@@ -33,3 +33,9 @@ def test_own_node_is_at_its_address_and_its_public_url(tmp_path, listening, url,
     layout.config_file.write_text('public_url = "https://lab.example/faces"\n')
     note_start(layout, listening)
     assert is_own_api(layout, url) is is_own
+
+
+def test_public_url_counts_if_only_the_node_was_given_it(tmp_path):
+    layout = DataDir(root=tmp_path)
+    note_start(layout, "127.0.0.1:8000", public_url="https://lab.example")
+    assert [is_own_api(layout, f"https://{name}.example") for name in ("lab", "library")] == [True, False]
