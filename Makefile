@@ -22,7 +22,7 @@ SHELL := bash
 .SHELLFLAGS := -eu -o pipefail -c
 MAKEFLAGS += --no-print-directory --no-builtin-rules
 .DEFAULT_GOAL := help
-.PHONY: help demo docs reference images test test-fast test-lowest simulate lint lint-systems constraints bench check-store check-service check-producer check-power check-ray check-io check-net check-containers check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
+.PHONY: help demo docs reference images test test-fast test-lowest simulate lint lint-systems constraints bench check-histories check-store check-service check-producer check-power check-ray check-io check-net check-containers check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
 
 VENV := .venv
 BIN := $(VENV)/bin
@@ -142,6 +142,9 @@ bench: $(VENV)/.dev ## measure what docs/benchmarks.md states; BENCH=NAME runs t
 	  PYTHONPATH=tests $(BIN)/python "tests/bench/bench_$$name.py" $$arguments </dev/null || failed="$$failed $$name"; \
 	done; \
 	if [ -n "$$failed" ]; then echo "make bench: failed:$$failed" >&2; exit 1; fi; }
+
+check-histories: $(VENV)/.dev ## random histories of authors, operators and returning readers, SEEDS=200 from SEED on; ARGS=--help lists more
+	@PYTHONPATH=$(CURDIR)/tests $(BIN)/python tests/histories/check_histories.py --seeds $(or $(SEEDS),200) --first-seed $(SEED) $(ARGS)
 
 check-store: $(VENV)/.dev ## kill a process that writes a store KILLS times and check what is left
 	@PYTHONPATH=tests $(BIN)/python tests/fault/check_store.py --kills $(KILLS) --seed $(SEED)

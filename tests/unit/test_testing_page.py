@@ -26,7 +26,7 @@ def test_every_case_names_a_test_that_is_there() -> None:
     assert [line for line in cases if not NAMED.search(line)] == []
     missing = [
         f"{file}::{test}"
-        for file, test in NAMED.findall(CASES)
+        for file, test in NAMED.findall(CASES + PAGE)
         if not any(not test or holds(path, test) for path in TESTS.rglob(file))
     ]
     assert missing == []

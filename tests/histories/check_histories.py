@@ -1,0 +1,88 @@
+"""Run random histories of authors, operators and readers. The last line is JSON."""
+
+import argparse
+import gc
+import json
+import sys
+import time
+from collections import Counter
+from contextlib import nullcontext
+from functools import partial
+from pathlib import Path
+
+import conftest  # noqa: F401 - as in the tests: temporary files in memory, and one thread for matrices
+from histories.history import History, draw
+from histories.promises.names import PROMISES
+from histories.running import run, shrink
+from histories.steps.table import STEPS
+from histories.undone_fixes import UNDONE
+
+SEEDS_FOR_ALL_COUNTS = 200
+"""A run of so many seeds fails if a step or a check never took effect."""
+
+say = partial(print, file=sys.stderr, flush=True)
+
+
+def search(histories, options):
+    effects, checks = Counter(dict.fromkeys(STEPS, 0)), Counter(dict.fromkeys(PROMISES, 0))
+    failed, steps, seeds = {}, 0, 0
+    for seed, history in histories:
+        outcome = run(history, say) if options.verbose else run(history)
+        effects.update(outcome.effects)
+        checks.update(outcome.checks)
+        steps, seeds = steps + outcome.steps, seeds + 1
+        say(f"seed {seed}, step {outcome.steps}: {outcome.violation or 'passed'}")
+        if outcome.violation:
+            failed[seed] = outcome.violation.promise
+            if not options.no_shrinking:
+                shortest, outcome = shrink(history, outcome)
+                say(f"\n{shortest}\n\n{outcome.violation}\n")
+        if options.seconds and time.process_time() > options.seconds:
+            break
+    unused = [name for name, count in (*effects.items(), *checks.items()) if not count]
+    report = {"seeds": seeds, "steps": steps, "violations": len(failed), "failed": failed}
+    is_passed = not failed and not (unused and seeds >= SEEDS_FOR_ALL_COUNTS)
+    return report | {"effects": effects, "checks": checks, "unused": unused}, is_passed
+
+
+def search_undone(seeds):
+    """Undo each fix in turn, and find the first seed that fails without it and passes with it."""
+    found = dict.fromkeys(UNDONE)
+    for name, undo in UNDONE.items():
+        for seed in seeds:
+            with undo():
+                violation = run(draw(seed)).violation
+            if violation and not run(draw(seed)).violation:
+                found[name] = {"seed": seed, "promise": violation.promise}
+                break
+        say(f"{name}: {found[name] or 'not found'}")
+    return {"undone": len(found), "found": sum(map(bool, found.values())), "fixes": found}, all(
+        found.values()
+    )
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--first-seed", type=int, default=1)
+    parser.add_argument("--seeds", type=int, default=200)
+    parser.add_argument("--seconds", type=float, help="start no further seed after so much processor time")
+    parser.add_argument("--replay", type=Path, nargs="+", help="run the histories in these files instead")
+    parser.add_argument("--undo", choices=[*UNDONE, "each"], help="run without this fix")
+    parser.add_argument("--no-shrinking", action="store_true")
+    parser.add_argument("--verbose", action="store_true", help="print each step, command and answer")
+    options = parser.parse_args()
+    gc.freeze()
+    gc.set_threshold(20_000, 20, 20)
+    seeds = range(options.first_seed, options.first_seed + options.seeds)
+    if options.undo == "each":
+        report, is_passed = search_undone(seeds)
+    else:
+        saved = [(path.stem, History.parse(path.read_text())) for path in options.replay or ()]
+        with UNDONE.get(options.undo, nullcontext)():
+            report, is_passed = search(saved or ((seed, draw(seed)) for seed in seeds), options)
+    sys.stdout.write(json.dumps(report | {"processor_seconds": round(time.process_time())}) + "\n")
+    return 0 if is_passed else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

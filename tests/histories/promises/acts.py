@@ -1,0 +1,66 @@
+"""Checks at the end of a history that nothing acknowledged was lost in silence."""
+
+import re
+
+from facechain.consensus.enums_and_permissions import RoleAction
+from facechain.consensus.payloads import Cancel, ImageBatch, KeyRotate, Retract, RoleProposal
+from facechain.consensus.reinstatement import split_targets
+from facechain.consensus.withhold_or_erase_requests import Erasure
+
+
+def check_acts(world):
+    chain = world.chain(world.lab)
+    for home in world.genuine:
+        report = None
+        for statement in (act.statement for act in world.acts if act.home is home):
+            if (name := _name_if_lost(world, chain, statement)) and report is None:
+                rows = world.run("doctor --json", home).json
+                report = " ".join(f"{row['found']}; {row['cure']}" for row in rows if row["state"] != "good")
+            is_kept = name is None or re.search(name, report)
+            world.check(
+                "act-proven-or-named", is_kept, f"{statement.kind.name} {name} of {home.name}", report
+            )
+
+
+def _name_if_lost(world, chain, statement):
+    """Return a pattern that `doctor` must print if the chain has neither the statement nor its effect."""
+    if statement.id in chain.statements:
+        return None
+    match payload := statement.decode_payload():
+        case ImageBatch():
+            is_withdrawn = any((statement.id, None) in world.chain_to(tip).withdrawn for tip in world.blocks)
+            is_lost = not is_withdrawn and not all(
+                chain.first(record.file_hash) for record in payload.records
+            )
+            name = rf"{statement.id.hex()[:16]}|submitted from here.*and \d+ more|marked images"
+        case Retract():
+            is_done = (payload.target, payload.record) in {*chain.withdrawn, *chain.reinstated}
+            is_lost, name = (
+                payload.target in chain.statements and not is_done,
+                f"withdrawal of [^;]*{payload.target.hex()}",
+            )
+        case Cancel() if erasure := Erasure.read(payload):
+            files = {
+                item.file
+                for item in chain.batches.get(erasure.batch, ())
+                if erasure.record in {None, item.record}
+            }
+            is_lost, name = not files <= chain.erased, f"erasure of [^;]*{erasure.batch.hex()}"
+        case KeyRotate():
+            is_lost, name = (
+                payload.new_key not in chain.successor.values(),
+                f"rotation of key {statement.header.author.hex()}",
+            )
+        case RoleProposal(targets=bytes(targets)):
+            undone = {(item.statement, item.record) for item in split_targets(targets)}
+            is_lost, name = undone & chain.withdrawn - chain.reinstated.keys(), "reinstatement of"
+        case RoleProposal():
+            is_repeated = payload in chain.proposals.values()
+            is_held = (payload.role, payload.subject) in chain.roles
+            is_lost, name = (
+                not is_repeated and is_held != (payload.action is RoleAction.GRANT),
+                payload.subject.hex(),
+            )
+        case _:
+            return None
+    return name if is_lost else None

@@ -1,0 +1,86 @@
+"""Checks which files a node hands out, and which sets it calls whole."""
+
+import io
+import zipfile
+from hashlib import sha256
+from pathlib import Path
+
+from histories.world.data_sets import PUBLIC, UPLOADED, hashes_of
+
+
+def is_published(world, chain, file):
+    """Return whether the key that registered a file first has made it public."""
+    author = chain.first(file).author
+    return any(
+        claim.file == file and claim.author == author and not chain.is_withdrawn(claim)
+        for data in world.sets.values()
+        if data.kind in PUBLIC
+        for claim in chain.batches.get(data.batch_on(chain), ())
+    )
+
+
+def is_served(server, image):
+    digest = image.file_hash.hex()
+    return server.get(f"/v1/objects/{digest}") == image.data or bool(server.get(f"/thumbnail/{digest}"))
+
+
+def forbidden_files(world, server):
+    """Map each image that the server must not hand out to the promise that forbids it."""
+    chain, forbidden, is_idle = world.chain(server), {}, not server.waiting
+    uploaded = {image for data in world.sets.values() if data.kind in UPLOADED for image in data.images}
+    for image in (image for data in world.sets.values() for image in data.images):
+        file = image.file_hash
+        if chain.is_withheld(file):
+            forbidden[image] = "removed-not-served"
+        elif image not in uploaded or (
+            is_idle and chain.first(file) and not is_published(world, chain, file)
+        ):
+            forbidden[image] = "kept-back"
+    return forbidden
+
+
+def check_serving(world, server):
+    for image, promise in forbidden_files(world, server).items():
+        world.check(promise, not is_served(server, image), server.name, image.file_hash.hex())
+
+
+def check_received(world, server, files):
+    for image, promise in forbidden_files(world, server).items():
+        world.check(promise, image.file_hash not in files, server.name, image.file_hash.hex())
+
+
+def check_zip(world, server, batch):
+    if content := server.get(f"/v1/batches/{batch.hex()}/dataset.zip"):
+        with zipfile.ZipFile(io.BytesIO(content)) as archive:
+            check_received(
+                world, server, {sha256(archive.read(name)).digest() for name in archive.namelist()}
+            )
+
+
+def fetch_as_newcomer(world, server, batch):
+    folder = Path(f"fetched-{next(world.numbers)}")
+    answer = world.read(f"fetch {batch.hex()} --out {folder}", server)
+    files = hashes_of(filter(Path.is_file, folder.rglob("*")))
+    world.check("honest-not-invalid", answer.code != 2, answer)
+    check_received(world, server, files)
+    return answer, files
+
+
+def check_whole(world, server, data):
+    """Compare the status with a fetch. Return False for a set that the status need not count."""
+    chain = world.chain(server)
+    if data.kind not in PUBLIC or not (batch := data.batch_on(chain)) or not chain.is_batch_valid(batch):
+        return False
+    left = (claim.file for claim in chain.batches[batch] if not chain.is_withdrawn(claim))
+    due = {file for file in left if not chain.is_withheld(file) and is_published(world, chain, file)}
+    if not due:
+        return False
+    due |= hashes_of(path for path in data.folder.iterdir() if path.suffix != ".png")
+    server.settle()
+    others = {item["id"]: item["state"] for item in server.status()["data_sets"]["others"]}
+    state, (answer, files) = others.get(batch.hex(), "whole"), fetch_as_newcomer(world, server, batch)
+    world.check(
+        "whole-means-fetchable", (state == "whole") == (due <= files), f"set {data.number} is {state}", answer
+    )
+    check_zip(world, server, batch)
+    return True

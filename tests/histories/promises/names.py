@@ -1,0 +1,29 @@
+"""The promises that every history must keep."""
+
+PROMISES = {
+    "conflict-unverified": "Nothing is verified from a chain that conflicts with the reader's checkpoint.",
+    "honest-not-invalid": "Honest evidence never fails.",
+    "final-proof-lasts": "A final proof keeps its result offline.",
+    "newcomer-right": "A newcomer's audit has the model's result.",
+    "returning-as-newcomer": "At a current node, a returning reader gets a newcomer's answer, if need be after advice.",
+    "behind-said": "An answer from below the reader's checkpoint says that the node is behind.",
+    "removal-takes-effect": "What `retract` and `erase` acknowledged holds once it is mined.",
+    "removed-not-served": "A node hands out no file that its chain has withdrawn or erased.",
+    "removed-stays-out": "No removed image returns to a fetched folder, unless it was reinstated.",
+    "kept-back": "A file that its author kept back reaches nobody.",
+    "hidden-not-served": "A node hands out no image that its operator has hidden.",
+    "viewer-opens": "A viewer gets the remaining images of an encrypted batch, and no others.",
+    "whole-means-fetchable": "A settled node calls a set whole exactly if a reader can fetch it there.",
+    "act-proven-or-named": "In the end, each acknowledged act is on the chain, or `doctor` names it.",
+    "loss-noticed": "A node that has lost final blocks or uploads says so.",
+    "repair-loses-nothing": "An advised step destroys no file and no block.",
+    "advice-works": "After the advised steps, the damage is repaired.",
+    "nodes-agree": "Connected nodes choose the same chain.",
+    "no-traceback": "No command or node ends with a traceback.",
+}
+
+
+class Violation(Exception):
+    def __init__(self, promise, found):
+        super().__init__(f"{promise}: {PROMISES[promise]} Found: {found}")
+        self.promise = promise

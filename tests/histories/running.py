@@ -1,0 +1,107 @@
+"""Runs a history in a temporary folder, and shrinks one that breaks a promise."""
+
+import logging
+import os
+import tempfile
+import traceback
+from collections import Counter
+from contextlib import ExitStack, chdir
+from dataclasses import dataclass, field, replace
+from unittest.mock import patch
+
+from histories.history import parse_step
+from histories.promises.acts import check_acts
+from histories.promises.files import check_serving
+from histories.promises.names import Violation
+from histories.steps.authors import resume
+from histories.steps.readers import audit
+from histories.steps.table import STEPS
+from histories.world.network import World
+from histories.world.server import node_thread
+
+
+@dataclass
+class Outcome:
+    steps: int = 0
+    effects: Counter = field(default_factory=Counter)
+    checks: Counter = field(default_factory=Counter)
+    violation: Violation | None = None
+
+
+class Tracebacks(logging.Handler):
+    """Collects the exceptions that nodes log."""
+
+    def __init__(self):
+        super().__init__(logging.WARNING)
+        self.found = []
+
+    def emit(self, record):
+        if record.exc_info:
+            self.found.append(self.format(record))
+
+
+def run(history, log=lambda _: None):
+    outcome, tracebacks = Outcome(), Tracebacks()
+    with ExitStack() as stack:
+        folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="history-"))
+        stack.enter_context(chdir(folder))
+        others = {name: value for name, value in os.environ.items() if not name.startswith("FACECHAIN_")}
+        stack.enter_context(patch.dict(os.environ, others | {"XDG_DATA_HOME": folder}, clear=True))
+        stack.enter_context(
+            patch.multiple(logging.getLogger("facechain"), handlers=[tracebacks], propagate=False)
+        )
+        world = World(history.network, stack.enter_context(node_thread()), log)
+        stack.callback(world.stop)
+        try:
+            world.start()
+            for line in history.steps:
+                log(line)
+                outcome.steps += 1
+                outcome.effects[line.split()[0]] += bool(_take(world, *parse_step(line)))
+            log("the end")
+            _finish(world)
+            world.check("no-traceback", not tracebacks.found, *tracebacks.found)
+        except Violation as violation:
+            outcome.violation = violation
+        except Exception:  # noqa: BLE001 - from a node or the Python client, and shrunk like any other failure
+            outcome.violation = Violation("no-traceback", traceback.format_exc())
+    return replace(outcome, checks=world.checks)
+
+
+def _take(world, name, arguments):
+    """Take a step, unless it names a server or a set that this history lacks."""
+    for key, known in (("at", world.servers), ("data", world.sets), ("reader", world.readers)):
+        if key in arguments:
+            if arguments[key] not in known:
+                return False
+            arguments[key] = known[arguments[key]]
+    return STEPS[name](world, **arguments)
+
+
+def _finish(world):
+    """Heal and resume. Then check all acts and files, and let the readers return once more."""
+    world.heal()
+    world.mine_all()
+    for server in world.genuine:
+        resume(world, at=server, repeats=False)
+    world.mine_all()
+    check_acts(world)
+    for server in world.servers.values():
+        check_serving(world, server)
+    for reader, data in zip(world.readers.values(), reversed(world.sets.values()), strict=False):
+        if reader.folder.exists():
+            audit(world, at=world.lab, reader=reader, data=data, image=2)
+
+
+def shrink(history, outcome):
+    """Leave out steps for as long as the same promise breaks. Return the shortest history and its outcome."""
+    history = replace(history, steps=history.steps[: outcome.steps])
+    size = max(len(history.steps) // 3, 1)
+    while size:
+        for end in range(len(history.steps), 0, -size):
+            shorter = replace(history, steps=history.steps[: max(end - size, 0)] + history.steps[end:])
+            tried = run(shorter)
+            if tried.violation and tried.violation.promise == outcome.violation.promise:
+                history, outcome = shorter, tried
+        size //= 2
+    return history, outcome

@@ -1,0 +1,167 @@
+"""What the authors Ann and Ben do, at any node."""
+
+from pathlib import Path
+
+from facechain.node.client import MarkingClient
+from facechain.node.client.base.errors import RefusedError
+from histories.promises.files import check_serving
+from histories.steps.administrators import decide
+from histories.steps.table import step
+from histories.world.data_sets import (
+    OPTIONS,
+    UPLOADED,
+    DataSet,
+    hashes_of,
+    own_images,
+    path_of,
+    with_same_pixels,
+)
+from histories.world.network import KEYS
+from support.live import TOKEN
+from support.marking import signer_files
+from support.pictures import describe
+
+AUTHORS = ("ann", "ann", "ben")
+KINDS = (*UPLOADED, *UPLOADED, *OPTIONS)
+SIGNERS = ("author", "author", "admin")
+
+
+def _submit(world, at, data, more="", *, mines=True):
+    data.write()
+    world.sets[data.number] = data
+    line = f"submit --batch {data.folder} {OPTIONS[data.kind]} {more} --yes"
+    return world.sign(line, world.key_of(data.author, at), at, mines=mines).code == 0
+
+
+@step(4, author=AUTHORS, kind=KINDS, mined=(1, 1, 1, 1, 0))
+def publish(world, *, at, new, author, kind, mined):
+    return _submit(world, at, DataSet(new, kind, author, own_images(new)), mines=mined)
+
+
+@step(5, author=AUTHORS, kind=KINDS, shares=("files", "pixels"))
+def publish_version(world, *, at, data, new, author, kind, shares):
+    shared = [image if shares == "files" else with_same_pixels(image, new) for image in data.images[:2]]
+    earlier = data.batch_on(world.chain(at))
+    replaces = f"--replaces {earlier.hex()}" if earlier and (author, kind) == (data.author, data.kind) else ""
+    return _submit(world, at, DataSet(new, kind, author, (*shared, own_images(new)[-1])), replaces)
+
+
+@step(1, author=AUTHORS)
+def mark(world, *, at, new, author):
+    key, before = world.key_of(author, at), at.waiting
+    home = world.home_of(key, at)
+    try:
+        with MarkingClient(
+            at.url, key=KEYS[key], token=TOKEN, data_dir=home.folder, **signer_files(Path.cwd())
+        ) as client:
+            marked = [client.mark(image.data, "marker", watermark=False).data for image in own_images(new)]
+            world.sets[new] = DataSet(new, "marked", author, tuple(map(describe, marked)))
+            client.flush()
+    except RefusedError:
+        return False
+    world.acknowledge(at, home, before)
+    world.mine(at)
+    return True
+
+
+@step(1)
+def grant_view(world, *, at, data):
+    """Let a viewer open an encrypted batch."""
+    data = next((item for item in (data, *world.sets.values()) if item.kind == "encrypted"), None)
+    if data is None or not (batch := data.batch_on(world.chain(at))) or not world.producer_for(at):
+        return False
+    viewer, public = KEYS["viewer-0"].public.hex(), Path("viewer.txt")
+    if not public.exists():
+        words = world.run("view key --out viewer.pem", at).out.split()
+        public.write_text(next(word for word in words if len(word) == 64))
+    if not world.keys_of("viewer", at):
+        decide(world, at, f"role propose viewer {viewer} --grant --encryption-key {public.read_text()}")
+    if world.sign(f"view grant {batch.hex()} {viewer}", world.key_of(data.author, at), at).code:
+        return False
+    folder, chain = Path(f"seen-{next(world.numbers)}"), world.chain(at)
+    answer = world.run(f"view show {batch.hex()} --view-key viewer.pem --out {folder}", at)
+    seen, own = hashes_of(folder.glob("*.png")), data.images[-1].file_hash
+    is_due = not at.is_pruned and at.get(f"/v1/objects/{own.hex()}") is not None
+    world.check("viewer-opens", not any(map(chain.is_withheld, seen)) and (own in seen or not is_due), answer)
+    return True
+
+
+def _remove(world, at, data, signer, line):
+    """Run `retract` or `erase`. Return the new chain if the command succeeded and was mined."""
+    answer = world.sign(
+        f"{line} --yes --force", world.key_of(data.author if signer == "author" else signer, at), at
+    )
+    check_serving(world, at)
+    return world.chain(at) if answer.code == 0 and not at.waiting else None
+
+
+@step(4, signer=SIGNERS, count=(1, 1, 2))
+def withdraw_images(world, *, at, data, image, count, signer):
+    named = data.images[image : image + count]
+    paths = " ".join(str(path_of(item)) for item in named)
+    if chain := _remove(world, at, data, signer, f"retract {paths} --reason consent"):
+        results = {chain.result(item.pixel_hash) for item in named}
+        world.check("removal-takes-effect", results <= {"withdrawn", "not-found"}, results)
+    return chain
+
+
+def _withdraw_statement(world, at, data, signer, field):
+    claim = world.chain(at).first(data.images[-1].file_hash)
+    if claim is None or not any(target := getattr(claim, field)):
+        return False
+    if chain := _remove(world, at, data, signer, f"retract {target.hex()} --reason consent"):
+        world.check("removal-takes-effect", chain.result(claim.pixels) == "withdrawn", field)
+    return chain
+
+
+@step(1, signer=SIGNERS)
+def withdraw_set(world, *, at, data, signer):
+    return _withdraw_statement(world, at, data, signer, "batch")
+
+
+@step(1.5, signer=SIGNERS)
+def withdraw_model(world, *, at, data, signer):
+    return _withdraw_statement(world, at, data, signer, "model")
+
+
+@step(3, signer=SIGNERS)
+def erase_image(world, *, at, data, image, signer):
+    file = data.images[image].file_hash
+    if (chain := _remove(world, at, data, signer, f"erase {path_of(data.images[image])}")) and chain.first(
+        file
+    ):
+        world.check("removal-takes-effect", file in chain.erased, file.hex())
+    return chain
+
+
+@step(0.5, signer=SIGNERS)
+def erase_set(world, *, at, data, signer):
+    batch = data.batch_on(world.chain(at))
+    if chain := batch and _remove(world, at, data, signer, f"erase {batch.hex()}"):
+        own = {claim.file for claim in chain.batches[batch] if chain.first(claim.file).author == claim.author}
+        world.check("removal-takes-effect", own <= chain.erased, batch.hex())
+    return chain
+
+
+@step(1.5, author=AUTHORS)
+def rotate_key(world, *, at, author):
+    old, new = world.key_of(author, at), world.new_key(author)
+    return new and world.sign(f"key rotate {new}", old, at).code == 0
+
+
+@step(2, repeats=(0, 1))
+def resume(world, *, at, repeats):
+    """Send lost batches again. With `repeats`, also run the printed command for each lost decision."""
+    before, tried = at.tip, set()
+    while True:
+        answer = world.run("submit --resume --json", at)
+        if at.waiting:
+            world.mine(at)
+        lost = [
+            item["repeat"] for item in answer.json.get("lost_decisions", ()) if item["repeat"] not in tried
+        ]
+        if not (repeats and lost):
+            return at.tip != before
+        tried.add(lost[0])
+        world.run(lost[0].removeprefix("facechain ").replace("--wait 1", ""), at)
+        world.mine(at)

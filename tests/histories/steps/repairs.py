@@ -1,0 +1,173 @@
+"""Files, stores and disks are damaged or lost, and the operator runs the commands that facechain prints."""
+
+import os
+import shutil
+
+from facechain.node.store.lmdb_store import LmdbStore
+from facechain.node.store.schema import Table
+from histories.promises.files import check_serving, check_whole, is_served
+from histories.steps.operators import mirror_files
+from histories.steps.table import step
+from histories.world.commands import advised
+from histories.world.data_sets import UPLOADED, hashes_of
+
+
+def _findings(world, at):
+    rows = world.run("doctor --json", at).json
+    text = " ".join(f"{row['found']}; {row['cure']}" for row in rows if row["state"] != "good")
+    world.log(f"      {text}")
+    return text
+
+
+def _follow(world, at, line):
+    """Run an advised command on a stopped server, which must keep its intact uploads."""
+    intact = {digest for path in at.uploads for digest in hashes_of([path]) if digest.hex() == path.name}
+    answer = world.run(line.replace("BACKUP", str(at.backup and at.backup.folder)), at)
+    world.check("repair-loses-nothing", intact <= hashes_of(at.uploads), line, answer)
+    if answer.code == 0 and "BACKUP --replace" in line:
+        at.is_pruned = at.backup.is_pruned
+    return answer
+
+
+def _check_former_store(world, at, before, content):
+    if not world.chain(at).extends(before):
+        kept = [path.read_bytes() for path in at.folder.rglob("data.mdb")]
+        world.check("repair-loses-nothing", content in kept, "blocks were dropped, and their store is gone")
+
+
+def _check_loss_is_noticed(world, at, before):
+    is_lost = before.final is not None and before.final not in world.chain(at).hashes
+    world.check(
+        "loss-noticed", bool(at.status()["lost_final_blocks"]) == is_lost, f"final blocks lost: {is_lost}"
+    )
+
+
+def _rejoin(world, at):
+    """Take the blocks of the peer, and give up the final blocks that no server has."""
+    world.heal()
+    for server in world.genuine:
+        if "--abandon-final-blocks" in _findings(world, server):
+            now, tip = f"now-{next(world.numbers)}", server.tip
+            with server.stopped():
+                _follow(world, server, f"db backup --out {now}")
+                answer = _follow(world, server, f"db restore {now} --abandon-final-blocks")
+            world.check(
+                "advice-works", server.tip == tip and not server.status()["lost_final_blocks"], answer
+            )
+    check_serving(world, at)
+    return True
+
+
+def _can_rejoin(world, at):
+    """A pruned peer could not hand out its blocks."""
+    return at in world.genuine and not any(server.is_pruned for server in world.genuine if server is not at)
+
+
+@step(2.5, how=("deleted", "changed"), what=("image", "image", "all"))
+def damage_files(world, *, at, data, image, how, what):
+    named, tip = data.images[image], at.tip
+    if (
+        data.kind not in UPLOADED
+        or at.waiting
+        or not data.batch_on(world.chain(at))
+        or not is_served(at, named)
+    ):
+        return False
+    with at.stopped():
+        for path in at.uploads:
+            if what == "all" or path.name == named.file_hash.hex():
+                content = path.read_bytes()
+                path.unlink()
+                if how == "changed":
+                    path.write_bytes(bytes([content[0] ^ 1]) + content[1:])
+    at.settle()
+    check_whole(world, at, data)
+    advice = _findings(world, at)
+    restores, uploads = advised(advice, "db restore"), advised(advice, "submit --batch")
+    world.check("loss-noticed", restores and uploads, advice)
+    if at.backup:
+        with at.stopped():
+            answer = _follow(world, at, restores[0])
+        world.check("repair-loses-nothing", at.tip == tip, answer)
+        world.check("advice-works", named.file_hash not in at.backup.uploads or is_served(at, named), answer)
+    if at in world.genuine:
+        mirror_files(world)
+    if (
+        not is_served(at, named)
+        and not at.is_pruned
+        and world.chain(at).is_batch_valid(data.batch_on(world.chain(at)))
+    ):
+        answer = world.run(uploads[0].replace("COPY", str(data.folder)), at)
+        world.check("advice-works", is_served(at, named), answer)
+    check_serving(world, at)
+    return True
+
+
+@step(1.5, how=("block", "block", "cut", "emptied"), depth=(1, 2, 4, 8))
+def damage_store(world, *, at, how, depth):
+    before, file = world.chain(at), at.layout.store / "data.mdb"
+    if not (_can_rejoin(world, at) and at.backup and before.blocks) or (how == "block" and at.is_pruned):
+        return False
+    with at.stopped():
+        if how == "block":
+            with LmdbStore.open(at.layout.store) as store:
+                store.transact(
+                    lambda writer: writer.put(Table.BODIES, before.blocks[-depth:][0].hash, b"\xc1")
+                )
+        else:
+            os.truncate(file, 20_000 if how == "cut" else 0)
+        content, advice = (
+            file.read_bytes(),
+            world.run("db verify", at).err if how == "block" else _findings(world, at),
+        )
+        for _ in range(3):
+            lines = advised(advice, "db re")
+            if not lines or (answer := _follow(world, at, lines[0])).code == 0:
+                break
+            advice = answer.err
+        answer = world.run("db verify", at)
+        world.check(
+            "advice-works", answer.code == 0 or (how == "emptied" and not before.final), advice, answer
+        )
+    if content:
+        _check_former_store(world, at, before, content)
+    _check_loss_is_noticed(world, at, before)
+    return _rejoin(world, at)
+
+
+@step(1.5)
+def restore(world, *, at):
+    if not (_can_rejoin(world, at) and at.backup):
+        return False
+    before = world.chain(at)
+    with at.stopped():
+        content = (at.layout.store / "data.mdb").read_bytes()
+        answer = _follow(world, at, "db restore BACKUP --replace")
+    world.check("advice-works", answer.code == 0, answer)
+    _check_former_store(world, at, before, content)
+    _check_loss_is_noticed(world, at, before)
+    return _rejoin(world, at)
+
+
+@step(1)
+def lose_disk(world, *, at):
+    if not (_can_rejoin(world, at) and at.backup):
+        return False
+    with at.stopped():
+        shutil.rmtree(at.folder)
+        answer = world.run(f"db restore {at.backup.folder}", at)
+        world.check("advice-works", answer.code == 0, answer)
+    at.is_pruned = at.backup.is_pruned
+    world.acts = [act for act in world.acts if act.home is not at or act in at.backup.acts]
+    return _rejoin(world, at)
+
+
+@step(1, depth=(1, 2, 4))
+def roll_back(world, *, at, depth):
+    before = world.chain(at)
+    if not _can_rejoin(world, at) or before.height < depth:
+        return False
+    with at.stopped():
+        answer = world.run(f"db rollback --to {before.height - depth}", at)
+    world.check("repair-loses-nothing", world.chain(at).height >= before.final_height, answer)
+    return answer.code == 0 and _rejoin(world, at)

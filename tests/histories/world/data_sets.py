@@ -1,0 +1,76 @@
+"""The folders that authors publish. A set's number decides its own images, so that it stays the same in a shorter history."""
+
+import io
+import tarfile
+from dataclasses import dataclass
+from functools import cache
+from hashlib import sha256
+from pathlib import Path
+
+from PIL import Image
+
+from support.pictures import describe, make_picture
+
+OPTIONS = {
+    "plain": "",
+    "model": "--model sdxl",
+    "folder": "--publish-folder",
+    "shards": "--publish-folder --no-objects",
+    "gated": "--publish-folder --no-objects",
+    "unpublished": "--unpublished",
+    "private": "--private",
+    "encrypted": "--encrypt",
+}
+UPLOADED = ("plain", "model", "folder")
+PUBLIC = (*UPLOADED, "gated", "shards")
+
+
+@dataclass(frozen=True)
+class DataSet:
+    number: int
+    kind: str
+    author: str
+    images: tuple
+    """The last image is in no other set."""
+
+    @property
+    def folder(self):
+        return Path(f"set-{self.number}")
+
+    def write(self):
+        self.folder.mkdir()
+        if "--publish-folder" in OPTIONS[self.kind]:
+            (self.folder / "README.md").write_text(f"Set {self.number}\n")
+        if self.kind == "shards":
+            with tarfile.open(self.folder / "faces-0.tar", "w") as shard:
+                for number, image in enumerate(self.images):
+                    shard.add(path_of(image), f"{number}.png")
+            return
+        for number, image in enumerate(self.images):
+            (self.folder / f"{number}.png").write_bytes(image.data)
+
+    def batch_on(self, chain):
+        claim = chain.first(self.images[-1].file_hash)
+        return claim and claim.batch
+
+
+@cache
+def own_images(number):
+    return tuple(make_picture(3 * number + position, side=16) for position in range(3))
+
+
+@cache
+def with_same_pixels(image, number):
+    file = io.BytesIO()
+    Image.open(io.BytesIO(image.data)).save(file, "PNG", dpi=(number, number))
+    return describe(file.getvalue())
+
+
+def path_of(image):
+    path = Path(f"{image.file_hash.hex()[:8]}.png")
+    path.write_bytes(image.data)
+    return path
+
+
+def hashes_of(paths):
+    return {sha256(path.read_bytes()).digest() for path in paths}

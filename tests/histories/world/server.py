@@ -1,0 +1,142 @@
+"""A real node with its data directory, which mines, meets its peer and checks its files only when it is told to.
+
+Nothing that matters happens by a timer, so the steps alone decide how a history goes.
+"""
+
+import asyncio
+import json
+import os
+import threading
+from contextlib import AsyncExitStack, ExitStack, closing, contextmanager
+from http.client import HTTPConnection
+from pathlib import Path
+from unittest.mock import patch
+
+from facechain.consensus.block import Block, seal_header
+from facechain.node.image_store.exchange import on_demand, upkeep
+from facechain.node.image_store.exchange.sets import mirror
+from facechain.node.peers import dialer
+from facechain.node.settings.data_dir import DataDir
+from facechain.node.settings.last_start import note_start
+from support.chain import solve
+from support.live import live_node
+
+PATIENCE_SECONDS = 60
+PAUSES = {
+    upkeep: {"POLL_SECONDS": 3_600, "REHASH_DELAY_SECONDS": 3_600, "REST_FACTOR": 0},
+    mirror: {"FIRST_PAUSE_SECONDS": 3_600, "BEHIND_SECONDS": 0.01, "REST_FACTOR": 0},
+    on_demand: {"ROUND_PAUSES_SECONDS": (0.0,)},
+    dialer: {"POLL_SECONDS": 0.02},
+}
+
+
+@contextmanager
+def node_thread():
+    """Yield a function that runs a coroutine in the thread of all nodes."""
+    with ExitStack() as stack:
+        for module, values in PAUSES.items():
+            stack.enter_context(patch.multiple(module, **values))
+        loop = stack.enter_context(asyncio.Runner(loop_factory=asyncio.new_event_loop)).get_loop()
+        thread = threading.Thread(target=loop.run_forever, daemon=True)
+        thread.start()
+        stack.callback(thread.join)
+        stack.callback(loop.call_soon_threadsafe, loop.stop)
+        yield lambda work: asyncio.run_coroutine_threadsafe(work, loop).result(2 * PATIENCE_SECONDS)
+
+
+async def until(condition):
+    async with asyncio.timeout(PATIENCE_SECONDS):
+        while not condition():  # noqa: ASYNC110 - no event covers these conditions
+            await asyncio.sleep(0.002)
+
+
+class Server:
+    def __init__(self, name, genesis, call, *, has_peer):
+        self.name, self.genesis, self.call, self.has_peer = name, genesis, call, has_peer
+        self.folder = Path(name).absolute()
+        self.layout = DataDir(root=self.folder)
+        self.node = self.backup = None
+        self.is_pruned = False
+        self._running = AsyncExitStack()
+
+    def start(self):
+        settings = {"mirror": self.name == "second", "max_outbound": 0, "fetched_images_mib": 0}
+        live = self.call(self._running.enter_async_context(live_node(self.folder, self.genesis, **settings)))
+        self.node, self.addresses, api = live.node, live.addresses, str(live.addresses.api)
+        self.url, self._upkeep = f"http://{api}", live.node.hub.images.upkeep
+        note_start(self.layout, api, has_peers=self.has_peer)
+        self.layout.run_file.write_text(json.dumps({"pid": os.getpid(), "api": api}))
+        self.call(until(lambda: self._upkeep.data_sets and self.node.peering.images.uploaded.is_surveyed))
+
+    def stop(self):
+        self.call(self._running.aclose())
+        self.node = None
+        for path in (
+            self.layout.run_file,
+            self.layout.store / "instance.lock",
+        ):  # they name a process that lives on
+            path.unlink(missing_ok=True)
+
+    @contextmanager
+    def stopped(self):
+        self.stop()
+        yield
+        self.start()
+
+    @property
+    def tip(self):
+        return self.node.chain.tree.tip.hash
+
+    @property
+    def waiting(self):
+        return self.call(self.node.runner.call(lambda: list(self.node.pool)))
+
+    @property
+    def uploads(self):
+        """The stored images, lists and attachments."""
+        return [path for path in self.layout.objects.rglob("?" * 64) if path.is_file()]
+
+    def get(self, path):
+        """Return what a visitor gets at `path`, or None."""
+        with closing(HTTPConnection("127.0.0.1", self.addresses.api.port)) as connection:
+            connection.request("GET", path)
+            answer = connection.getresponse()
+            content = answer.read()
+        return content if answer.status == 200 else None
+
+    def status(self):
+        self.node._final_blocks.update()
+        return json.loads(self.get("/v1/status"))
+
+    def mine(self, key):
+        template = self.call(self.node.build_template(producer=key.public, now_ms=self.node.now_ms()))
+        block = Block(seal_header(key, self.genesis.network_id, solve(template.header)), template.body)
+        self.call(self.node.submit_block(block))
+        return block
+
+    def receive(self, blocks):
+        self.call(self.node.runner.add_blocks(blocks, lambda _: None))
+
+    def settle(self):
+        """Do one round of the node's background work on files."""
+        self.call(self._settle())
+
+    async def _settle(self):
+        work, sets = self._upkeep, self._upkeep._mirror
+        for task in (work.survey, work.rehash, work.repair, work.recover, work.count):
+            await task()
+        for job in sets._jobs.values():
+            job.fruitless = job.not_before = 0
+        sets.retry_soon()
+        await until(lambda: sets._is_behind() or all(job.not_before for job in sets._jobs.values()))
+        await work.count()
+
+    def exchange_files(self, other):
+        """Connect to a node that has the same chain, let both settle, and disconnect."""
+        address, hubs = ("127.0.0.1", other.addresses.peer.port), (self.node.hub, other.node.hub)
+        self.call(self.node.peer_control.add(*address))
+        self.call(until(lambda: all(any(map(hub.sync.has_status, hub.links)) for hub in hubs)))
+        self.settle()
+        other.settle()
+        self.call(self.node.peer_control.remove(*address))
+        self.call(until(lambda: not any(hub.links for hub in hubs)))
