@@ -6,7 +6,8 @@ import json
 import sys
 import time
 from collections import Counter
-from contextlib import nullcontext
+from contextlib import ExitStack, nullcontext
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -15,7 +16,7 @@ from histories.history import History, draw
 from histories.promises.names import PROMISES
 from histories.running import run, shrink
 from histories.steps.table import STEPS
-from histories.undone_fixes import UNDONE
+from histories.undone_fixes import LIKELY_CAUSES, UNDONE
 
 SEEDS_FOR_ALL_COUNTS = 200
 """A run of so many seeds fails if a step or a check never took effect."""
@@ -45,20 +46,33 @@ def search(histories, options):
     return report | {"effects": effects, "checks": checks, "unused": unused}, is_passed
 
 
+def run_without(names, history):
+    with ExitStack() as stack:
+        for name in names:
+            stack.enter_context(UNDONE[name]())
+        return run(history)
+
+
 def search_undone(seeds):
-    """Undo each fix in turn, and find the first seed that fails without it and passes with it."""
-    found = dict.fromkeys(UNDONE)
-    for name, undo in UNDONE.items():
-        for seed in seeds:
-            with undo():
-                violation = run(draw(seed)).violation
-            if violation and not run(draw(seed)).violation:
+    """For each fix, find a seed that fails if only that fix is undone, and passes otherwise.
+
+    To save time, a seed first runs without all the fixes that still lack a seed.
+    """
+    found = {}
+    for seed in seeds:
+        if not (left := [name for name in UNDONE if name not in found]):
+            break
+        outcome = run_without(left, history := draw(seed))
+        say(f"seed {seed} without {len(left)} fixes, step {outcome.steps}: {outcome.violation or 'passed'}")
+        history = replace(history, steps=history.steps[: outcome.steps])
+        if not outcome.violation or run(history).violation:
+            continue
+        for name in sorted(left, key=lambda name: name not in LIKELY_CAUSES.get(outcome.violation.promise, ())):
+            if violation := run_without([name], history).violation:
                 found[name] = {"seed": seed, "promise": violation.promise}
+                say(f"found {name}: {found[name]}")
                 break
-        say(f"{name}: {found[name] or 'not found'}")
-    return {"undone": len(found), "found": sum(map(bool, found.values())), "fixes": found}, all(
-        found.values()
-    )
+    return {"undone": len(UNDONE), "found": len(found), "fixes": dict.fromkeys(UNDONE) | found}, len(found) == len(UNDONE)
 
 
 def main():

@@ -47,6 +47,8 @@ def draw(seed):
     sets, steps = [], []
 
     def add(name, **fixed):
+        if name == "start_old_copy" and "back_up at=lab" not in steps:
+            add("back_up", at="lab")
         choices = {
             "at": servers,
             "new": [len(sets) + 1],

@@ -53,3 +53,14 @@ UNDONE = {
     "lost-decisions-unnamed": _replacing("node.client.administering.lost_decisions._not_repeated", _nothing),
     "thinned-set-is-whole": partial(patch.object, FileCounts, "state", _state_without_hidden),
 }
+LIKELY_CAUSES = {
+    "conflict-unverified": ("auditor-ignores-checkpoint",),
+    "removed-stays-out": ("older-node-brings-image-back",),
+    "removed-not-served": ("withdrawn-model-is-served", "serving-goes-by-file-hash", "erased-pixels-return"),
+    "removal-takes-effect": ("retract-takes-own-claim",),
+    "loss-noticed": ("lost-final-blocks-unnoticed",),
+    "repair-loses-nothing": ("restore-deletes-former-store",),
+    "act-proven-or-named": ("lost-decisions-unnamed",),
+    "whole-means-fetchable": ("thinned-set-is-whole",),
+}
+"""The faults that are tried first when a promise breaks."""

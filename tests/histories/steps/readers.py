@@ -68,6 +68,8 @@ def audit(world, *, at, reader, data, image):
     if is_retired and not chain.extends(trusted) and not trusted.of_pixels(named.pixel_hash):
         world.check("conflict-unverified", answer.code != 0, "retired keys", answer)
     fresh = world.read(line, at)
+    if expected == "not-found":  # a node without peers cannot rule out that it has missed blocks
+        expected = "cannot-tell"
     is_pruned = at.is_pruned and "pruned" in fresh.text and fresh.code not in {0, FAILED}
     world.check("newcomer-right", fresh.result == expected or is_pruned, f"expected {expected}", fresh)
     if _expects_newcomers_answer(world, at, reader):

@@ -97,7 +97,8 @@ def damage_files(world, *, at, data, image, how, what):
         and not at.is_pruned
         and world.chain(at).is_batch_valid(data.batch_on(world.chain(at)))
     ):
-        answer = world.run(uploads[0].replace("COPY", str(data.folder)), at)
+        for line in dict.fromkeys(uploads):
+            answer = world.run(line.replace("COPY", str(data.folder)), at)
         world.check("advice-works", is_served(at, named), answer)
     check_serving(world, at)
     return True

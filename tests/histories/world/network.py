@@ -185,7 +185,7 @@ class World:
 
     def carry_blocks(self):
         """Give each genuine server the blocks of the other, and return whether they then agree."""
-        for source, target in itertools.permutations(self.genuine):
+        for source, target in itertools.permutations(self.genuine, 2):
             known = self.chain(target).hashes
             if blocks := [block for block in self.chain(source).blocks if block.hash not in known]:
                 target.receive(blocks)
