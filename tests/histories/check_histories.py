@@ -67,12 +67,16 @@ def search_undone(seeds):
         history = replace(history, steps=history.steps[: outcome.steps])
         if not outcome.violation or run(history).violation:
             continue
-        for name in sorted(left, key=lambda name: name not in LIKELY_CAUSES.get(outcome.violation.promise, ())):
+        for name in sorted(
+            left, key=lambda name: name not in LIKELY_CAUSES.get(outcome.violation.promise, ())
+        ):
             if violation := run_without([name], history).violation:
                 found[name] = {"seed": seed, "promise": violation.promise}
                 say(f"found {name}: {found[name]}")
                 break
-    return {"undone": len(UNDONE), "found": len(found), "fixes": dict.fromkeys(UNDONE) | found}, len(found) == len(UNDONE)
+    return {"undone": len(UNDONE), "found": len(found), "fixes": dict.fromkeys(UNDONE) | found}, len(
+        found
+    ) == len(UNDONE)
 
 
 def main():

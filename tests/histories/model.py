@@ -44,7 +44,8 @@ class Chain:
         self.hashes = {block.hash for block in blocks}
         self.roles = {(Role.ADMIN, key) for key in genesis.administrators}
         self.roles |= {(grant.role, grant.subject) for grant in genesis.grants}
-        self.claims, self.statements, self.batches = [], set(), defaultdict(list)
+        self.claims, self.statements, self.batches = [], {}, defaultdict(list)
+        self._withdrawn_at = {}
         self.withdrawn, self.reinstated, self.erased = set(), {}, set()
         self.suspect_since, self.successor, self.final_height = {}, {}, 0
         self.proposals, self._signers = {}, defaultdict(set)
@@ -54,7 +55,7 @@ class Chain:
 
     def _apply(self, statement, height):
         author = statement.header.author
-        self.statements.add(statement.id)
+        self.statements[statement.id] = height
         match payload := statement.decode_payload():
             case ImageBatch():
                 for number, record in enumerate(payload.records):
@@ -63,6 +64,7 @@ class Chain:
                     self.batches[statement.id].append(self.claims[-1])
             case Retract():
                 self.withdrawn.add((payload.target, payload.record))
+                self._withdrawn_at[payload.target, payload.record] = height
             case Cancel() if erasure := Erasure.read(payload):
                 self._erase(erasure, author)
             case KeyRotate():
@@ -74,7 +76,7 @@ class Chain:
                 proposal = getattr(payload, "proposal", statement.id)
                 self.proposals.setdefault(proposal, payload)
                 if self._completes_quorum(proposal, author):
-                    self._decide(self.proposals[proposal], height)
+                    self._decide(self.proposals[proposal], self.statements[proposal], height)
 
     def _erase(self, erasure, signer):
         for claim in self.batches.get(erasure.batch, ()):
@@ -90,9 +92,11 @@ class Chain:
         self._signers[subject].add(signer)
         return len(self._signers[subject] & self.administrators) == self.quorum
 
-    def _decide(self, proposal, height):
+    def _decide(self, proposal, proposed_height, height):
         if proposal.targets is not None:
             for target in split_targets(proposal.targets):
+                if self._withdrawn_at.get((target.statement, target.record), height) >= proposed_height:
+                    continue  # a proposal undoes only the withdrawals of earlier blocks
                 self.withdrawn.discard((target.statement, target.record))
                 self.reinstated[target.statement, target.record] = height
         elif proposal.action is RoleAction.GRANT:

@@ -1,5 +1,6 @@
 """Runs a history in a temporary folder, and shrinks one that breaks a promise."""
 
+import io
 import logging
 import os
 import tempfile
@@ -45,6 +46,7 @@ def run(history, log=lambda _: None):
     with ExitStack() as stack:
         folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="history-"))
         stack.enter_context(chdir(folder))
+        stack.enter_context(patch("sys.stdin", io.StringIO()))  # no command may ask at the terminal
         others = {name: value for name, value in os.environ.items() if not name.startswith("FACECHAIN_")}
         stack.enter_context(patch.dict(os.environ, others | {"XDG_DATA_HOME": folder}, clear=True))
         stack.enter_context(

@@ -12,10 +12,6 @@ def _replacing(name, replacement):
     return partial(patch, f"facechain.{name}", replacement)
 
 
-async def _nothing(*_, **__):
-    return []
-
-
 def _own_registration(self, key, *, is_admin):
     return [claim for claim in self.claims if is_admin or claim.author == key][-1:]
 
@@ -50,7 +46,9 @@ UNDONE = {
     "restore-deletes-former-store": _replacing(
         "node.maintenance.backups.restore.keep_former_store", lambda *_: None
     ),
-    "lost-decisions-unnamed": _replacing("node.client.administering.lost_decisions._not_repeated", _nothing),
+    "lost-decisions-unnamed": _replacing(
+        "node.client.administering.lost_decisions._not_repeated", lambda *_: []
+    ),
     "thinned-set-is-whole": partial(patch.object, FileCounts, "state", _state_without_hidden),
 }
 LIKELY_CAUSES = {

@@ -27,7 +27,7 @@ def test_every_case_names_a_test_that_is_there() -> None:
     missing = [
         f"{file}::{test}"
         for file, test in NAMED.findall(CASES + PAGE)
-        if not any(not test or holds(path, test) for path in TESTS.rglob(file))
+        if not any(not test or holds(path, test) for path in TESTS.rglob(file.removeprefix("tests/")))
     ]
     assert missing == []
 

@@ -30,9 +30,13 @@ def _name_if_lost(world, chain, statement):
         case ImageBatch():
             is_withdrawn = any((statement.id, None) in world.chain_to(tip).withdrawn for tip in world.blocks)
             is_lost = not is_withdrawn and not all(
-                chain.first(record.file_hash) for record in payload.records
+                chain.of_pixels(record.pixel_hash) for record in payload.records
             )
-            name = rf"{statement.id.hex()[:16]}|submitted from here.*and \d+ more|marked images"
+            pixels = set(payload.records.pixel_hashes())
+            data = next(data for data in world.sets.values() if data.images[-1].pixel_hash in pixels)
+            name = (
+                rf"{statement.id.hex()[:16]}|/{data.folder}\b|submitted from here.*and \d+ more|marked images"
+            )
         case Retract():
             is_done = (payload.target, payload.record) in {*chain.withdrawn, *chain.reinstated}
             is_lost, name = (

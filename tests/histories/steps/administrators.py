@@ -62,7 +62,7 @@ def replace_key(world, *, at, holder):
 @step(1.5)
 def recover_from_theft(world, *, at, data):
     """Dispute all that a key has signed since this set, and give its owner a new key."""
-    claim = world.chain(at).first(data.images[-1].file_hash)
+    claim = data.own_claim(world.chain(at))
     world.keys_of(data.author, at)
     if claim is None or not quorum_at(world, at) or not (new := world.new_key(data.author)):
         return False

@@ -72,7 +72,7 @@ def grant_view(world, *, at, data):
         return False
     viewer, public = KEYS["viewer-0"].public.hex(), Path("viewer.txt")
     if not public.exists():
-        words = world.run("view key --out viewer.pem", at).out.split()
+        words = world.run("view key --out viewer.pem --no-passphrase", at).out.split()
         public.write_text(next(word for word in words if len(word) == 64))
     if not world.keys_of("viewer", at):
         decide(world, at, f"role propose viewer {viewer} --grant --encryption-key {public.read_text()}")
@@ -81,8 +81,10 @@ def grant_view(world, *, at, data):
     folder, chain = Path(f"seen-{next(world.numbers)}"), world.chain(at)
     answer = world.run(f"view show {batch.hex()} --view-key viewer.pem --out {folder}", at)
     seen, own = hashes_of(folder.glob("*.png")), data.images[-1].file_hash
-    is_due = not at.is_pruned and at.get(f"/v1/objects/{own.hex()}") is not None
-    world.check("viewer-opens", not any(map(chain.is_withheld, seen)) and (own in seen or not is_due), answer)
+    is_due = not at.is_pruned and at.get(f"/v1/objects/{data.own_claim(chain).file.hex()}") is not None
+    gone = {claim.pixels for claim in chain.batches[batch] if chain.is_withheld(claim.file)}
+    is_shown = any(image.file_hash in seen for image in data.images if image.pixel_hash in gone)
+    world.check("viewer-opens", not is_shown and (own in seen or not is_due), answer)
     return True
 
 
@@ -106,7 +108,7 @@ def withdraw_images(world, *, at, data, image, count, signer):
 
 
 def _withdraw_statement(world, at, data, signer, field):
-    claim = world.chain(at).first(data.images[-1].file_hash)
+    claim = data.own_claim(world.chain(at))
     if claim is None or not any(target := getattr(claim, field)):
         return False
     if chain := _remove(world, at, data, signer, f"retract {target.hex()} --reason consent"):
@@ -130,7 +132,9 @@ def erase_image(world, *, at, data, image, signer):
     if (chain := _remove(world, at, data, signer, f"erase {path_of(data.images[image])}")) and chain.first(
         file
     ):
-        world.check("removal-takes-effect", file in chain.erased, file.hex())
+        same = {claim.file for claim in chain.of_pixels(data.images[image].pixel_hash)}
+        is_excepted = same & chain.erased and f"the file {file.hex()} stays" in world.last_answer.err
+        world.check("removal-takes-effect", file in chain.erased or is_excepted, world.last_answer)
     return chain
 
 

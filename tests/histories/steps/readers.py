@@ -9,7 +9,7 @@ from histories.promises.files import check_received, fetch_as_newcomer
 from histories.steps.table import step
 from histories.world.data_sets import PUBLIC, hashes_of, path_of
 
-FAILED, UNVOUCHED = 2, 8
+FAILED = 2
 PROVEN = ("verified", "withdrawn", "disputed")
 
 
@@ -43,6 +43,11 @@ def _ask(world, at, reader, line):
         return _ask(world, at, reader, line)
     if chain.final_height > trusted.height and answer.out:
         reader.checkpoint = chain.final
+    advice = re.search(r"chain has passed block (\d+)", answer.text)
+    if advice and _is_current(world, at) and chain.height <= int(advice[1]):
+        while world.chain(at).height <= int(advice[1]):
+            world.mine(at)
+        return _ask(world, at, reader, line)
     return answer
 
 
@@ -58,9 +63,11 @@ def _expects_newcomers_answer(world, at, reader):
 
 @step(10)
 def audit(world, *, at, reader, data, image):
-    named, chain, proof = data.images[image], world.chain(at), Path(f"{next(world.numbers)}.fcproof")
-    line, expected = f"audit {path_of(named)}", chain.result(named.pixel_hash)
+    named, proof = data.images[image], Path(f"{next(world.numbers)}.fcproof")
+    line = f"audit {path_of(named)}"
     answer = _ask(world, at, reader, f"{line} --proof {proof}")
+    chain = world.chain(at)
+    expected = chain.result(named.pixel_hash)
     if answer.result in PROVEN and proof.exists():
         reader.proofs.append(Proof(proof, named, answer.result, chain))
     trusted = world.chain_to(reader.checkpoint)
@@ -87,7 +94,7 @@ def fetch(world, *, at, reader, data):
     folder = Path(f"{reader.folder}-{batch.hex()[:8]}")
     before, removed = hashes_of(folder.rglob("*.png")), reader.removed[folder]
     answer = _ask(world, at, reader, f"fetch {batch.hex()} --out {folder}")
-    after = hashes_of(folder.rglob("*.png"))
+    after, chain = hashes_of(folder.rglob("*.png")), world.chain(at)
     check_received(world, at, after - before)
     for file, height in list(removed.items()):
         if file in after and chain.reinstated_height(chain.first(file).pixels) > height:

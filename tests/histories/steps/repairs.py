@@ -97,8 +97,8 @@ def damage_files(world, *, at, data, image, how, what):
         and not at.is_pruned
         and world.chain(at).is_batch_valid(data.batch_on(world.chain(at)))
     ):
-        for line in dict.fromkeys(uploads):
-            answer = world.run(line.replace("COPY", str(data.folder)), at)
+        for_this_set = advised(advice.partition(data.batch_on(world.chain(at)).hex())[2], "submit --batch")
+        answer = world.run((for_this_set or uploads[-1:])[0].replace("COPY", str(data.folder)), at)
         world.check("advice-works", is_served(at, named), answer)
     check_serving(world, at)
     return True

@@ -49,8 +49,11 @@ class DataSet:
         for number, image in enumerate(self.images):
             (self.folder / f"{number}.png").write_bytes(image.data)
 
+    def own_claim(self, chain):
+        return next(iter(chain.of_pixels(self.images[-1].pixel_hash)), None)
+
     def batch_on(self, chain):
-        claim = chain.first(self.images[-1].file_hash)
+        claim = self.own_claim(chain)
         return claim and claim.batch
 
 

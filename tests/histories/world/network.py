@@ -64,7 +64,7 @@ class World:
         self.voting_side = None
         """During a split, the server that a quorum of administrators can reach."""
         self.used_keys, self.checks, self.numbers = set(), Counter(), itertools.count()
-        self._chains = {}
+        self._chains, self.last_answer = {}, None
 
     def start(self):
         for name in ("lab",) if self.network == "single" else ("lab", "second"):
@@ -123,7 +123,7 @@ class World:
         return name
 
     def run(self, line, at, data_dir=None):
-        answer = facechain(line, data_dir or at.folder, at.url)
+        answer = self.last_answer = facechain(line, data_dir or at.folder, at.url)
         self.log(f"    {(data_dir or at.folder).name} at {at.name}$ facechain {line}\n      {answer}")
         self.check(
             "no-traceback", "this is a bug" not in answer.err and "Traceback" not in answer.err, line, answer
@@ -201,6 +201,8 @@ class World:
         self.voting_side = None
 
     def mine_all(self):
-        for _ in range(4):
-            if any(server.waiting for server in self.genuine):
-                self.mine(self.lab)
+        """Mine until nothing waits. A batch whose stage was lost leaves the mempool only after many blocks."""
+        for _ in range(2 * self.lab.node.pool.limits.stalled_blocks + 4):
+            if not any(server.waiting for server in self.genuine):
+                return
+            self.mine(self.lab)
