@@ -119,15 +119,16 @@ async def erase(
     if others := [item for item in waiting if item.author != key]:
         earlier = await predecessors(client, key)
         withheld += await _withhold([item for item in others if is_admin or item.author in earlier])
+    unmined = [item for item in withheld if not await _is_mined(client, item)]
     parts = await target_parts(client, outbox, target, allows_part=guard.force)
     plans = await _plan(client, parts, target, None if is_admin else key, waiting, is_old_node=is_old_node)
     planned = {request for plan in plans for request in plan.requests}
-    plans += [await _plan_sent(client, item, key) for item in withheld if item.request not in planned]
+    plans += [await _plan_sent(client, item, key) for item in unmined if item.request not in planned]
     owners = (item.author.hex() for item in waiting if item not in withheld)
     warnings = [text for plan in plans for text in plan.warnings]
     warnings += (f"the image waits in the outbox of key {owner}" for owner in owners)
     requests = list(dict.fromkeys(request for plan in plans for request in plan.requests))
-    later = sum(item.request not in requests for item in withheld)
+    later = sum(item.request not in requests for item in unmined)
     if not requests and not later:
         raise RefusedError(f"nothing was erased: {'; '.join(dict.fromkeys(warnings))}", advice=WHO_MAY)
     named = [(request.batch, request.record) for request in requests]
@@ -253,6 +254,15 @@ async def _plan(
     return [
         await _plan_batch(client, batch, key, is_old_node=is_old_node) for batch in parts or (target.digest,)
     ]
+
+
+async def _is_mined(client: NodeApi, image: WaitingImage) -> bool:
+    """Return whether the node has the image in a block, so that the chain decides who may erase it.
+
+    After a submission that did not wait, the outbox cannot know that. A pruned block has no author, and does not count.
+    """
+    status = None if image.request is None else await status_if_held(client, image.request.batch)
+    return status is not None and status.height is not None and status.content.get("author") is not None
 
 
 async def _plan_sent(client: NodeApi, image: WaitingImage, key: bytes) -> _Plan:
