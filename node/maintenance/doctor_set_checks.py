@@ -46,18 +46,15 @@ def examine_sets(sets: Mapping[str, Any]) -> Iterator[DoctorFinding]:
     if not sets:
         return
     by_state: dict[str, list[str]] = {}
+    by_cure: dict[tuple[str, str], list[str]] = {}
     for item in sets["others"]:
         by_state.setdefault(item["state"], []).append(item["id"])
-    has_warned = False
-    for state, ids in by_state.items():
-        if state in _CURES:
-            has_warned = True
-            yield warning(
-                "data sets",
-                f"{_summary(sets)}; {_not_whole(state, ids)}",
-                without_publishing(_CURES[state], sets, ids),
-            )
-    if not has_warned:
+        if item["state"] in _CURES:
+            cure = without_publishing(_CURES[item["state"]], sets, [item["id"]])
+            by_cure.setdefault((item["state"], cure), []).append(item["id"])
+    for (state, cure), ids in by_cure.items():
+        yield warning("data sets", f"{_summary(sets)}; {_not_whole(state, ids)}", cure)
+    if not by_cure:
         yield good("data sets", "; ".join([_summary(sets), *map(_not_whole, by_state, by_state.values())]))
 
 
