@@ -318,7 +318,12 @@ def _no_anchor(evidence: Anchored, own: TrustAnchors) -> Reason:
         return _unvouched(f"the proof lacks the votes of {whose}", newer)
     if headers is not None and headers.at(height) is not None:
         text = f"the proof's block {height} is on another branch than your headers, so one of the two is outdated"
-        return _unvouched(text, f"{_NEW_PROOF}, or {update}")
+        # An online check has just got a new proof, and has updated the stored headers.
+        is_updated = own.node is not None and headers is own.saved_headers
+        later = (
+            f"ask another node, or check again when this node's chain has passed block {headers.tip.height}"
+        )
+        return _unvouched(text, later if is_updated else f"{_NEW_PROOF}, or {update}")
     if headers is not None:
         return _unvouched(
             f"your headers end at block {headers.tip.height}, the proof's tip is block {height}", update
