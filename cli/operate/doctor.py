@@ -215,12 +215,14 @@ def _examine_batch_folders(layout: DataDir) -> list[DoctorFinding]:
 
 async def _examine_outbox(client: NodeApi, layout: DataDir) -> list[DoctorFinding]:
     from facechain.node.client.administering.lost_decisions import find_lost_decisions
+    from facechain.node.client.marking.manage_queued_images import describe_lost_images
     from facechain.node.client.submitting.lost_batches import describe_lost
     from facechain.node.client.submitting.outbox import Outbox
     from facechain.node.maintenance.doctor_checks import warning
 
     try:
         lost = await describe_lost(client, Outbox.of(layout))
+        marked = await describe_lost_images(client, layout.root)
         decisions = await find_lost_decisions(client, layout)
     except (CommandError, OSError) as error:
         return [
@@ -229,6 +231,7 @@ async def _examine_outbox(client: NodeApi, layout: DataDir) -> list[DoctorFindin
             )
         ]
     findings = [] if lost is None else [warning("lost batches", *lost)]
+    findings += [] if marked is None else [warning("lost images", *marked)]
     return findings + [
         warning(f"lost decision {number}", *item.describe()) for number, item in enumerate(decisions, start=1)
     ]

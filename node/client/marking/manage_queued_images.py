@@ -22,6 +22,7 @@ from facechain.node.client.base.errors import CheckFailedError
 from facechain.node.client.base.low_level_client import POLL_SECONDS
 from facechain.node.client.submitting.outbox import Outbox
 from facechain.node.client.submitting.pending_erasures import PendingErasures, WaitingImage
+from facechain.node.client.submitting.statement_signing import status_if_held
 
 from .queue import ImageQueue, open_queues, queue_folder, queue_folders
 from .queue_delivery import QueueKey, QueueSender
@@ -50,6 +51,21 @@ def backlogs(data_dir: Path) -> list[Backlog]:
         if images:
             found.append(Backlog(key=key, unsent=images - sent, unconfirmed=sent))
     return found
+
+
+async def describe_lost_images(api: NodeApi, data_dir: Path) -> tuple[str, str] | None:
+    """Return a message and advice if the node has lost queued images that were sent, unless it is catching up."""
+    query = "SELECT statement, count(*) FROM images WHERE statement IS NOT NULL GROUP BY statement"
+    sent = await in_thread(lambda: [row for _, queue in open_queues(data_dir) for row in queue.rows(query)])
+    if not sent or (await api.status()).syncing:
+        return None
+    lost = sum([count for statement, count in sent if await status_if_held(api, statement) is None])
+    if not lost:
+        return None
+    return (
+        f"the node lacks {lost:,} of the marked images that were sent from here",
+        "a running marking client sends them again; otherwise run: facechain submit --resume",
+    )
 
 
 async def deliver_backlog(
