@@ -558,21 +558,25 @@ async def test_peer_that_connects_anew_for_each_turn_does_not_keep_a_mirror_from
     monkeypatch.setattr(sources, "TURN_SECONDS", 0.1)
     monkeypatch.setattr(attempt, "SHARE_SECONDS", 0.1)
     monkeypatch.setattr(sources.SetSource, "is_slow", False)
-    batch = await register(lab, authors, SUBMITTER, PICTURES[:1])
+    batch = await register(lab, authors, SUBMITTER, PICTURES[:1], TABLE)
     async with start(lab) as library, AsyncExitStack() as stack:
         await counted(library, 0, (batch, "not-uploaded"))
         peers = (stack.enter_async_context(peer_of(library, authors.genesis, f"peer {at}")) for at in count())
 
+        turns = []
+
         async def send_zeros():
             peer = await next(peers)
             while await receive(peer, GetSetFiles):
-                assert await offer(lab, PICTURES[0]) == 200
+                assert {await offer(lab, PICTURES[0]), await put(lab, batch, TABLE)} == {200}
                 successor = await next(peers)
                 await asyncio.sleep(0.2)  # the line's speed
                 await peer.send(SetFiles(sizes=((24 << 20).to_bytes(4, "big"),), data=bytes(CHUNK)))
                 await peer.close()
                 peer = successor
+                turns.append(peer)
 
         sending = asyncio.create_task(send_zeros())
         await library.until(lambda: sending.done() or library.node.status().data_sets.whole)
         assert sending.cancel(), sending.exception()
+        assert len(turns) < (24 << 20) // CHUNK // 2
