@@ -260,9 +260,13 @@ class SetContents:
         states = dict.fromkeys(self.folders.uploaded.among(digests), Holding.HERE)
         absent = [digest for digest in digests if digest not in states]
         cached, hidden = self.folders.fetched.among(absent), self.folders.hidden.by_operator(states)
+        states |= self.absent_images(absent, facts, cached)
         with self.rule() as rule:
             states |= {digest: rule.state(digest) for digest in hidden}
-        states |= self.absent_images(absent, facts, cached)
+            for digest in [digest for digest, state in states.items() if state is Holding.HIDDEN]:
+                on_chain = rule.states.state(rule.chain, digest)
+                if on_chain is not None and on_chain.is_withheld:  # hiding it takes nothing from the set
+                    states[digest] = Holding.WITHDRAWN
         return FileGroup(batch=IMAGES, states=states, cached=cached, height=height)
 
     def _attached(

@@ -133,7 +133,10 @@ def erase_image(world, *, at, data, image, signer):
         file
     ):
         same = {claim.file for claim in chain.of_pixels(data.images[image].pixel_hash)}
-        is_excepted = same & chain.erased and f"the file {file.hex()} stays" in world.last_answer.err
+        has_other_effect = same & chain.erased or not data.batch_on(
+            chain
+        )  # on another file, or in the outbox
+        is_excepted = has_other_effect and f"the file {file.hex()} stays" in world.last_answer.err
         world.check("removal-takes-effect", file in chain.erased or is_excepted, world.last_answer)
     return chain
 
