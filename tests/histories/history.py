@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from histories.steps import administrators, authors, operators, readers, repairs  # noqa: F401 - they fill the table
 from histories.steps.table import STEPS
+from histories.world.data_sets import UPLOADED
 from histories.world.network import NETWORKS
 
 LENGTH = 36
@@ -75,4 +76,13 @@ def draw(seed):
             add(name)
     while len(steps) < LENGTH:
         add(chance.choices(list(weights), list(weights.values()))[0])
-    return History(network, tuple(steps))
+    return History(network, (*steps, *_last_visits(steps, servers)))
+
+
+def _last_visits(steps, servers):
+    """Let a viewer open an encrypted set, and a reader fetch the oldest uploaded set from every server in turn."""
+    sets = [values for _, values in map(parse_step, steps) if "kind" in values]
+    for values in [values for values in sets if values["kind"] == "encrypted"][:1]:
+        yield f"grant_view at={values['at']} data={values['new']}"
+    for values in [values for values in sets if values["kind"] in UPLOADED][:1]:
+        yield from (f"fetch at={name} reader=rita data={values['new']}" for name in dict.fromkeys(servers))
