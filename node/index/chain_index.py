@@ -311,6 +311,12 @@ class ChainReader:
             self.remember(block_hash, body, len(data) + DECODED_BYTES * len(body.statements))
         return body
 
+    def share_body(self, height: int) -> None:
+        """Keep a block's decoded body for later snapshots, because many requests are about to read it."""
+        block_hash = self.block_hash(height)
+        if block_hash is not None and (body := self.body(block_hash)) is not None:
+            self.remember(block_hash, body, body.byte_count() + DECODED_BYTES * len(body.statements))
+
     def _keep(self, block_hash: bytes, held: Body | tuple[Statement | None, ...]) -> None:
         if len(self._kept) == BODIES_KEPT:
             del self._kept[next(iter(self._kept))]

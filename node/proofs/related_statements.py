@@ -104,6 +104,10 @@ class RelatedStatements:
                 of_record = found.setdefault(record, {})
                 if len(of_record) < WITHDRAWALS_SHOWN_MAX:
                     of_record.setdefault(placed[1].author, placed)
+            if len(found) >= MANY_REFERENCES and (place := self._chain.place_of(target)) is not None:
+                self._chain.share_body(
+                    place.height
+                )  # the proof of each withdrawn image reads the whole batch
             return {record: tuple(by_author.values()) for record, by_author in found.items()}
 
         if not self._has_many_references(target):

@@ -23,6 +23,8 @@ OTHERS = 900
 
 def exact_directions(centred, count):
     """Return the covariance's leading eigenvectors, converged to machine precision."""
+    if len(centred) < centred.shape[1]:
+        return np.linalg.svd(centred, full_matrices=False)[2][:count].T
     return eigsh(centred.T @ centred, count)[1][:, ::-1]
 
 
