@@ -79,6 +79,8 @@ def check_whole(world, server, data):
     server.settle()
     others = {item["id"]: item["state"] for item in server.status()["data_sets"]["others"]}
     state, (answer, files) = others.get(batch.hex(), "whole"), fetch_as_newcomer(world, server, batch)
+    if answer.json.get("erased"):  # a node obeys an erasure even after its chain has lost that block
+        due -= {file for tip in world.blocks for file in world.chain_to(tip).erased}
     world.check(
         "whole-means-fetchable", (state == "whole") == (due <= files), f"set {data.number} is {state}", answer
     )
