@@ -111,8 +111,7 @@ async def fetch_and_remember(
             trust_store=there.trust_store,
             on_progress=on_progress,
         )
-        advice = _NAME_THE_NETWORK + "; if you did, ask another node"
-        _check_available(found, advice=advice if found.seen is None else None)
+        _check_available(found, advice=_NAME_THE_NETWORK if there.trusted is None else None)
         return found
 
     nodes = FetchNodes(candidates, verify_at)
