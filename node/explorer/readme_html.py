@@ -47,11 +47,15 @@ _TAG: Final = re.compile(
 """Matches an HTML tag. It never reads past the next `<`, so a search takes linear time."""
 _SEPARATING_TAG: Final = re.compile(r"<(?:br|/(?:t[dh]|li|p|div|h\d|summary))\b", re.IGNORECASE)
 _UNSEEN: Final = re.compile(r"<!--.*?-->|<(script|style)\b.*?</\1>", re.DOTALL | re.IGNORECASE)
+_UNSEEN_TO_END: Final = re.compile(
+    r"<!--.*?(?:-->|\Z)|<(script|style)\b.*?(?:</\1>|\Z)", re.DOTALL | re.IGNORECASE
+)
+"""Like `_UNSEEN`, but an element that is not closed takes the rest, so a search takes linear time."""
 
 
 def readme_plain_text(text: str) -> str:
     """Return Markdown without its front matter and its HTML tags, for when `readme_html` gives up."""
-    return _TAG.sub("", _FRONT_MATTER.sub("", text)).strip()
+    return _TAG.sub("", _UNSEEN_TO_END.sub("", _FRONT_MATTER.sub("", text))).strip()
 
 
 @lru_cache(maxsize=16)
@@ -76,11 +80,18 @@ def readme_html(text: str) -> str | None:
 
 
 def _parser(seconds: float) -> MarkdownIt:
-    """Return a parser that drops HTML, and raises TimeoutError once this thread has worked for `seconds`."""
-    deadline = time.thread_time() + seconds
+    """Return a parser that drops HTML, and raises TimeoutError once this thread has worked for `seconds`.
+
+    The longest step does not count. It may be a run of the garbage collector, which says nothing about the text.
+    """
+    started = last = time.thread_time()
+    longest = 0.0
 
     def check_time(*_: object) -> bool:
-        if time.thread_time() > deadline:
+        nonlocal last, longest
+        now = time.thread_time()
+        last, longest = now, max(longest, now - last)
+        if now - started - longest > seconds:
             raise TimeoutError
         return False
 

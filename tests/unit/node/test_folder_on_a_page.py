@@ -38,6 +38,7 @@ def test_readme_that_would_take_minutes_is_left_as_plain_text():
     body = "> " * 15 + "# Note\ntext\n"
     text = "---\nlicense: mit\n---\n<b>" + body * 5_000
     assert (readme_html(text), readme_plain_text(text)) == (None, (body * 5_000).strip())
+    assert readme_plain_text("a<style>b</style><!-- <i>c</i> -->d") == "ad"
 
 
 def test_small_readme_cannot_make_a_huge_table():
