@@ -150,7 +150,6 @@ class _BatchOptions:
     def options(self, source: "BatchSource", choice: GeneratorChoice) -> "ProduceOptions":
         """Convert these options to `ProduceOptions`. Of a folder they take all images, unless --count is lower."""
         from facechain.gan.batch.provenance import ProduceOptions
-        from facechain.gan.model.latents import looks_random
 
         loaded, count = source.loaded, self.count
         if source.available is not None:
@@ -161,7 +160,7 @@ class _BatchOptions:
             count=count,
             first=self.first,
             seed=batch_seed(CLUSTERING_SEED if self.seed is None else self.seed),
-            is_seed_random=self.seed is None or looks_random(self.seed),
+            is_seed_random=_is_seed_random(self.seed),
             micro_batch=choice.micro_batch_for(loaded.width, loaded.height, quiet=source.generator is None),
             portraits=choice.portraits(),
             clustering=self.clustering,
@@ -475,7 +474,7 @@ def produce(
         return
     opening = _open_producer(making, target.data_dir, key, out, schedule, api=target.api if submit else None)
     with opening as producer, ExitStack() as run:
-        warnings, may_ask, mistakes = _warn(producer), not yes, []
+        warnings, may_ask, mistakes = _warn(producer), not (yes or as_json), []
         if submit and key and not out.exists():
             mistakes = _check_plan(producer, target, key, predecessor, may_ask=may_ask)
         with bars() as report:
@@ -498,6 +497,15 @@ def produce(
         _report(producer, batch, receipt, warnings, as_json=as_json, verbose=verbose)
         if receipt is not None and wait is Wait.FINAL:
             await_final(target, [receipt])
+
+
+def _is_seed_random(text: str | None) -> bool | None:
+    """Return whether a seed is random. None means that it is long enough to be a secret, like a passphrase."""
+    from facechain.gan.model.latents import looks_random
+
+    if text is None or looks_random(text):
+        return True
+    return None if len(text) >= 20 else False
 
 
 def _check_plan(

@@ -46,7 +46,7 @@ class SeedUse:
     next_person: int
     public: bool
     sampling: str | None = field(default=None, compare=False)
-    """The portrait options that decide whom a number stands for. None if unknown, as in the store's files."""
+    """The portrait options that decide whom a number stands for. None if unknown."""
 
     @classmethod
     def of(cls, generation: Mapping[str, str], last_index: int, *, public: bool) -> Self:
@@ -119,12 +119,14 @@ class SeedStore:
         path = self.seed_file(seed).with_suffix(".used")
         with suppress(OSError):
             self._create()
-            if use not in self.uses(seed):
+            if asdict(use) not in map(asdict, self.uses(seed)):
                 with path.open("a", encoding="ascii") as file:
                     if path.read_bytes()[-1:] not in {b"", b"\n"}:  # a power cut tore the last line
                         file.write("\n")
                     stored = {name: value for name, value in asdict(use).items() if name != "sampling"}
                     file.write(json.dumps(stored) + "\n")
+                    if use.sampling is not None:  # in a line of its own, which earlier releases skip
+                        file.write(json.dumps(asdict(use)) + "\n")
             sync_files([path])
 
     def uses(self, seed: bytes) -> list[SeedUse]:

@@ -74,6 +74,8 @@ async def uses_at_node(client: NodeApi, commitment: bytes, next_index: int = 0) 
         batches = [(item.content, item.number("last_index")) for item in listed]
     except (NotFoundError, RefusedError):
         batches = await _probe(client, commitment, next_index)
+    if any(batch.get("public") for batch, _ in batches):  # the seed is public, so nothing else matters
+        return [SeedUse.of({}, 0, public=True)]
     return [
         SeedUse.of(
             await _generation_at(client, batch.get("clustering")), last, public=bool(batch.get("public"))

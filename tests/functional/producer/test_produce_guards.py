@@ -164,6 +164,20 @@ def test_all_people_of_a_private_batch_may_be_published_and_then_any_sample(data
     assert output(capsys, *make, "--out", "few")["link"]
 
 
+def test_other_people_of_an_unsubmitted_private_batchs_passphrase_are_refused(capsys):
+    make = (
+        *PRODUCE,
+        "--generator",
+        "portraits",
+        "--seed",
+        "a long phrase that nobody guesses",
+        "--no-submit",
+    )
+    output(capsys, *make, "--private", "--out", "private")
+    assert "private batch has this seed" in refusal(capsys, *make, "--with", "age=70+", "--out", "others")
+    assert output(capsys, *make, "--out", "same")["images"]
+
+
 def test_a_typed_seed_is_no_secret(capsys):
     output(capsys, *OWN, "--seed", "7", "--count", "4", "--private", "--out", "private")
     assert output(capsys, *OWN, "--seed", "7", "--out", "public")["link"]
