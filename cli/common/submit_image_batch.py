@@ -189,9 +189,7 @@ def warn_and_ask(
     Raises:
         RefusedError: the answer is no, or there is nobody to answer a question that must be asked.
     """
-    context = click.get_current_context(silent=True)
-    is_for_program = is_script() or (context is not None and context.params.get("as_json"))
-    asked = (mistake.is_about_privacy if is_for_program else mistake.is_asked_about for mistake in mistakes)
+    asked = (mistake.is_about_privacy if is_script() else mistake.is_asked_about for mistake in mistakes)
     is_due = must_ask or (may_ask and can_ask() and any(asked))
     if is_due and folder is not None:
         from facechain.node.client.batch.batch_listing import attached_folders, registered_folders

@@ -232,7 +232,7 @@ def submit(
             options,
             reading,
             show=show,
-            may_ask=not yes,
+            may_ask=not yes and (ask or not as_json),
             must_ask=ask,
         )
     return None

@@ -62,16 +62,13 @@ async def still_claimed(
     if not (paths := [path for path, digest in attachments.items() if digest in claimed]):
         return _LEFT_OUT.format(count=len(claimed)) if claimed and shards else None
     # `retract` goes by a file's hash, so it must not be given a folder with an attached copy of a face either.
-    with_faces = set(
-        with_folders([*folder.names, *(path for path, digest in attachments.items() if digest in faces)])
-    )
+    kept = [*folder.names, *(path for path, digest in attachments.items() if digest in faces)]
+    with_faces = set(with_folders(kept))
     # Given a folder, `retract` does not open the shards in it, so those are named themselves.
     with_faces |= set(with_folders(shards)) - shards
     is_archive = not folder.path.is_dir()
     top = Path("FOLDER") if is_archive else folder.path
-    targets = _with_patterns(
-        {_highest_folder(path, with_faces): None for path in paths}, shards, folder.names
-    )
+    targets = _with_patterns({_highest_folder(path, with_faces): None for path in paths}, shards, kept)
     is_short = len(targets) <= PATHS_MAX + _TARGETS_PER_SHARD * len(shards)
     named = [str(top / target) for target in targets] if is_short else ["IMAGES"]
     options = ["--keep-attached", "--reason", "not AI-generated", "--key", draft.key or "KEY", *node_options]

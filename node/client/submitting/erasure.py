@@ -130,6 +130,8 @@ async def erase(
     requests = list(dict.fromkeys(request for plan in plans for request in plan.requests))
     later = sum(item.request not in requests for item in unmined)
     if not requests and not later:
+        if withheld:
+            warnings.append("this outbox no longer uploads the image, and has deleted any queued copy")
         raise RefusedError(f"nothing was erased: {'; '.join(dict.fromkeys(warnings))}", advice=WHO_MAY)
     named = [(request.batch, request.record) for request in requests]
     mined = [(request.batch, request.record) for request in requests if request in planned]

@@ -194,9 +194,9 @@ def _images_at(path: Path) -> Iterator[tuple[str, bytes]]:
     if is_folder_or_archive(path) or (shard := shard_around(path)) is None:
         yield from ((image.name, image.read()) for image in each_image([path], error=BatchRejected))
         return
-    is_empty = True
+    is_empty, pattern = True, path.relative_to(shard).as_posix()
     for name, data in read_shard(str(shard), lambda: shard.open("rb")):
-        if (shard / name).is_relative_to(path) or fnmatchcase(name, path.relative_to(shard).as_posix()):
+        if (shard / name).is_relative_to(path) or ("*" in pattern and fnmatchcase(name, pattern)):
             is_empty = False
             yield str(shard / name), data
     if is_empty:

@@ -158,7 +158,7 @@ def test_more_public_version_is_asked_about_even_if_piped(typed, capsys, data_di
         shutil.rmtree(data_dir / "outbox")
     write_tree("ours", {"fake/9.png": image(9)})
     for _ in range(2):  # also after the same version was signed with the option
-        assert meant(typed(*version, "--json", code=5, is_piped=True))[-1] == option
+        assert meant(typed(*version, code=5, is_piped=True))[-1] == option
         assert "more public" not in words(typed(*version, option))
 
 
@@ -166,6 +166,7 @@ def test_encrypted_folder_that_is_submitted_again_in_plain_is_asked_about(typed)
     write_tree("ours", FACES)
     typed(*PLAIN, "--encrypt")
     assert meant(typed(*PLAIN, code=5, is_piped=True))[-1] == "--encrypt"
+    assert "more public" in words(typed(*PLAIN, "--json"))
 
 
 def test_masks_among_the_faces_of_a_shard_are_withdrawn_by_a_pattern(typed, capsys):

@@ -11,6 +11,7 @@ from facechain.media.dataset.attachments import ATTACHMENTS_RECORD, recorded_lis
 
 if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import RegisteredBatch
+    from facechain.consensus.audit.proof_file_format import Evidence
 
 
 def is_list_erased(batch: RegisteredBatch) -> bool:
@@ -21,15 +22,22 @@ def is_list_erased(batch: RegisteredBatch) -> bool:
         batch.evidence.parts[0].evidence,
         Erasure(batch=batch.parts[0].id, record=ATTACHMENTS_RECORD),
     )
-    administrators = (
-        read_known_genesis(evidence.genesis).administrators
-        if batch.seen is None
-        else batch.seen.administrators
-    )
-    signers = {batch.provenance.author, *administrators}
-    statements = (proof.statement for proof in evidence.statements if proof.statement.kind is Kind.CANCEL)
-    return any(
-        item.author in signers and Erasure.read(item.decode_payload()) == request for item in statements
+    present = {batch.provenance.author, *(() if batch.seen is None else batch.seen.administrators)}
+    for proof in evidence.statements:
+        if proof.statement.kind is Kind.CANCEL and Erasure.read(proof.statement.decode_payload()) == request:
+            height = evidence.blocks[proof.block].sealed.height
+            if proof.statement.author in present | _administrators_before(evidence, height):
+                return True
+    return False
+
+
+def _administrators_before(evidence: Evidence, height: int) -> frozenset[bytes]:
+    """Return the administrators as of the proof's last checkpoint below `height`, or those of the genesis."""
+    earlier = [link for link in evidence.links if link.sealed.height < height]
+    return (
+        earlier[-1].administrators_after
+        if earlier
+        else frozenset(read_known_genesis(evidence.genesis).administrators)
     )
 
 
