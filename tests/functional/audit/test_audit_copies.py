@@ -138,7 +138,7 @@ def test_a_node_of_the_first_release_is_asked_about_one_reading_after_another(
     data = coded(ImageOps.mirror(picture), "PNG")
     with NodeClient(image_node.url, network=image_node.genesis.network_id.hex()) as client:
         expected = client.audit(data)
-    monkeypatch.setattr("facechain.node.client.asynchronous.NodeApi", OldNode)
+    monkeypatch.setattr("facechain.node.client.base.api_tokens.NodeApi", OldNode)
     with NodeClient(image_node.url, network=image_node.genesis.network_id.hex()) as client:
         found = client.audit(data)
     assert found.likeness == expected.likeness
@@ -162,7 +162,7 @@ def test_an_incomplete_search_cannot_tell(
 ) -> None:
     output(capsys, *submit(images(tmp_path / "faces", 2)))
     data = coded(ImageOps.mirror(Image.open(io.BytesIO(make_picture(1).data))), "PNG")
-    monkeypatch.setattr("facechain.node.client.asynchronous.NodeApi", PartlySearchingNode)
+    monkeypatch.setattr("facechain.node.client.base.api_tokens.NodeApi", PartlySearchingNode)
     with NodeClient(image_node.url, network=image_node.genesis.network_id.hex()) as client:
         found = client.audit(data)
     assert found.result == "cannot-tell"
