@@ -41,7 +41,8 @@ def _ask(world, at, reader, line):
             path.unlink()
         reader.checkpoint, reader.proofs = None, []
         return _ask(world, at, reader, line)
-    if chain.final_height > trusted.height and answer.out:
+    has_evidence = answer.out or answer.code == 7  # `fetch` prints no result for a withdrawn set
+    if chain.final_height > trusted.height and has_evidence:
         reader.checkpoint = chain.final
     advice = re.search(r"chain has passed block (\d+)", answer.text)
     if advice and _is_current(world, at) and chain.height <= int(advice[1]):

@@ -12,7 +12,7 @@ from PIL import Image
 
 from facechain.consensus.audit.checkpoint_chain import SeenLink
 from facechain.consensus.audit.combine_registrations import deciding_registration, result_of
-from facechain.consensus.audit.evidence_verification import Subject
+from facechain.consensus.audit.evidence_verification import Subject, verify_evidence
 from facechain.consensus.audit.extract_provenance import erased_by
 from facechain.consensus.audit.judgement import (
     Judgement,
@@ -160,6 +160,7 @@ def test_the_newest_link_is_handed_on_and_contradictions_are_refused() -> None:
     assert forked.result is Result.UNVOUCHED
     assert "the administrators signed both" in forked.reasons[0].text
     assert forked.claims[0].seen == first
+    assert "seen before" in verify_evidence(claims(other)[0], seen=first).failure.detail
 
 
 def test_links_without_the_votes_of_remembered_administrators_neither_fail_nor_vouch() -> None:
