@@ -13,6 +13,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from facechain.node.keys import pkcs8
+from support import light_installation
 from support.warm_start import use_real_program, warm_facechain
 
 # Before anything loads OpenMP, and for child processes, too: threads that wait for each other on cores that other work
@@ -73,6 +74,8 @@ def pytest_configure(config: pytest.Config) -> None:
     Such a shell has its children ignore SIGINT, and they hand that on to their own.
     """
     signal.signal(signal.SIGINT, signal.default_int_handler)
+    if light_installation.is_light() and not config.pluginmanager.is_registered(light_installation):
+        config.pluginmanager.register(light_installation)
     if config.getoption("real_program"):
         use_real_program()
     elif config.getoption("numprocesses", None):

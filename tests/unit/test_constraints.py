@@ -30,7 +30,7 @@ def test_everything_that_make_installs_has_one_version_that_the_declared_range_a
 def test_the_full_environment_includes_the_light_ones() -> None:
     extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
     assert set(extras["generate"]) <= set(extras["producer"])
-    assert set(extras["test"]) <= set(extras["dev"])
+    assert set(extras["generate"]) <= set(extras["test"]) <= {*extras["generate"], *extras["dev"]}
 
 
 def test_constraints_name_no_package_host() -> None:

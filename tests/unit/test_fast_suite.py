@@ -30,8 +30,8 @@ def test_fails():
 """
 
 
-def run_fast(*arguments: str, cwd: Path) -> str:
-    command = [sys.executable, "-m", "pytest", "-q", "-p", "support.fast_suite", "-p", "no:cacheprovider"]
+def run_pytest(plugin: str, *arguments: str, cwd: Path) -> str:
+    command = [sys.executable, "-m", "pytest", "-q", "-p", f"support.{plugin}", "-p", "no:cacheprovider"]
     variables = os.environ | {"PYTHONPATH": str(ROOT / "tests")}
     return subprocess.run(
         [*command, *arguments], cwd=cwd, env=variables, capture_output=True, text=True, check=False
@@ -41,13 +41,23 @@ def run_fast(*arguments: str, cwd: Path) -> str:
 def test_heavy_tests_are_skipped_and_failures_are_not(tmp_path: Path) -> None:
     (tmp_path / "test_samples.py").write_text(SAMPLES)
     (tmp_path / "test_browser.py").write_text("import playwright.async_api")
-    assert "1 failed, 1 passed, 5 skipped" in run_fast(cwd=tmp_path)
+    assert "1 failed, 1 passed, 5 skipped" in run_pytest("fast_suite", cwd=tmp_path)
+
+
+def test_a_light_installation_skips_only_for_a_missing_package(tmp_path: Path) -> None:
+    (tmp_path / "folder").mkdir()
+    for name in ("folder/conftest.py", "test_module.py"):
+        (tmp_path / name).write_text("import not_installed")
+    (tmp_path / "test_late.py").write_text(
+        "def test_package(): import not_installed.part\ndef test_typo(): import facechain.misspelt"
+    )
+    assert "1 failed, 3 skipped" in run_pytest("light_installation", ".", cwd=tmp_path)
 
 
 def test_no_shared_module_drags_torch_into_the_fast_suite() -> None:
     (story,) = re.findall(r"^README_STORY := (.*)$", (ROOT / "Makefile").read_text("utf-8"), re.MULTILINE)
-    chosen = (story, "tests/unit", "--ignore=tests/unit/gan", "-m", "not slow")
-    output = run_fast("--collect-only", *chosen, cwd=ROOT)
+    output = run_pytest("light_installation", "--collect-only", cwd=ROOT)
+    assert "tests/unit/gan" not in output
     assert story in output.splitlines()
     collected = re.search(r"^(\d+)/\d+ tests collected \(\d+ deselected\) in", output, re.MULTILINE)
     assert collected, output[-2_000:]
