@@ -87,7 +87,7 @@ test: $(VENV)/.dev ## all tests, on all cores
 	  echo 'make test: no right to mount a loop device, or no e2fsprogs or iproute2, so the power cuts are left out (as root: apt-get install e2fsprogs iproute2)' >&2; \
 	  marks="$$marks and not power"; \
 	fi; \
-	$(BIN)/pytest -n $(WORKERS) $(BY_FILE) -m "$$marks" --durations=15 --durations-min=2 $(ARGS)
+	$(BIN)/pytest -n $(WORKERS) $(BY_FILE) -p support.processor_times -m "$$marks" --durations=15 --durations-min=2 $(ARGS)
 
 test-fast: $(VENV)/.test ## the README's story on real nodes, and most unit tests; needs no PyTorch and no root
 	@trap 'echo "$(LEFT_OUT)"' EXIT; \

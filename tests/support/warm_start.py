@@ -62,6 +62,10 @@ HUGE_PAGES = {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1"}
 SOURCE_ARGUMENT = "--python-source"
 """With this first argument, the program runs the Python code in its last argument."""
 REQUEST_BYTES_MAX = 2**18
+TIMES_FILE = "times"
+"""Lies beside the program, and has a line for each ended command: its processor seconds, and its test."""
+SERVER_IDS: set[int] = set()
+"""The process ids of the servers that this process has started."""
 
 CLIENT = """#!{python} -IS
 import marshal, os, sys
@@ -117,6 +121,13 @@ def warm_python(source: str) -> list[str]:
     )
 
 
+def command_seconds() -> list[tuple[str, float]]:
+    """Return the test and the processor time of each ended command. As a child of a server, it adds to no test's own."""
+    times = Path(os.environ.get(PROGRAM_VARIABLE, REAL_PROGRAM)).with_name(TIMES_FILE)
+    rows = (line.partition(b" ") for line in (times.read_bytes().splitlines() if times.exists() else ()))
+    return [(os.fsdecode(test), float(seconds)) for seconds, _, test in rows]
+
+
 def _start_server(folder: str, name: str) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
         listener.bind(f"{folder}/{name}")
@@ -124,6 +135,7 @@ def _start_server(folder: str, name: str) -> None:
         command = [sys.executable, "-P", __file__, str(listener.fileno()), name]
         variables = os.environ | (HUGE_PAGES if name == "torch" else {})
         server = subprocess.Popen(command, stdin=subprocess.PIPE, pass_fds=[listener.fileno()], env=variables)
+    SERVER_IDS.add(server.pid)
     atexit.register(server.communicate)
 
 
@@ -157,15 +169,18 @@ def _import_in_advance(*, has_torch: bool) -> None:
 class _Command:
     """A forked process, and the connection to the program that stands in for it."""
 
-    def __init__(self, caller: socket.socket, pid: int) -> None:
-        self.caller, self.pid, self.ended = caller, pid, os.pidfd_open(pid)
+    def __init__(self, caller: socket.socket, pid: int, test: str) -> None:
+        self.caller, self.pid, self.test, self.ended = caller, pid, test, os.pidfd_open(pid)
 
     def pass_signal_on(self) -> None:
         """Send the process the signal that the caller names, or SIGKILL if the caller is gone."""
         os.kill(self.pid, ord(self.caller.recv(1) or bytes([signal.SIGKILL])))
 
     def report_exit(self) -> None:
-        code = os.waitstatus_to_exitcode(os.waitpid(self.pid, 0)[1])
+        _, status, usage = os.wait4(self.pid, 0)
+        with suppress(OSError), Path(self.caller.getsockname()).with_name(TIMES_FILE).open("ab") as times:
+            times.write(os.fsencode(f"{usage.ru_utime + usage.ru_stime} {self.test}\n"))
+        code = os.waitstatus_to_exitcode(status)
         with suppress(ConnectionError):
             self.caller.send(b"%d" % code)
 
@@ -208,7 +223,8 @@ def _accept(listener: socket.socket, commands: list[_Command]) -> None:
         _run(request, streams)
     for stream in streams:
         os.close(stream)
-    commands.append(_Command(caller, pid))
+    variables = marshal.loads(request)[1]
+    commands.append(_Command(caller, pid, variables.get("PYTEST_CURRENT_TEST", "")))
 
 
 def _run(request: bytes, streams: list[int]) -> NoReturn:
