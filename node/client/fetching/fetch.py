@@ -482,11 +482,15 @@ def _check_available(batch: RegisteredBatch, *, advice: str | None) -> None:
 
 async def _remove_gone(nodes: FetchNodes | None, gone: Mapping[str, BatchMember], files: ImageFiles) -> None:
     """Delete the files of withdrawn and erased images, but only where a node proves that status."""
-    for stem in sorted(gone.keys() & files.earlier.keys()):
-        if nodes is not None and await nodes.confirm_gone(gone[stem]):
-            await in_thread(files.remove, gone[stem])
+    present = [gone[stem] for stem in sorted(gone.keys() & files.earlier.keys())]
+    if nodes is None:
+        files.undeleted += (name for image in present for name in files.earlier[image.stem])
+        return
+    async for image, is_proven in nodes.confirm_each_gone(present):
+        if is_proven:
+            await in_thread(files.remove, image)
         else:
-            files.undeleted += files.earlier[stem]
+            files.undeleted += files.earlier[image.stem]
 
 
 def _warnings(batch: RegisteredBatch, files: ImageFiles, obstacles: Sequence[str]) -> Iterator[str]:

@@ -8,7 +8,7 @@ withdrawal or erasure.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, TypeVar
@@ -24,6 +24,7 @@ from facechain.node.client.auditing.data_set.earlier_proof import (
 )
 from facechain.node.client.auditing.data_set.member_audit import is_proven_gone, repeats_erased_image
 from facechain.node.client.auditing.image.audit import audit_hash
+from facechain.node.client.auditing.image.bulk_audit import GROUP_MAX
 from facechain.node.client.auditing.trust.batch_nodes import NO_ANSWER
 from facechain.node.client.auditing.trust.cut_off import cut_off_warning
 from facechain.node.client.base.errors import (
@@ -38,7 +39,7 @@ from facechain.node.client.base.node_requests import NotANode
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+    from facechain.consensus.audit.batch_evidence import BatchMember, BatchPart, RegisteredBatch
     from facechain.node.client.auditing.trust.batch_nodes import BatchNodes
     from facechain.node.client.auditing.trust.node_and_network import NodeAndNetwork
     from facechain.node.client.base.low_level_client import NodeApi
@@ -202,20 +203,42 @@ class FetchNodes:
         """Note that a node has sent a wrong file. The fetch fails then, and turns to no further node."""
         self._nodes.contact_no_more()
 
-    async def confirm_gone(self, image: BatchMember) -> bool:
+    async def confirm_each_gone(
+        self, images: Sequence[BatchMember]
+    ) -> AsyncIterator[tuple[BatchMember, bool]]:
+        """Yield each image with the result of `confirm_gone`. One request gets the proofs of many images."""
+        for start in range(0, len(images), GROUP_MAX):
+            group = images[start : start + GROUP_MAX]
+            wanted = [image.record.pixel_hash for image in group if self._needs_own_proof(image)]
+            proofs = {}
+            if len(wanted) > 1:
+                with suppress(NotANode):  # a proxy may refuse POST
+                    proofs = dict(zip(wanted, await self.client.all_evidence(wanted), strict=False))
+            for image in group:
+                yield image, await self.confirm_gone(image, proofs.get(image.record.pixel_hash))
+
+    def _proven_part(self, image: BatchMember) -> BatchPart:
+        return next(part for part in self._proven.parts if part.id == image.part.id)
+
+    def _needs_own_proof(self, image: BatchMember) -> bool:
+        own = self._proven_part(image)
+        if own.claim.result is Result.WITHDRAWN:
+            return False
+        return image.index in own.withdrawn or image.index in own.erased
+
+    async def confirm_gone(self, image: BatchMember, proofs: tuple[bytes, ...] | None = None) -> bool:
         """Return whether the current node proves that an image was withdrawn or erased.
 
         A file is never deleted on an unproven claim. Return False if the node knows of no withdrawal or
-        erasure. Raise CheckFailedError if the node claims one without a proof.
+        erasure. Raise CheckFailedError if the node claims one without a proof. `proofs` are the image's proof
+        files, if they were downloaded already.
         """
-        own = next(part for part in self._proven.parts if part.id == image.part.id)
-        if own.claim.result is Result.WITHDRAWN:
-            return True
-        if image.index not in own.withdrawn and image.index not in own.erased:
-            return False
+        own = self._proven_part(image)
+        if not self._needs_own_proof(image):
+            return own.claim.result is Result.WITHDRAWN
         client, store = self.client, self._prover.trust_store
         found = await audit_hash(
-            client, image.record.pixel_hash, trusted=own.provenance.network_id, keeper=store
+            client, image.record.pixel_hash, trusted=own.provenance.network_id, keeper=store, ready=proofs
         )
         if not await is_proven_gone(client, replace(image, part=own), found, store):
             if await repeats_erased_image(client, replace(image, part=own), found):

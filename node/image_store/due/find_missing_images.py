@@ -198,18 +198,17 @@ class MissingImages:
 
     def withdraw(self, retracts: Iterable[Retract]) -> list[int]:
         """Remove withdrawn files from the cache, and return the heights of the blocks that registered them."""
-        heights = []
+        by_target: dict[bytes, set[int | None]] = {}
+        for retract in retracts:
+            by_target.setdefault(retract.target, set()).add(retract.record)
+        heights, withdrawn = set[int](), list[bytes]()
         with self._chain.snapshot() as chain:
-            for retract in retracts:
-                place = chain.place_of(retract.target)
-                if place is None:
-                    continue
-                heights.append(place.height)
-                if place.height < self._chain.pruned_below:
-                    self._drop_withdrawn(self._pruned(chain, place, retract.record))
-        for height in heights:
-            self.at(height)
-        return heights
+            for target, records in by_target.items():
+                if (place := chain.place_of(target)) is not None:
+                    heights.add(place.height)
+                    withdrawn += self._files_of(chain, place, records)
+        self._drop_withdrawn(withdrawn)
+        return sorted(heights)
 
     def reinstated(self, decisions: Iterable[Statement]) -> set[int]:
         """Return the heights of the blocks that registered what these proposals and approvals have reinstated."""
@@ -236,19 +235,21 @@ class MissingImages:
         if held:
             self._folders.fetched.remove(held.difference(self.allowed(held)))
 
-    def _pruned(self, chain: ChainReader, place: Place, record: int | None) -> list[bytes]:
-        """Return the hashes of the cached files that belong to a batch whose image records were pruned.
+    def _files_of(self, chain: ChainReader, place: Place, records: Collection[int | None]) -> list[bytes]:
+        """Return the file hashes of the images at these indices in the batch at `place`. None stands for all.
 
-        `place` is the batch's block height and position in the block. If `record` is given, only the image at
-        that index in the batch counts.
+        If the batch's records were pruned, only its cached files are found.
         """
+        is_whole = None in records
+        if (batch := chain.statement_at(place)) is not None:
+            return [name for index, name in enumerate(batch_files(batch)) if is_whole or index in records]
         sealed = chain.sealed_header(chain.block_hash(place.height) or b"")
         names = [] if sealed is None else self._folders.fetched.dated(sealed.header.time_ms // 1_000)
         return [
             name
             for name in names
             for claim in chain.claims_of_file(name, limit=CLAIMS_MAX)
-            if claim.place == place and record in {None, claim.record}
+            if claim.place == place and (is_whole or claim.record in records)
         ]
 
     def forget(self, disconnected: Iterable[Block], waiting: Iterable[Statement]) -> None:

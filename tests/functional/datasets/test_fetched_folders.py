@@ -298,3 +298,27 @@ def test_older_proof_restores_neither_an_erased_image_nor_a_withdrawn_batch(imag
     with pytest.raises(RefusedError, match="proof file in faces now shows"):
         client.fetch(batch.group, FACES)
     assert (run(["verify", "faces"]), run(restore)) == (7, 7)
+
+
+@pytest.mark.parametrize("is_refused, requests", [(False, 1), (True, 4)])
+def test_proofs_of_withdrawals_come_in_one_request_if_the_node_allows(
+    image_node, client, is_refused, requests
+):
+    (batch,), asked = register(image_node, BATCH, 4).parts, []
+    client.fetch(batch, FACES)
+    for record in (1, 2, 3):
+        put(image_node, Retract(target=batch, record=record, reason="blurred"))
+
+    def count(path, body):
+        asked.append(path)
+        return refusal(404, "no-such-path") if is_refused and path == "/v1/evidence" else body
+
+    async def count_requests():
+        asked.clear()
+        async with relay(image_node.url, count) as url, AsyncNodeClient(url) as reader:
+            await reader.fetch(batch, FACES)
+        return sum(path.startswith("/v1/evidence") for path in asked)
+
+    deleting, unchanged = asyncio.run(count_requests()), asyncio.run(count_requests())
+    assert deleting - unchanged == requests
+    assert [path.name for path in (FACES / "images").iterdir()] == ["00000000.png"]

@@ -10,6 +10,7 @@ from facechain.node.image_store.due import find_missing_images
 from facechain.node.image_store.due.contents import SetContents
 from facechain.node.image_store.due.find_missing_images import MissingImages
 from facechain.node.image_store.storage.combined_store import ImageFolders
+from facechain.node.image_store.storage.hashed_files import HashedFiles
 from facechain.node.image_store.storage.operator_hidden import hide
 from facechain.node.index.pruned_body import PrunedBody
 from facechain.node.store.memory import MemoryStore
@@ -123,3 +124,17 @@ def test_withdrawn_and_hidden_uploads_are_not_reported_as_lost(place):
         3,
         [files[2:]],
     )
+
+
+def test_single_withdrawals_look_only_for_their_own_files(place, monkeypatch):
+    batch, files = place.batch(40)
+    place.mine(batch)
+    place.fetch(*files)
+    sought, among = [], HashedFiles.among
+    monkeypatch.setattr(HashedFiles, "among", lambda self, names: sought.extend(names) or among(self, names))
+    for first in (0, 10, 20):
+        retracts = [Retract(target=batch.id, record=first + number, reason="") for number in range(10)]
+        place.mine(*(place.builder.statement(SUBMITTER, retract) for retract in retracts))
+        assert place.missing.withdraw(retracts) == [1]
+    assert sorted(sought) == sorted(files[:30])
+    assert [name for name in files if name in place.folders] == files[30:]
