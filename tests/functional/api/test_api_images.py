@@ -170,6 +170,10 @@ def test_a_token_takes_a_key_and_keeps_it_locked(
     assert signer is not None
     assert signer.public == SUBMITTER.public
     assert tokens.signer(f"Bearer {'0' * 64}") is None
+    (stored,) = tokens.all()
+    for known_to_the_node in (b"", stored.digest, stored.digest.hex().encode()):
+        with pytest.raises(ValueError, match="does not belong to this token"):
+            stored.signer.open(known_to_the_node)
     (data_dir / "tokens/museum.json").write_text(kept.replace(SUBMITTER.public.hex(), STRANGER.public.hex()))
     assert Tokens(data_dir / "tokens").signer(f"Bearer {token}") is None
     assert (

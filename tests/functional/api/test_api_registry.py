@@ -83,6 +83,12 @@ async def test_pages_of_listed_origins_may_read_and_no_others() -> None:
                 assert response.headers.get("Access-Control-Allow-Origin") == allowed
                 assert response.headers["Vary"] == "Origin"
                 assert "Access-Control-Allow-Credentials" not in response.headers
+        preflight = {
+            "Access-Control-Request-Method": "GET",
+            "Access-Control-Request-Headers": "authorization",
+        }
+        async with served.session.options(url, headers={"Origin": museum, **preflight}) as response:
+            assert [name for name in response.headers if name.startswith("Access-Control-")] == []
 
 
 async def test_answers_that_need_a_token_are_not_for_shared_caches(tmp_path: Path) -> None:

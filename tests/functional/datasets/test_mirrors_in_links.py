@@ -252,6 +252,15 @@ def test_cut_off_node_says_how_old_its_evidence_is(lab, capsys, reader):
             assert (b"This node has no peers, so these pages are as of" in page.read()) == is_cut_off
 
 
+@pytest.mark.parametrize("name", ["ann/1.png", "ages.csv"])
+def test_set_without_one_file_gets_no_zip(lab, monkeypatch, name):
+    monkeypatch.setenv("FACECHAIN_API", lab.mirror(without=[SET[name]]).url)
+    with pytest.raises(urllib.error.HTTPError) as refused:
+        download_zip(lab.link.batch.hex())
+    with refused.value as answer:
+        assert b"lacks 1 of the batch's" in answer.read()
+
+
 def test_set_without_its_list_gets_no_zip_and_does_not_verify_as_whole(lab, capsys, reader, monkeypatch):
     monkeypatch.setenv("FACECHAIN_API", lab.node.url)
     lose("objects", [lab.list_file])

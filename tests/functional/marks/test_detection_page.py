@@ -171,3 +171,14 @@ async def test_a_signed_answer_is_checked_by_the_page() -> None:
             assert (await check(served, changed))[0] == "failed"
     async with serve() as another:
         assert (await check(another, answer))[0] == "unvouched"
+
+
+async def test_the_node_keeps_no_image_that_it_checks(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    async with serve(objects=tmp_path / "objects") as served:
+        registered = (await register(served.node)).pictures[0]
+        for data in (registered.data, make_picture(901).data):
+            assert (await ask(served, data))[0] == 200
+            assert [
+                path for path in tmp_path.rglob("*") if path.is_file() and data in path.read_bytes()
+            ] == []

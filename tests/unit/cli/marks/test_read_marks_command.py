@@ -73,3 +73,12 @@ def test_a_label_is_read_of_an_image_that_is_too_large_to_decode(read) -> None:
     assert exit_code == 0
     assert text.startswith("unsigned label AUTOMATIC1111 or a fork, in PNG text watermark not checked: ")
     assert "16384" in text.replace(",", "")
+
+
+@pytest.mark.parametrize("options", [(), ("--json",)])
+def test_a_generator_is_named_without_its_prompt(read, options) -> None:
+    info = PngInfo()
+    info.add_text("parameters", "a harbour\nSteps: 20, Sampler: Euler a")
+    _, text = read(picture(pnginfo=info), *options)
+    assert "AUTOMATIC1111" in text
+    assert "harbour" not in text

@@ -1,5 +1,6 @@
 import json
 import mmap
+import os
 import pickle
 import threading
 from importlib.metadata import distributions
@@ -371,3 +372,15 @@ def test_a_gpu_draws_portraits_only_if_they_equal_the_cpus(
     assert asked == [{"use_tf32": "0", "cudnn_conv_algo_search": search} for search in errors]
     assert (device, len(caplog.records)) == (("cpu", 1) if reason else ("cuda", 0))
     assert all(reason in message for message in caplog.messages)
+
+
+@pytest.mark.parametrize("suffix", ["pkl", "pt", "onnx", "safetensors"])
+def test_the_code_in_a_pickle_does_not_run(tmp_path, suffix):
+    class MakesFolder:
+        def __reduce__(self):
+            return os.mkdir, (str(tmp_path / "ran"),)
+
+    file = tmp_path / f"generator.{suffix}"
+    file.write_bytes(pickle.dumps(MakesFolder()))
+    assert file.name in refusal(file)
+    assert not (tmp_path / "ran").exists()

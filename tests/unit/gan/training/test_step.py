@@ -72,7 +72,9 @@ def test_held_out_people_are_not_trained_on(cpu: Device, tmp_path: Path) -> None
     run = TrainingRun(tmp_path, config=TINY, faces=FACES, device=cpu, holdout_share=0.3)
     assert run.heldout_images > 0
     assert not set(run.held_out.identities) & set(run.training.identities)
-    assert len(run.trainer._images) == run.training_images
+    seen = {image.tobytes() for image in run.trainer._images.permute(0, 2, 3, 1).numpy()}
+    assert len(seen) == run.training_images
+    assert seen.isdisjoint(image.tobytes() for image in run.held_out.images)
 
 
 def test_paper_preset_runs_a_step(cpu: Device) -> None:

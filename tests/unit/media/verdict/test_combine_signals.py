@@ -11,7 +11,13 @@ from facechain.media.marks.facts.trust_lists import TrustLists
 from facechain.media.verdict import combine_signals
 from facechain.media.verdict.combine_signals import NoLookup, conclude, make_verdict
 from facechain.media.verdict.old_metadata_check_functions import hear_manifest
-from facechain.media.verdict.registry_signals import registry_results, registry_skipped, watermark_result
+from facechain.media.verdict.registry_search import Watermark
+from facechain.media.verdict.registry_signals import (
+    registry_results,
+    registry_skipped,
+    unregistered_watermark,
+    watermark_result,
+)
 from facechain.media.verdict.results import Confidence, Finding, Signal, SignalResult
 from support.credentials import CAMERA, GENERATED, created, maker
 from support.marking import picture
@@ -137,3 +143,8 @@ def test_a_signed_file_has_a_verdict_without_a_registry(source, is_trusted, find
 def test_a_file_without_marks_has_no_verdict_without_a_registry() -> None:
     verdict = make_verdict(read_facts(picture()), NoLookup(reason="no node answers"))
     assert (verdict.finding, verdict.sure) == (Finding.CANNOT_TELL, None)
+
+
+def test_an_unregistered_trustmark_does_not_count() -> None:
+    assert unregistered_watermark(Watermark(code=bytes(8))).finding is Finding.MARKED
+    assert unregistered_watermark(Watermark(code=bytes(8), is_trustmark=True)).finding is Finding.NOT_FOUND

@@ -69,6 +69,7 @@ def test_the_index_of_batches_is_deleted_with_the_old_store(backup, capsys, comm
 def test_backup_has_no_keys_unless_asked_and_added_ones_are_not_restored(data, tmp_path, capsys):
     done = back_up(data, tmp_path / "backup")
     assert set(done.left_out) == {"passphrase", *(name.partition("/")[0] for name in SECRETS)}
+    assert [name for name in SECRETS if (done.out / name).exists()] == []
     (done.out / "node-key.pem").write_text("of a node that was started here")
     assert not (restore(capsys, done.out)[0].root / "node-key.pem").exists()
 
