@@ -67,7 +67,7 @@ def draw(seed):
             servers.append("copy")
             weights[name] = 0
 
-    add("publish", at="lab")
+    add("produce" if chance.random() < 0.05 else "publish", at="lab")
     for name, share in (("vote", 0.5), ("back_up", 0.8)):
         if chance.random() < share:
             add(name, at="lab")

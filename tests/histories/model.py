@@ -18,6 +18,7 @@ from facechain.consensus.payloads import (
 )
 from facechain.consensus.reinstatement import split_targets
 from facechain.consensus.withhold_or_erase_requests import Erasure
+from facechain.media.dataset.attachments import ATTACHMENTS_RECORD
 
 
 @dataclass(frozen=True)
@@ -45,7 +46,9 @@ class Chain:
         self.roles = {(Role.ADMIN, key) for key in genesis.administrators}
         self.roles |= {(grant.role, grant.subject) for grant in genesis.grants}
         self.claims, self.statements, self.batches = [], {}, defaultdict(list)
-        self._withdrawn_at = {}
+        self.sets = {}
+        """For each part, the registrations of all parts of its set."""
+        self._groups, self._withdrawn_at, self.without_attachments = {}, {}, set()
         self.withdrawn, self.reinstated, self.erased = set(), {}, set()
         self.suspect_since, self.successor, self.final_height = {}, {}, 0
         self.proposals, self._signers = {}, defaultdict(set)
@@ -62,6 +65,7 @@ class Chain:
                     place = len(self.claims), height, statement.id, number, statement.header.batch.model
                     self.claims.append(Claim(*place, author, record.pixel_hash, record.file_hash))
                     self.batches[statement.id].append(self.claims[-1])
+                self._join(statement)
             case Retract():
                 self.withdrawn.add((payload.target, payload.record))
                 self._withdrawn_at[payload.target, payload.record] = height
@@ -78,9 +82,18 @@ class Chain:
                 if self._completes_quorum(proposal, author):
                     self._decide(self.proposals[proposal], self.statements[proposal], height)
 
+    def _join(self, part):
+        header = part.header.batch
+        if header.part_index == 0:
+            self._groups[header.group] = []
+        self.sets[part.id] = self._groups.setdefault(header.group, [])
+        self.sets[part.id] += self.batches[part.id]
+
     def _erase(self, erasure, signer):
         for claim in self.batches.get(erasure.batch, ()):
             is_allowed = signer == claim.author or signer in self.administrators
+            if is_allowed and erasure.record == ATTACHMENTS_RECORD:
+                self.without_attachments.add(erasure.batch)
             if (
                 is_allowed
                 and erasure.record in {None, claim.record}

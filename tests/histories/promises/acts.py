@@ -6,6 +6,7 @@ from facechain.consensus.enums_and_permissions import RoleAction
 from facechain.consensus.payloads import Cancel, ImageBatch, KeyRotate, Retract, RoleProposal
 from facechain.consensus.reinstatement import split_targets
 from facechain.consensus.withhold_or_erase_requests import Erasure
+from facechain.media.dataset.attachments import ATTACHMENTS_RECORD
 
 
 def check_acts(world):
@@ -22,6 +23,13 @@ def check_acts(world):
             )
 
 
+def _set_of(world, group):
+    batches = (act.statement for act in world.acts if act.statement.header.batch)
+    parts = (part.decode_payload() for part in batches if part.header.batch.group == group)
+    pixels = {digest for part in parts for digest in part.records.pixel_hashes()}
+    return next(data for data in world.sets.values() if data.images[-1].pixel_hash in pixels)
+
+
 def _name_if_lost(world, chain, statement):
     """Return a pattern that `doctor` must print if the chain has neither the statement nor its effect."""
     if statement.id in chain.statements:
@@ -32,8 +40,7 @@ def _name_if_lost(world, chain, statement):
             is_lost = not is_withdrawn and not all(
                 chain.of_pixels(record.pixel_hash) for record in payload.records
             )
-            pixels = set(payload.records.pixel_hashes())
-            data = next(data for data in world.sets.values() if data.images[-1].pixel_hash in pixels)
+            data = _set_of(world, statement.header.batch.group)
             name = (
                 rf"{statement.id.hex()[:16]}|/{data.folder}\b|submitted from here.*and \d+ more|marked images"
             )
@@ -50,6 +57,8 @@ def _name_if_lost(world, chain, statement):
                 if erasure.record in {None, item.record}
             }
             is_lost, name = not files <= chain.erased, f"erasure of [^;]*{erasure.batch.hex()}"
+            if erasure.record == ATTACHMENTS_RECORD:
+                is_lost = erasure.batch in chain.statements.keys() - chain.without_attachments
         case KeyRotate():
             is_lost, name = (
                 payload.new_key not in chain.successor.values(),

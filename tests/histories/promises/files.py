@@ -5,7 +5,7 @@ import zipfile
 from hashlib import sha256
 from pathlib import Path
 
-from histories.world.data_sets import PUBLIC, UPLOADED, hashes_of
+from histories.world.data_sets import PRODUCED, PUBLIC, UPLOADED, hashes_of
 
 
 def is_published(world, chain, file):
@@ -15,7 +15,7 @@ def is_published(world, chain, file):
         claim.file == file and claim.author == author and not chain.is_withdrawn(claim)
         for data in world.sets.values()
         if data.kind in PUBLIC
-        for claim in chain.batches.get(data.batch_on(chain), ())
+        for claim in chain.sets.get(data.batch_on(chain), ())
     )
 
 
@@ -44,25 +44,60 @@ def check_serving(world, server):
         world.check(promise, not is_served(server, image), server.name, image.file_hash.hex())
 
 
-def check_received(world, server, files):
+def _may_stay_attached(world, chain, data, image):
+    """Return whether one of the manual's two exceptions can apply: `--keep-attached`, or another key came later."""
+    first = chain.first(image.file_hash)
+    if image not in data.attached or first is None or first.file in chain.erased:
+        return False
+    attaching = filter(
+        None, (other.own_claim(chain) for other in world.sets.values() if image in other.attached)
+    )
+    is_later = any(claim.order < first.order for claim in attaching)
+    return image.pixel_hash in world.kept_attached or (
+        is_later and first.author != data.own_claim(chain).author
+    )
+
+
+def _attachments(data):
+    """Return the hashes of a set's published files that are no registered images."""
+    if data.kind in PRODUCED:
+        return hashes_of(data.folder.glob("published-labels.json"))
+    others = hashes_of(path for path in data.folder.iterdir() if path.suffix != ".png")
+    return others | {image.file_hash for image in data.attached}
+
+
+def _are_attachments_erased(chain, data, batch):
+    has_lost_labels = data.kind == "labelled" and any(
+        image.file_hash in chain.erased for image in data.images
+    )
+    return has_lost_labels or batch in chain.without_attachments
+
+
+def check_received(world, server, data, files):
+    chain = world.chain(server)
     for image, promise in forbidden_files(world, server).items():
-        world.check(promise, image.file_hash not in files, server.name, image.file_hash.hex())
+        if not _may_stay_attached(world, chain, data, image):
+            world.check(promise, image.file_hash not in files, server.name, image.file_hash.hex())
+    if _are_attachments_erased(chain, data, data.batch_on(chain)):
+        world.check("removed-not-served", not files & _attachments(data), f"attachments of set {data.number}")
 
 
-def check_zip(world, server, batch):
+def check_zip(world, server, data, batch):
     if content := server.get(f"/v1/batches/{batch.hex()}/dataset.zip"):
         with zipfile.ZipFile(io.BytesIO(content)) as archive:
             check_received(
-                world, server, {sha256(archive.read(name)).digest() for name in archive.namelist()}
+                world, server, data, {sha256(archive.read(name)).digest() for name in archive.namelist()}
             )
 
 
-def fetch_as_newcomer(world, server, batch):
+def fetch_as_newcomer(world, server, data):
     folder = Path(f"fetched-{next(world.numbers)}")
-    answer = world.read(f"fetch {batch.hex()} --out {folder}", server)
+    answer = world.read(
+        f"fetch {world.name_of(data.batch_on(world.chain(server)), server)} --out {folder}", server
+    )
     files = hashes_of(filter(Path.is_file, folder.rglob("*")))
     world.check("honest-not-invalid", answer.code != 2, answer)
-    check_received(world, server, files)
+    check_received(world, server, data, files)
     return answer, files
 
 
@@ -71,18 +106,21 @@ def check_whole(world, server, data):
     chain = world.chain(server)
     if data.kind not in PUBLIC or not (batch := data.batch_on(chain)) or not chain.is_batch_valid(batch):
         return False
-    left = (claim.file for claim in chain.batches[batch] if not chain.is_withdrawn(claim))
+    left = (claim.file for claim in chain.sets[batch] if not chain.is_withdrawn(claim))
     due = {file for file in left if not chain.is_withheld(file) and is_published(world, chain, file)}
     if not due:
         return False
-    due |= hashes_of(path for path in data.folder.iterdir() if path.suffix != ".png")
+    if not _are_attachments_erased(chain, data, batch):
+        due |= _attachments(data) - {image.file_hash for image in forbidden_files(world, server)}
     server.settle()
     others = {item["id"]: item["state"] for item in server.status()["data_sets"]["others"]}
-    state, (answer, files) = others.get(batch.hex(), "whole"), fetch_as_newcomer(world, server, batch)
+    state, (answer, files) = others.get(batch.hex(), "whole"), fetch_as_newcomer(world, server, data)
     if answer.json.get("erased"):  # a node obeys an erasure even after its chain has lost that block
         due -= {file for tip in world.blocks for file in world.chain_to(tip).erased}
+    # A node also reports the portraits that it should have stored, although readers regenerate them.
+    has_all = due <= files and (state == "whole" or not answer.json.get("generated"))
     world.check(
-        "whole-means-fetchable", (state == "whole") == (due <= files), f"set {data.number} is {state}", answer
+        "whole-means-fetchable", (state == "whole") == has_all, f"set {data.number} is {state}", answer
     )
-    check_zip(world, server, batch)
+    check_zip(world, server, data, batch)
     return True

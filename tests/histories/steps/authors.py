@@ -1,15 +1,16 @@
 """What the authors Ann and Ben do, at any node."""
 
+from dataclasses import replace
 from pathlib import Path
 
 from facechain.node.client import MarkingClient
 from facechain.node.client.base.errors import RefusedError
-from histories.promises.files import check_serving
+from histories.promises.files import check_serving, check_whole
 from histories.steps.administrators import decide
 from histories.steps.table import step
 from histories.world.data_sets import (
     OPTIONS,
-    UPLOADED,
+    PRODUCED,
     DataSet,
     hashes_of,
     own_images,
@@ -22,7 +23,7 @@ from support.marking import signer_files
 from support.pictures import describe
 
 AUTHORS = ("ann", "ann", "ben")
-KINDS = (*UPLOADED, *UPLOADED, *OPTIONS)
+KINDS = (*("plain", "model", "model", "folder") * 2, *OPTIONS)
 SIGNERS = ("author", "author", "admin")
 
 
@@ -35,15 +36,32 @@ def _submit(world, at, data, more="", *, mines=True):
 
 @step(4, author=AUTHORS, kind=KINDS, mined=(1, 1, 1, 1, 0))
 def publish(world, *, at, new, author, kind, mined):
-    return _submit(world, at, DataSet(new, kind, author, own_images(new)), mines=mined)
+    return _submit(world, at, DataSet(new, kind, author, own_images(new, kind)), mines=mined)
 
 
 @step(5, author=AUTHORS, kind=KINDS, shares=("files", "pixels"))
 def publish_version(world, *, at, data, new, author, kind, shares):
     shared = [image if shares == "files" else with_same_pixels(image, new) for image in data.images[:2]]
     earlier = data.batch_on(world.chain(at))
-    replaces = f"--replaces {earlier.hex()}" if earlier and (author, kind) == (data.author, data.kind) else ""
-    return _submit(world, at, DataSet(new, kind, author, (*shared, own_images(new)[-1])), replaces)
+    replaces = (
+        f"--replaces {world.name_of(earlier, at)}"
+        if earlier and (author, kind) == (data.author, data.kind)
+        else ""
+    )
+    return _submit(world, at, DataSet(new, kind, author, (*shared, own_images(new, kind)[-1])), replaces)
+
+
+@step(0.7, author=AUTHORS, kind=("labelled", "labelled", "portraits"))
+def produce(world, *, at, new, author, kind):
+    source, data = Path(f"people-{new}"), DataSet(new, kind, author, ())
+    for number, image in enumerate(own_images(new)):
+        (source / f"person-{number}").mkdir(parents=True)
+        (source / f"person-{number}/0.png").write_bytes(image.data)
+    options = f"{PRODUCED[kind].format(number=new, source=source)} --clusters 1 --cluster-by pixels"
+    answer = world.sign(f"produce {options} --out {data.folder} --yes", world.key_of(author, at), at)
+    if images := tuple(describe(path.read_bytes()) for path in sorted(data.folder.glob("images/*.png"))):
+        world.sets[new] = replace(data, images=images)
+    return answer.code == 0
 
 
 @step(1, author=AUTHORS)
@@ -76,13 +94,13 @@ def grant_view(world, *, at, data):
         public.write_text(next(word for word in words if len(word) == 64))
     if not world.keys_of("viewer", at):
         decide(world, at, f"role propose viewer {viewer} --grant --encryption-key {public.read_text()}")
-    if world.sign(f"view grant {batch.hex()} {viewer}", world.key_of(data.author, at), at).code:
+    if world.sign(f"view grant {world.name_of(batch, at)} {viewer}", world.key_of(data.author, at), at).code:
         return False
     folder, chain = Path(f"seen-{next(world.numbers)}"), world.chain(at)
-    answer = world.run(f"view show {batch.hex()} --view-key viewer.pem --out {folder}", at)
+    answer = world.run(f"view show {world.name_of(batch, at)} --view-key viewer.pem --out {folder}", at)
     seen, own = hashes_of(folder.glob("*.png")), data.images[-1].file_hash
     is_due = not at.is_pruned and at.get(f"/v1/objects/{data.own_claim(chain).file.hex()}") is not None
-    gone = {claim.pixels for claim in chain.batches[batch] if chain.is_withheld(claim.file)}
+    gone = {claim.pixels for claim in chain.sets[batch] if chain.is_withheld(claim.file)}
     is_shown = any(image.file_hash in seen for image in data.images if image.pixel_hash in gone)
     world.check("viewer-opens", not is_shown and (own in seen or not is_due), answer)
     return True
@@ -97,10 +115,13 @@ def _remove(world, at, data, signer, line):
     return world.chain(at) if answer.code == 0 and not at.waiting else None
 
 
-@step(4, signer=SIGNERS, count=(1, 1, 2))
-def withdraw_images(world, *, at, data, image, count, signer):
+@step(4, signer=SIGNERS, count=(1, 1, 2), keeps=(0, 0, 0, 1))
+def withdraw_images(world, *, at, data, image, count, signer, keeps=0):
     named = data.images[image : image + count]
     paths = " ".join(str(path_of(item)) for item in named)
+    if keeps:
+        world.kept_attached.update(item.pixel_hash for item in named)
+        paths += " --keep-attached"
     if chain := _remove(world, at, data, signer, f"retract {paths} --reason consent"):
         results = {chain.result(item.pixel_hash) for item in named}
         world.check("removal-takes-effect", results <= {"withdrawn", "not-found"}, results)
@@ -144,9 +165,18 @@ def erase_image(world, *, at, data, image, signer):
 @step(0.5, signer=SIGNERS)
 def erase_set(world, *, at, data, signer):
     batch = data.batch_on(world.chain(at))
-    if chain := batch and _remove(world, at, data, signer, f"erase {batch.hex()}"):
-        own = {claim.file for claim in chain.batches[batch] if chain.first(claim.file).author == claim.author}
+    if chain := batch and _remove(world, at, data, signer, f"erase {world.name_of(batch, at)}"):
+        own = {claim.file for claim in chain.sets[batch] if chain.first(claim.file).author == claim.author}
         world.check("removal-takes-effect", own <= chain.erased, batch.hex())
+    return chain
+
+
+@step(0.7, signer=SIGNERS)
+def erase_attachments(world, *, at, data, signer):
+    batch = data.batch_on(world.chain(at))
+    if chain := batch and _remove(world, at, data, signer, f"erase {world.name_of(batch, at)} --attachments"):
+        world.check("removal-takes-effect", batch in chain.without_attachments, batch.hex())
+        check_whole(world, at, data)
     return chain
 
 

@@ -94,21 +94,29 @@ def fetch(world, *, at, reader, data):
         return False
     folder = Path(f"{reader.folder}-{batch.hex()[:8]}")
     before, removed = hashes_of(folder.rglob("*.png")), reader.removed[folder]
-    answer = _ask(world, at, reader, f"fetch {batch.hex()} --out {folder}")
+    line = f"fetch {world.name_of(batch, at)} --out {folder}"
+    answer = _ask(world, at, reader, line)
+    while advice := re.search(r"delete (\S+) and fetch again", answer.err):
+        Path(advice[1]).unlink()
+        answer = _ask(world, at, reader, line)
     after, chain = hashes_of(folder.rglob("*.png")), world.chain(at)
-    check_received(world, at, after - before)
+    check_received(world, at, data, after - before)
     for file, height in list(removed.items()):
         if file in after and chain.reinstated_height(chain.first(file).pixels) > height:
             del removed[file]
         else:
             world.check("removed-stays-out", file not in after, file.hex(), answer)
     if answer.code in {0, 1} and answer.out:
-        for file in filter(chain.is_removed, (claim.file for claim in chain.batches[batch])):
+        for file in filter(chain.is_removed, (claim.file for claim in chain.sets[batch])):
             world.check("removed-stays-out", file not in after, f"{file.hex()} was not deleted", answer)
             removed.setdefault(file, chain.height)
     if before and _expects_newcomers_answer(world, at, reader):
-        fresh, files = fetch_as_newcomer(world, at, batch)
-        lacking = {claim.file for claim in chain.batches[batch]} & files - after - removed.keys()
+        fresh, files = fetch_as_newcomer(world, at, data)
+        if "fetch into a new folder" in answer.err:
+            suffix = f"-{next(world.numbers)}"
+            answer = _ask(world, at, reader, line + suffix)
+            after = hashes_of(Path(f"{folder}{suffix}").rglob("*.png"))
+        lacking = {claim.file for claim in chain.sets[batch]} & files - after
         is_same = answer.code == fresh.code or {answer.code, fresh.code} == {0, 1}
         world.check(
             "returning-as-newcomer", is_same and not lacking, f"expected exit code {fresh.code}", answer

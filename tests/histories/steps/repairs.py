@@ -68,6 +68,7 @@ def damage_files(world, *, at, data, image, how, what):
     named, tip = data.images[image], at.tip
     if (
         data.kind not in UPLOADED
+        or named in data.attached
         or at.waiting
         or not data.batch_on(world.chain(at))
         or not is_served(at, named)

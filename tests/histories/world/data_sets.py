@@ -15,13 +15,20 @@ OPTIONS = {
     "plain": "",
     "model": "--model sdxl",
     "folder": "--publish-folder",
+    "parts": "",
+    "folder-in-parts": "--publish-folder",
+    "attaching": "--publish-folder --attach 0.png",
     "shards": "--publish-folder --no-objects",
     "gated": "--publish-folder --no-objects",
     "unpublished": "--unpublished",
     "private": "--private",
     "encrypted": "--encrypt",
 }
-UPLOADED = ("plain", "model", "folder")
+PRODUCED = {
+    "portraits": "--generator portraits --count 3 --seed {number}",
+    "labelled": "--images {source} --folders-are-people --model labeller --publish-labels",
+}
+UPLOADED = ("plain", "model", "folder", "parts", "folder-in-parts", "attaching", *PRODUCED)
 PUBLIC = (*UPLOADED, "gated", "shards")
 
 
@@ -36,6 +43,11 @@ class DataSet:
     @property
     def folder(self):
         return Path(f"set-{self.number}")
+
+    @property
+    def attached(self):
+        """The images that the set has, but does not register."""
+        return self.images[:1] if self.kind == "attaching" else ()
 
     def write(self):
         self.folder.mkdir()
@@ -53,13 +65,15 @@ class DataSet:
         return next(iter(chain.of_pixels(self.images[-1].pixel_hash)), None)
 
     def batch_on(self, chain):
+        """Return the id of the first part, if the chain has the set's own image."""
         claim = self.own_claim(chain)
-        return claim and claim.batch
+        return claim and chain.sets[claim.batch][0].batch
 
 
 @cache
-def own_images(number):
-    return tuple(make_picture(3 * number + position, side=16) for position in range(3))
+def own_images(number, kind="plain"):
+    sides = (16, 16, 20 if "parts" in kind else 16)  # each size needs a part of its own
+    return tuple(make_picture(3 * number + position, side=side) for position, side in enumerate(sides))
 
 
 @cache

@@ -64,6 +64,8 @@ class World:
         self.voting_side = None
         """During a split, the server that a quorum of administrators can reach."""
         self.used_keys, self.checks, self.numbers = set(), Counter(), itertools.count()
+        self.kept_attached = set()
+        """The pixels that somebody has withdrawn with `--keep-attached`."""
         self._chains, self.last_answer = {}, None
 
     def start(self):
@@ -107,6 +109,13 @@ class World:
             self._chains[tip] = Chain(self.genesis, [] if before is None else [*before, self.blocks[tip]])
         return self._chains[tip]
 
+    def name_of(self, batch, at):
+        """Return a set's id, or its link if it has several parts."""
+        chain = self.chain(at)
+        if chain.sets[batch] == chain.batches[batch]:
+            return batch.hex()
+        return f"{at.url}/statement/{batch.hex()}?network={self.genesis.network_id.hex()}"
+
     def keys_of(self, holder, server):
         """Return the names of the holder's keys that have a role on the server's chain."""
         held = {key for _, key in self.chain(server).roles}
@@ -133,7 +142,7 @@ class World:
     def read(self, line, at, reader=None):
         """Run a reader's command. Without `reader`, a newcomer runs it."""
         folder = reader.folder if reader else Path(f"newcomer-{next(self.numbers)}")
-        api = "" if line.startswith("verify") or "http://" in line else f"--api {at.url}"
+        api = "" if line.startswith("verify") else f"--api {at.url}"
         return self.run(f"{line} {api} --trust-network {self.genesis.network_id.hex()} --json", at, folder)
 
     def home_of(self, key, at):
