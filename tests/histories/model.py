@@ -48,7 +48,7 @@ class Chain:
         self.claims, self.statements, self.batches = [], {}, defaultdict(list)
         self.sets = {}
         """For each part, the registrations of all parts of its set."""
-        self._groups, self._withdrawn_at, self.without_attachments = {}, {}, set()
+        self._groups, self._part_index, self._withdrawn_at, self.without_attachments = {}, {}, {}, set()
         self.withdrawn, self.reinstated, self.erased = set(), {}, set()
         self.suspect_since, self.successor, self.final_height = {}, {}, 0
         self.proposals, self._signers = {}, defaultdict(set)
@@ -83,11 +83,12 @@ class Chain:
                     self._decide(self.proposals[proposal], self.statements[proposal], height)
 
     def _join(self, part):
+        """Add a part to its set. After a restore, the parts can come back in any order."""
         header = part.header.batch
-        if header.part_index == 0:
-            self._groups[header.group] = []
-        self.sets[part.id] = self._groups.setdefault(header.group, [])
-        self.sets[part.id] += self.batches[part.id]
+        claims = self.sets[part.id] = self._groups.setdefault((header.group, header.clustering), [])
+        self._part_index[part.id] = header.part_index
+        claims += self.batches[part.id]
+        claims.sort(key=lambda claim: self._part_index[claim.batch])
 
     def _erase(self, erasure, signer):
         for claim in self.batches.get(erasure.batch, ()):

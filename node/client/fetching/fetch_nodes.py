@@ -30,6 +30,7 @@ from facechain.node.client.auditing.trust.cut_off import cut_off_warning
 from facechain.node.client.base.errors import (
     CheckFailedError,
     ClientError,
+    ExitCode,
     NotFoundError,
     RefusedError,
     UnreachableError,
@@ -51,6 +52,12 @@ _GONE: Final = frozenset({FileState.WITHDRAWN, FileState.ERASED})
 
 class _NewWithdrawals(Exception):
     """Raised to restart a fetch when another node reports withdrawals that were not known yet."""
+
+
+class UnprovenErasure(CheckFailedError):
+    """A node obeys an erasure that it cannot prove. An honest one does so after its chain has lost that block."""
+
+    exit_code = ExitCode.UNVOUCHED
 
 
 class FetchNodes:
@@ -206,7 +213,11 @@ class FetchNodes:
     async def confirm_each_gone(
         self, images: Sequence[BatchMember]
     ) -> AsyncIterator[tuple[BatchMember, bool]]:
-        """Yield each image with the result of `confirm_gone`. One request gets the proofs of many images."""
+        """Yield each image with the result of `confirm_gone`. One request gets the proofs of many images.
+
+        An `UnprovenErasure` is raised last, so that it keeps no other image from being deleted.
+        """
+        unproven = None
         for start in range(0, len(images), GROUP_MAX):
             group = images[start : start + GROUP_MAX]
             wanted = [image.record.pixel_hash for image in group if self._needs_own_proof(image)]
@@ -215,7 +226,12 @@ class FetchNodes:
                 with suppress(NotANode):  # a proxy may refuse POST
                     proofs = dict(zip(wanted, await self.client.all_evidence(wanted), strict=False))
             for image in group:
-                yield image, await self.confirm_gone(image, proofs.get(image.record.pixel_hash))
+                try:
+                    yield image, await self.confirm_gone(image, proofs.get(image.record.pixel_hash))
+                except UnprovenErasure as error:
+                    unproven = unproven or error
+        if unproven is not None:
+            raise unproven
 
     def _proven_part(self, image: BatchMember) -> BatchPart:
         return next(part for part in self._proven.parts if part.id == image.part.id)
@@ -243,6 +259,12 @@ class FetchNodes:
         if not await is_proven_gone(client, replace(image, part=own), found, store):
             if await repeats_erased_image(client, replace(image, part=own), found):
                 return False
+            if image.index not in own.withdrawn:
+                raise UnprovenErasure(
+                    f"the node says that image {image.stem} was erased, but does not prove it, so your file "
+                    "was not deleted. A restore or a fork can take an erasure off the chain",
+                    advice="ask another node, or fetch into a new folder to go on without the image",
+                )
             raise CheckFailedError(
                 f"the node says that image {image.stem} was withdrawn or erased, but does not prove it",
                 advice="ask another node",
@@ -252,11 +274,13 @@ class FetchNodes:
     def warnings(self) -> list[str]:
         """Return warnings that say why other nodes were asked, and whether the result may be out of date."""
         found = [*self._nodes.passed_over(), *(f"the node at {node} lacks files" for node in self._lacking)]
-        if removed_in(self.batch) - removed_in(self._proven):
+        if unknown := removed_in(self.batch) - removed_in(self._proven):
             found.append(
                 f"the node at {self._prover.node.api} does not know of withdrawals or erasures that another node or "
                 "the folder's earlier proof shows, so those images were left out"
             )
+            if any(unknown & removed_in(earlier) for earlier in self._earlier):
+                found[-1] += ". If their author confirms that they may be used, fetch into a new folder"
         return found if self._cut_off is None else [*found, self._cut_off]
 
 

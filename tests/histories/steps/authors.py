@@ -108,9 +108,12 @@ def grant_view(world, *, at, data):
 
 def _remove(world, at, data, signer, line):
     """Run `retract` or `erase`. Return the new chain if the command succeeded and was mined."""
-    answer = world.sign(
-        f"{line} --yes --force", world.key_of(data.author if signer == "author" else signer, at), at
-    )
+    key = world.key_of(data.author if signer == "author" else signer, at)
+    answer = world.sign(f"{line} --yes --force", key, at)
+    if answer.json.get("waiting"):  # those requests follow when the outbox is resumed
+        world.run("submit --resume --json", at, world.home_of(key, at).folder)
+        world.mine(at)
+        world.last_answer = answer
     check_serving(world, at)
     return world.chain(at) if answer.code == 0 and not at.waiting else None
 

@@ -96,9 +96,6 @@ def fetch(world, *, at, reader, data):
     before, removed = hashes_of(folder.rglob("*.png")), reader.removed[folder]
     line = f"fetch {world.name_of(batch, at)} --out {folder}"
     answer = _ask(world, at, reader, line)
-    while advice := re.search(r"delete (\S+) and fetch again", answer.err):
-        Path(advice[1]).unlink()
-        answer = _ask(world, at, reader, line)
     after, chain = hashes_of(folder.rglob("*.png")), world.chain(at)
     check_received(world, at, data, after - before)
     for file, height in list(removed.items()):

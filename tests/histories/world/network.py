@@ -202,10 +202,10 @@ class World:
 
     def heal(self):
         self.voting_side = self.voting_side or self.lab
-        for _ in range(3):  # branches of equal work need another block
-            if agree := self.carry_blocks():
-                break
+        agree, highest = self.carry_blocks(), max(self.chain(server).height for server in self.genuine)
+        while not agree and self.chain(self.voting_side).height <= highest:  # only more work wins a node over
             self.mine(self.voting_side)
+            agree = self.carry_blocks()
         self.check("nodes-agree", agree, [self.chain(server).height for server in self.genuine])
         self.voting_side = None
 
