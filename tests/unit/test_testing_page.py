@@ -38,6 +38,18 @@ def test_the_promises_about_privacy_and_trust_are_among_the_cases(title: str) ->
     assert len(NAMED.findall(section)) >= 20
 
 
+def test_every_safety_promise_names_its_guide_and_existing_tests() -> None:
+    (section,) = (part for part in PAGE.split("\n## ") if part.startswith("Safety promises"))
+    _header, *rows = re.findall(r"^\| (.*?) \| .* \| (.*) \|$", section, re.MULTILINE)
+    assert rows
+    files = [path.as_posix() for path in TESTS.rglob("test_*.py")]
+    for guide, tests in rows:
+        assert (ROOT / "docs" / f"{guide}.md").exists()
+        for name in tests.split(", "):
+            file, test = name.strip("`").split("::")
+            assert any(holds(Path(path), test) for path in files if path.endswith(f"/{file}")), name
+
+
 def test_the_page_names_every_family_of_tests() -> None:
     folders = {path.parent.relative_to(TESTS).parts[0] for path in TESTS.glob("*/**/*.py")}
     assert len(folders) >= 10

@@ -297,6 +297,16 @@ def test_fetch_by_id_remembers_the_authors_node(lab, capsys):
     assert fetch(capsys, lab.link.batch.hex())["nodes"] == [lab.node.url]
 
 
+def test_fetched_file_that_the_user_edited_stays(lab, capsys, reader):
+    fetch(capsys, str(lab.link), *reader)
+    file = Path("theirs/ages.csv")
+    a_minute_later = file.stat().st_mtime + 60
+    file.write_bytes(b"ann,31\n")
+    os.utime(file, (a_minute_later, a_minute_later))
+    assert run(["fetch", str(lab.link), "--out", "theirs", *reader]) != 0
+    assert file.read_bytes() == b"ann,31\n"
+
+
 def test_older_file_that_the_user_copied_over_a_fetched_one_stays(lab, capsys, reader):
     fetch(capsys, str(lab.link), *reader)
     os.utime(write_tree("old", {"ages.csv": b"ann"}) / "ages.csv", (1, 1))
