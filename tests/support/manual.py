@@ -41,8 +41,11 @@ class Step:
     exit_code: int = 0
 
 
-def steps_of(name: str, folder: Path = TUTORIALS) -> list[Step]:
-    parts = BLOCK.split((folder / f"{name}.md").read_text("utf-8"))
+def steps_of(name: str, folder: Path = TUTORIALS, *, section: str = "") -> list[Step]:
+    text = (folder / f"{name}.md").read_text("utf-8")
+    if section:
+        text = text.split(f"\n## {section}\n")[1].partition("\n## ")[0]
+    parts = BLOCK.split(text)
     steps: list[Step] = []
     for before, language, block, after in zip(
         parts[:-1:3], parts[1::3], parts[2::3], parts[3::3], strict=True
@@ -59,9 +62,10 @@ def steps_of(name: str, folder: Path = TUTORIALS) -> list[Step]:
     return steps
 
 
-def shell_steps_of(guide: str) -> list[Step]:
+def shell_steps_of(guide: str, section: str = "") -> list[Step]:
     """Return the steps of a guide, whose Python blocks are illustrations and not steps."""
-    return [step for step in steps_of(guide, ROOT / "docs") if not step.commands.startswith("cat > ")]
+    steps = steps_of(guide, ROOT / "docs", section=section)
+    return [step for step in steps if not step.commands.startswith("cat > ")]
 
 
 def find(lines: str, output: str) -> re.Match[str] | None:

@@ -1,4 +1,4 @@
-"""docs/single-server.md, recovery.md and mirrors.md work as they are written, behind the shipped nginx.conf with TLS.
+"""docs/single-server.md, recovery.md, mirrors.md and create-network.md work as written, behind the shipped nginx.conf.
 
 The shell has a network of its own, in which faces.example.org is 127.0.0.1. A block whose first line names another
 machine runs with that machine's home folder and ports. Variables make the blocks come every second, the batch small,
@@ -91,6 +91,7 @@ def prove_offline(machines, link, folder):
 @pytest.mark.timeout(600)
 def test_from_an_empty_server_to_three_organisations(tmp_path: Path) -> None:
     steps = [*shell_steps_of("single-server"), *shell_steps_of("mirrors")]
+    steps += shell_steps_of("create-network", "Grow a single server's network")
     backup = next(number for number, step in enumerate(steps, start=1) if "db backup" in step.commands)
     steps[backup:backup] = shell_steps_of("recovery")
     (prove,) = (step for step in steps if "facechain verify" in step.commands)
