@@ -297,14 +297,15 @@ def test_fetch_by_id_remembers_the_authors_node(lab, capsys):
     assert fetch(capsys, lab.link.batch.hex())["nodes"] == [lab.node.url]
 
 
-def test_fetched_file_that_the_user_edited_stays(lab, capsys, reader):
+@pytest.mark.parametrize("edited", [b"ann,31\n", b"ann"], ids=["changed", "shortened"])
+def test_fetched_file_that_the_user_edited_stays(lab, capsys, reader, edited):
     fetch(capsys, str(lab.link), *reader)
     file = Path("theirs/ages.csv")
     a_minute_later = file.stat().st_mtime + 60
-    file.write_bytes(b"ann,31\n")
+    file.write_bytes(edited)
     os.utime(file, (a_minute_later, a_minute_later))
     assert run(["fetch", str(lab.link), "--out", "theirs", *reader]) != 0
-    assert file.read_bytes() == b"ann,31\n"
+    assert file.read_bytes() == edited
 
 
 def test_older_file_that_the_user_copied_over_a_fetched_one_stays(lab, capsys, reader):
