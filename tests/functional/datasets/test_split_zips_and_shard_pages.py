@@ -32,9 +32,13 @@ def test_split_zip_is_named(parts, name, tmp_path, capsys):
 
 
 def test_pages_of_a_set_in_shards_have_no_loader_and_no_empty_tiles(tmp_path, capsys):
-    link = output(capsys, *SUBMIT, str(write_tree(tmp_path / "ours", {"a.zip": WHOLE})), *HOSTED)["link"]
+    folder = write_tree(tmp_path / "ours", {"a.zip": WHOLE})
+    receipt = output(capsys, *SUBMIT, str(folder), *HOSTED, "--model", "Ours")
+    part = receipt["parts"][0]
+    clusters = f"gallery/{part['id']}"
+    paths = ("", "gallery", "models", f"block/{part['height']}", clusters, f"{clusters}?cluster=65535")
     node = os.environ["FACECHAIN_API"]
-    for address in (node, f"{node}/gallery", link):
+    for address in (*(f"{node}/{path}" for path in paths), receipt["link"]):
         with urllib.request.urlopen(address) as answer:
             page = answer.read().decode()
         assert ("face absent" in page, "load_dataset" in page) == (False, False), address
