@@ -8,8 +8,10 @@ and are skipped if the node does not answer.
 from __future__ import annotations
 
 import glob
-from collections import Counter
-from collections.abc import Sequence
+import posixpath
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -21,7 +23,7 @@ from facechain.consensus.audit.model_terms import TERMS
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.built_in_generators import is_provable
 from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
-from facechain.media.dataset.file_list import FileList, shard_holding
+from facechain.media.dataset.file_list import FileList, ListedFile, shard_holding
 from facechain.media.dataset.folder_listing import counted_images
 from facechain.media.dataset.image_groups import (
     GROUPS_ASKED_ABOUT_MAX,
@@ -57,6 +59,8 @@ if TYPE_CHECKING:
 
 IMAGES_LOOKED_UP: Final = 5
 """How many images of a folder are looked up, to find out whether its author has published it before."""
+REPACKED_GROWTH_MAX: Final = 2
+"""How much larger than their room in an earlier shard images may be, since it was compressed or lacked some of them."""
 PATTERNS_MAX: Final = 8
 """The maximum number of patterns in a suggested command."""
 
@@ -383,15 +387,47 @@ def _formerly_attached(folder: BatchFolder, earlier: FileList) -> list[LikelyMis
     if folder.file_list is not None and (before := {file.digest for file in earlier.shards()}):
         same = {file.path for file in FileList.of(folder.file_list).shards() if file.digest in before}
         paths.update(name for name, digest in named if digest not in registered and shard_holding(name, same))
-    if not (groups := group_images([name for name, digest in named if name in paths or digest in hashes])):
-        return []
-    warning = (
-        "the earlier version attached these images, and this one registers them as AI-generated: "
-        f"{_described(groups)}"
-    )
+    certain = {name for name, digest in named if name in paths or digest in hashes}
+    possible = set(_perhaps_repacked(folder, earlier, registered)) - certain
     return [
-        LikelyMistake(warning=warning, options=_attach_options(folder, groups) if folder.file_list else ())
+        LikelyMistake(
+            warning=f"the earlier version {did}, and this one registers them as AI-generated: {_described(groups)}",
+            options=_attach_options(folder, groups) if folder.file_list else (),
+        )
+        for did, names in (
+            ("attached these images", certain),
+            ("may have attached these images in its shards", possible),
+        )
+        if (groups := group_images(sorted(names)))
     ]
+
+
+def _perhaps_repacked(folder: BatchFolder, earlier: FileList, registered: set[bytes]) -> Iterator[str]:
+    """Yield the images that may have been attached inside shards that were packed again, or unpacked, since.
+
+    A file list does not name such images. So these are the folders and columns of which no image was `registered`,
+    if the replaced shards had room for them.
+    """
+    if folder.file_list is None or registered.isdisjoint(folder.records.file_hashes()):
+        return
+    files = FileList.of(folder.file_list)
+    shards = {file.path: file.digest for file in files.shards()}
+    unchanged = set(shards.values())
+    replaced = {file.path: file.size_bytes for file in earlier.shards() if file.digest not in unchanged}
+    if not replaced:
+        return
+    used_bytes = sum(file.size_bytes for file in earlier.lines() if shard_holding(file.path, replaced))
+    room_bytes = sum(replaced.values()) - used_bytes
+    images = {file.path: file for file in files.lines() if file.is_image}
+    for group in folder.image_groups:
+        by_folder = defaultdict[str, list[ListedFile]](list)
+        for path in group.paths:
+            inner = posixpath.dirname(path.removeprefix(shard_holding(path, shards) or ""))
+            by_folder[re.sub("[0-9]+", "", inner)].append(images[path])
+        for inside in by_folder.values():
+            is_new = registered.isdisjoint(file.digest for file in inside)
+            if is_new and sum(file.size_bytes for file in inside) <= REPACKED_GROWTH_MAX * room_bytes:
+                yield from (file.path for file in inside)
 
 
 async def _earlier_link(

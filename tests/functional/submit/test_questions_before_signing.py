@@ -211,6 +211,18 @@ def test_claim_in_a_shard_is_named_and_the_printed_command_ends_it(typed, capsys
     assert "the earlier version attached these images" in words(again)
 
 
+def test_repacked_shard_warns_of_a_formerly_attached_folder_but_not_of_more_faces(typed, capsys):
+    files = {"sdxl/0.png": image(0), "sdxl/1.png": image(1), "FairFace/0.png": image(2)}
+    shutil.make_archive("ours/a", "tar", write_tree("loose", files))
+    hosted = (*PUBLISH, "--no-objects")
+    first = output(capsys, *hosted, "--register", "sdxl")["link"]
+    shutil.rmtree("ours")
+    shutil.make_archive("ours/b", "zip", write_tree("loose", {"sdxl/2.png": image(3)}))
+    text = words(typed(*hosted, "--replaces", first, code=5))
+    assert "in its shards, and this one registers them as AI-generated: b.zip/FairFace/0.png (1)" in text
+    assert "may have attached" not in words(typed(*hosted, "--register", "sdxl", "--replaces", first))
+
+
 @pytest.fixture
 def producing(typed, capsys, monkeypatch):
     """Publish a version with a title and terms, and return a `produce` command that replaces it without them."""
