@@ -169,6 +169,7 @@ def open_grant(
     GRANT is the id of the statement by which the batch's author gave you access (`view grant`). That
     statement holds the batch's key, encrypted for your view key.
     """
+    from facechain.media.dataset.seed_store import SeedStore
     from facechain.node.client.base.api_tokens import ask_node
     from facechain.node.client.decrypting import find_grant
     from facechain.node.keys import view_keys
@@ -185,7 +186,9 @@ def open_grant(
     payload, network_id = ask_node(api, data_dir, find)
     private = view_keys.read_view_key(view_key, Passphrases(file=passphrase_file).existing)
     about = view_keys.KeyWrapContext(network_id=network_id, batch=payload.batch, viewer=payload.viewer)
-    create_private_file(out, view_keys.unwrap(payload.wrapped_key, private, about))
+    content_key = view_keys.unwrap(payload.wrapped_key, private, about)
+    create_private_file(out, content_key)
+    SeedStore(folder=data_dir.seeds).note_saved_key(content_key)
     say(f"wrote {out}")
     rows = {"batch": payload.batch.hex(), "viewer": payload.viewer.hex()}
     emit({**rows, "file": str(out)}, as_json=as_json, lines=facts(tuple(rows.items())))

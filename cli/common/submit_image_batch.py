@@ -31,6 +31,8 @@ if TYPE_CHECKING:
     from facechain.node.client.submitting.submitter import DeliveryOptions
     from facechain.node.settings.data_dir import DataDir
 
+ROWS_ON_SCREEN = 15
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SubmissionTarget:
@@ -105,6 +107,7 @@ def submit_batch_folder(
             attach=attach,
             register=register,
             upload=with_objects,
+            data_dir=target.data_dir,
         )
         if warn_of_model:
             _warn_of_published_model(folder)
@@ -211,7 +214,10 @@ def warn_and_ask(
 
 def listing_rows(registered: Counted, attached: Counted) -> Iterator[tuple[str, str]]:
     """Yield an output row for each registered and each attached folder, with its number of files."""
-    for label, counted in (("registered", registered), ("attached", attached)):
+    sections = [("registered", registered), ("attached", attached)]
+    if len(attached) > ROWS_ON_SCREEN:  # they would push the registered folders out of sight
+        sections.reverse()
+    for label, counted in sections:
         yield from ((label, f"{pattern} ({count:,})") for pattern, count in counted)
 
 
@@ -278,6 +284,7 @@ def read_folder(
     attach: Sequence[str] = (),
     register: Sequence[str] = (),
     upload: bool = True,
+    data_dir: DataDir | None = None,
 ) -> BatchFolder:
     """Read a batch's images, and report on stderr which files were skipped."""
     from facechain.media.files.image_finder import LeftOut
@@ -291,6 +298,7 @@ def read_folder(
         attach=attach,
         register=register,
         upload=upload,
+        data_dir=data_dir,
     )
     say_left_out(LeftOut(path=path, others=folder.left_out, litter=folder.litter))
     for item in folder.damaged:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, TypedDict
+from typing import TYPE_CHECKING, Any, TypedDict, TypeVar
 
 import click
 
@@ -47,11 +47,16 @@ from .resume_submissions import resume_all
 from .upload_copy import upload_files
 
 if TYPE_CHECKING:
+    from collections.abc import Coroutine
+
     from facechain.consensus.params import Genesis
     from facechain.media.marks.generator_model import Model
+    from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.batch.batch_reader import BatchFolder
     from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
     from facechain.node.client.submitting.planning import BatchPlan, DraftOptions
+
+T = TypeVar("T")
 
 
 @click.command(
@@ -348,32 +353,54 @@ def _check_mode(
 def _plan(
     batch: Path, key: str | None, target: SubmissionTarget, options: DraftOptions, reading: _Reading
 ) -> tuple[BatchPlan, BatchFolder]:
-    from facechain.node.client.base.api_tokens import ask_node
-    from facechain.node.client.base.asyncio_bridge import run_offline
     from facechain.node.client.submitting.daily_quota import dry_run_warnings
     from facechain.node.client.submitting.likely_mistakes import with_warnings
+    from facechain.node.client.submitting.outbox import Outbox
     from facechain.node.client.submitting.planning import draft_batch, plan_batch
+    from facechain.node.client.submitting.produced_batch_checks import check_planned_batch
 
     with bars() as progress:
-        folder = read_folder(batch, progress, upload=options["upload"], **reading)
+        folder = read_folder(batch, progress, upload=options["upload"], data_dir=target.data_dir, **reading)
     mistakes = find_mistakes(
         folder, target, options, _author(key, target), attach=reading["attach"], register=reading["register"]
     )
     folder, draft = draft_batch(with_warnings(folder, mistakes), **options)
+    if draft.seed is not None:
+        outbox = Outbox.of(target.data_dir)
+        _with_optional_node(target, lambda client: check_planned_batch(client, outbox, draft, folder.records))
     genesis = _genesis(target)
     plan = plan_batch(folder, draft, genesis)
     if genesis.params.max_author_day_bytes:
         check = partial(
             dry_run_warnings, author=_author(key, target), folder=folder, draft=draft, params=genesis.params
         )
-        try:
-            plan = plan.with_warnings(ask_node(target.api, target.data_dir, check))
-        except (CommandError, OSError, UnicodeError):  # a dry run needs no valid address or token
-            plan = plan.with_warnings(run_offline(check(None)))
+        plan = plan.with_warnings(_with_optional_node(target, check))
     for warning in (*plan.warnings, *plan.likely_mistakes):
         say(f"warning: {warning}")
     say_meant_command(mistakes, folder)
     return plan, folder
+
+
+def _with_optional_node(
+    target: SubmissionTarget, check: Callable[[NodeApi | None], Coroutine[Any, Any, T]]
+) -> T:
+    """Run a check of a dry run. It gets no client if the address or the token is invalid, since a dry run needs neither."""
+    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.node.client.base.asyncio_bridge import run_offline
+
+    has_begun = False
+
+    async def begin(client: NodeApi) -> T:
+        nonlocal has_begun
+        has_begun = True
+        return await check(client)
+
+    try:
+        return ask_node(target.api, target.data_dir, begin)
+    except (CommandError, OSError, UnicodeError):
+        if has_begun:
+            raise
+    return run_offline(check(None))
 
 
 def _author(key: str | None, target: SubmissionTarget) -> bytes | None:

@@ -107,16 +107,17 @@ class _Search:
         if _DER_KEY.match(head):
             return _KEY
         if is_columnar(name, head):
-            return _in_columns(name, file)
+            return _in_columns(name, file, SecretSearch(secrets.own))
         if (members := _members(name, file, head)) is not None:
             file.seek(0)  # only here, since going back in a compressed stream reads it again from its start
-            return self._in_archive(members, depth)
+            return self._in_archive(members, SecretSearch(secrets.own), depth)
         return why_unreadable(head) or self._in_bytes(name, file, start)
 
-    def _in_archive(self, members: Iterator[tuple[str, IO[bytes]]], depth: int) -> str | None:
+    def _in_archive(
+        self, members: Iterator[tuple[str, IO[bytes]]], secrets: SecretSearch, depth: int
+    ) -> str | None:
         if depth > MAX_NESTING:
             return _CLOSED
-        secrets = SecretSearch()
         try:
             return next(
                 filter(None, (self.run(*member, secrets, depth=depth + 1) for member in members)), None
@@ -181,7 +182,7 @@ def _tar_members(file: IO[bytes]) -> Iterator[tuple[str, IO[bytes]]]:
                 yield member.name, inner
 
 
-def _in_columns(name: str, file: IO[bytes]) -> str | None:
+def _in_columns(name: str, file: IO[bytes], secrets: SecretSearch) -> str | None:
     """Return why a Parquet or Arrow file must not be attached, if it contains images or secret files.
 
     All binary values are searched, but text values only in the first row.
@@ -196,7 +197,7 @@ def _in_columns(name: str, file: IO[bytes]) -> str | None:
         if any(data and format_of(data) for _, data in row.files):
             return _IMAGES
         for path, data in row.files:
-            if data and (reason := SecretSearch().why_secret(path, data[:START_BYTES], partial(bytes, data))):
+            if data and (reason := secrets.why_secret(path, data[:START_BYTES], partial(bytes, data))):
                 return reason
         if not has_files:
             break

@@ -2,7 +2,8 @@
 
 A file is known by its content, so renaming or moving it changes nothing, and a user's file of the same name passes.
 A few have no format of their own, or had none up to release 0.10.0. They are known by their form together with their
-place, or with the record of their folder. `attachment_contents` unpacks archives for this check, and finds private keys.
+place, or with the record of their folder, or by comparison with the data directory.
+`attachment_contents` unpacks archives for this check, and finds private keys.
 
 Source: ``docs/formats.md``, section "Secret files".
 """
@@ -12,11 +13,12 @@ from __future__ import annotations
 import io
 import posixpath
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from facechain.consensus.base.hashing import sha256
 from facechain.consensus.statement import seed_commitment
 
 SECRET_START: Final = b"facechain-secret-1\n"
@@ -26,6 +28,8 @@ REAL_FACES_KEYWORD: Final = "facechain-real-faces-1"
 WARNING_RED: Final = (180, 0, 0)
 START_BYTES: Final = 2**13
 """How much of a file's start the check needs."""
+SAVED_KEY_SUFFIX: Final = ".saved-key"
+"""Follows the `fingerprint` of a content key in the name of an empty file in `seeds/`."""
 
 _SECRET: Final = "a secret key or salt"  # noqa: S105
 _SEED: Final = "the seed of a private batch"
@@ -37,6 +41,8 @@ _STATE: Final = "the state of a training run without privacy, which can reveal w
 _JSON: Final = rb"(?:\xef\xbb\xbf)?\s*+\{"
 _PICKLE: Final = rb"\x80\x02\}q\x00\(?X.\0\0\0"
 _NO_PRIVACY: Final = rb'config(?!.*"unit": "(?:image|identity)")'
+_BATCH: Final = _JSON + rb'(?=[^{]*"format": ?"facechain-batch-\d+")'
+_BATCH_SEED: Final = re.compile(_BATCH + rb'(?![^{]*"random_seed": ?false)[^{]*"seed": ?"([0-9a-f]{64})"')
 _FORMATS: Final = (
     (re.escape(SECRET_START), _SECRET),
     (rb"facechain-training-images-\d+\n", "the list of a run's training images"),
@@ -51,6 +57,7 @@ _FORMATS: Final = (
         _JSON + rb'(?=.*"digest": ?"[0-9a-f]{64}")(?=.*"heldout_share":)(?=.*"resizer":)',
         "a run's record of its training data, with which a guess of an image can be confirmed",
     ),
+    (_BATCH + rb'(?=[^{]*"public": ?false)', "the batch.json of a private batch"),
     *(
         (_JSON + rb'[^{]*"format": ?"facechain-%b-\d+"' % name, what)
         for name, what in (
@@ -91,16 +98,45 @@ _SAMPLES_WIDTH: Final = 1_536
 _SAMPLES_FILE: Final = "samples.png"
 
 
+def fingerprint(content: bytes) -> str:
+    """Return a hash by which a copy of a secret file is found, even if an editor has changed its last line break."""
+    return sha256(SECRET_START + content[:START_BYTES].rstrip()).hex()
+
+
+class OwnSecrets:
+    """The secrets of a data directory whose renamed copies only a comparison can find."""
+
+    def __init__(self, data_dir: Path, is_public_seed: Callable[[bytes], bool]) -> None:
+        self._is_public_seed = is_public_seed
+        saved = data_dir.glob(f"seeds/*{SAVED_KEY_SUFFIX}")
+        self._known = {path.stem: "the key of an encrypted batch" for path in saved}
+        for pattern, what in _IN_DATA_DIR.items():
+            for path in data_dir.glob(pattern):
+                with suppress(OSError), path.open("rb") as file:
+                    self._known[fingerprint(file.read(START_BYTES))] = what
+        self._known.pop(fingerprint(b""), None)
+
+    def identify(self, start: bytes) -> str | None:
+        """Return which secret the file with this start is, or None."""
+        batch = _BATCH_SEED.match(start)
+        if batch is not None and not self._is_public_seed(bytes.fromhex(batch[1].decode())):
+            return "a batch.json with a seed that you have not published"
+        return self._known.get(fingerprint(start))
+
+
 class SecretSearch:
     """Checks the files of one folder or archive, in any order."""
 
-    def __init__(self) -> None:
+    def __init__(self, own: OwnSecrets | None = None) -> None:
+        self.own = own
         self._records: set[tuple[str, str]] = set()
         self._suspects: dict[tuple[str, str], str] = {}
 
     def why_secret(self, name: str, start: bytes, read_all: Callable[[], bytes]) -> str | None:
         """Return why a file must not be published, with the next step, or None. `start` has its first `START_BYTES`."""
         what = _by_content(name, start, read_all)
+        if what is None and self.own is not None:
+            what = self.own.identify(start)
         if what is not None:
             return refusal(what)
         folder, base = posixpath.split(name)
@@ -125,12 +161,6 @@ def may_be_sheet(name: str, width: int, height: int) -> bool:
     if height == _SAMPLES_HEIGHT:
         return width == _SAMPLES_WIDTH or posixpath.basename(name) == _SAMPLES_FILE
     return width == _PAIRS_WIDTH and height in _PAIRS_HEIGHTS
-
-
-def secrets_in(data_dir: Path) -> Iterator[tuple[Path, str]]:
-    """Yield the secret files of a data directory whose renamed copies only a comparison can find, and what each is."""
-    for pattern, what in _IN_DATA_DIR.items():
-        yield from ((path, what) for path in data_dir.glob(pattern))
 
 
 def _by_content(name: str, start: bytes, read_all: Callable[[], bytes]) -> str | None:

@@ -30,7 +30,7 @@ from facechain.media.portraits.options import PERSON_ATTRIBUTES
 
 from .batch_file import read_batch_file
 from .layout import BATCH_FILE
-from .secret_files import SECRET_START
+from .secret_files import SAVED_KEY_SUFFIX, SECRET_START, fingerprint
 
 _UNWRITABLE: Final = frozenset(
     {errno.EACCES, errno.EPERM, errno.EROFS, errno.ENOTDIR, errno.EEXIST, errno.ENOENT}
@@ -178,6 +178,12 @@ class SeedStore:
         with suppress(OSError):
             return path.read_bytes() or drawn
         return drawn
+
+    def note_saved_key(self, key: bytes) -> None:
+        """Record a hash of a batch's content key, so that its file is not published. A read-only folder records none."""
+        with suppress(OSError):
+            self._create()
+            write_file(self.folder / f"{fingerprint(key)}{SAVED_KEY_SUFFIX}", b"", mode=0o600)
 
     def _create(self) -> None:
         for folder in (self.folder.parent, self.folder):

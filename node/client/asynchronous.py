@@ -528,6 +528,7 @@ class AsyncNodeClient:
             attach=attach,
             register=register,
             upload=upload,
+            data_dir=self._kept_files() if publish_folder else None,
         )
         folder = await in_thread(read, images, on_progress)
         options: DraftOptions = {"author": key.public, "network": self._trusted, "wait": wait}
@@ -559,8 +560,10 @@ class AsyncNodeClient:
 
         The plan has a warning if the daily quota would delay the batch. Pass the public key that will sign as
         `author` to include what that key has used today. If neither `author` nor `replaces` is given, the
-        node is only asked for the genesis file.
+        node is only asked for the genesis file, and about a produced batch's seed commitment.
         """
+        from .submitting.produced_batch_checks import check_planned_batch
+
         folder = await in_thread(
             load_batch,
             images,
@@ -570,12 +573,14 @@ class AsyncNodeClient:
             attach=attach,
             register=register,
             upload=upload,
+            data_dir=self._kept_files() if publish_folder else None,
         )
         options: DraftOptions = {"author": author or b"", "network": self._trusted, "upload": upload}
         options |= {"private": private, "encrypt": encrypt, "unpublished": unpublished, "model": model}
         options |= {"title": title, "terms": terms, "replaces": await self._replaced_id(replaces)}
         folder = await self._with_likely_mistakes(folder, options, attach, register)
         folder, draft = draft_batch(folder, **options)
+        await check_planned_batch(self.api, self._outbox(), draft, folder.records)
         genesis = await self.api.genesis()
         plan = await in_thread(plan_batch, folder, draft, genesis)
         return plan.with_warnings(await dry_run_warnings(self.api, author, folder, draft, genesis.params))

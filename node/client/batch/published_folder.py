@@ -13,7 +13,7 @@ from facechain.media.dataset.attachment_contents import why_not_attached
 from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX, RecordedFile, pieces_of
 from facechain.media.dataset.file_list import FILES_MAX, LIST_BYTES_MAX, ListedFile, encode_list
 from facechain.media.dataset.layout import find_batches
-from facechain.media.dataset.secret_files import SecretSearch
+from facechain.media.dataset.secret_files import OwnSecrets, SecretSearch
 from facechain.media.dataset.shards import ShardForm
 from facechain.media.errors import FileRejected, MissingPackageError
 from facechain.media.files.file_names import is_system_file
@@ -56,6 +56,7 @@ def read_published_folder(
     skip_damaged: bool,
     register: Sequence[str] = (),
     upload: bool = True,
+    own_secrets: OwnSecrets | None = None,
 ) -> BatchFolder:
     """Read and check a folder, and return its batch with the file list.
 
@@ -73,7 +74,9 @@ def read_published_folder(
         _check_paths(path, names)
         plain = [name for name in names if not is_image(tree, name)]
         found = {} if upload else find_shards(tree, plain)
-        sharded = stack.enter_context(open_shards(path, tree, found, partial(on_progress, "list shards")))
+        sharded = stack.enter_context(
+            open_shards(path, tree, found, partial(on_progress, "list shards"), own_secrets)
+        )
         _check_shards(path, sharded)
         source, packed = sharded if sharded.shards else tree, sharded.packed
         chosen = attached_names(path, source, [*names, *packed], attach=attach, register=register)

@@ -1,16 +1,12 @@
-"""Applies the check for secret files to a batch's images, and compares its attachments with the author's own secrets."""
+"""Applies the check for secret files to a batch's images."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
 from functools import partial
 from itertools import chain, repeat
-from pathlib import Path
 
-from facechain.consensus.base.hashing import sha256
-from facechain.media.dataset.file_list import FileList
-from facechain.media.dataset.secret_files import START_BYTES, SecretSearch, may_be_sheet, refusal, secrets_in
+from facechain.media.dataset.secret_files import START_BYTES, SecretSearch, may_be_sheet
 from facechain.media.files.file_sources import Source
 from facechain.media.files.image_finder import join_names
 
@@ -41,25 +37,6 @@ def check_plain_folder(batch: BatchFolder) -> None:
     if names := list(possible_sheets(batch)):
         with open_source(batch.path, keep_broken=True) as source:
             check_no_sheet(source, sorted(set(names).intersection(source.names)), SecretSearch())
-
-
-def check_no_own_secret(batch: BatchFolder, data_dir: Path) -> None:
-    """Raise BatchRejected if an attachment is a copy of a seed, a token or another secret in `data_dir`."""
-    if batch.file_list is None:
-        return
-    known = {}
-    for path, what in secrets_in(data_dir):
-        with suppress(OSError):
-            if content := path.read_bytes():
-                known[sha256(content)] = what
-    files = FileList.of(batch.file_list).attachments() if known else ()
-    refuse_files(
-        [
-            f"{batch.path / file.path} ({refusal(known[file.digest])})"
-            for file in files
-            if file.digest in known
-        ]
-    )
 
 
 def refuse_files(refused: list[str]) -> None:

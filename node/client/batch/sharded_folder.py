@@ -16,7 +16,7 @@ from facechain.media.anonymization.anonymization_json import RECORD_FILE
 from facechain.media.dataset import crop_folders
 from facechain.media.dataset.attachment_contents import why_not_attached
 from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX
-from facechain.media.dataset.secret_files import SecretSearch
+from facechain.media.dataset.secret_files import OwnSecrets, SecretSearch
 from facechain.media.dataset.shards import OpenFile, ShardForm, files_in_table, shard_form
 from facechain.media.errors import FileRejected, MissingPackageError
 from facechain.media.files.file_names import NUMBERING_FILE, is_system_file
@@ -67,11 +67,12 @@ def open_shards(
     tree: FolderSource | ZipSource,
     shards: dict[str, ShardForm],
     on_progress: Callable[[int, int], None],
+    own_secrets: OwnSecrets | None = None,
 ) -> Iterator[ShardedFolder]:
     """List the images in the shards of the folder `path`. Raise BatchRejected if one must not be published."""
     with ExitStack() as stack:
         open_archive = stack.enter_context(archive_opener(path, error=BatchRejected))
-        folder = stack.enter_context(closing(ShardedFolder(tree)))
+        folder = stack.enter_context(closing(ShardedFolder(tree, own_secrets)))
         for done, (name, form) in enumerate(shards.items(), 1):
             try:
                 folder.add(name, form, open_archive)
@@ -87,7 +88,7 @@ def open_shards(
 class ShardedFolder:
     """A `Source` with the files of a folder, and the images in its shards. Threads may share it."""
 
-    def __init__(self, tree: FolderSource | ZipSource) -> None:
+    def __init__(self, tree: FolderSource | ZipSource, own_secrets: OwnSecrets | None = None) -> None:
         self._tree = tree
         self.names, self.litter = tree.names, tree.litter
         self.shards: dict[str, ShardForm] = {}
@@ -95,7 +96,7 @@ class ShardedFolder:
         self.packed: dict[str, int] = {}
         """The size of each image that is in a shard."""
         self.own_files: list[str] = []
-        self.secrets = SecretSearch()
+        self.secrets = SecretSearch(own_secrets)
         self._copies: dict[str, _TableCopy] = {}
         """The temporary copies of recently read tables, the least recently used first."""
         self._lock = threading.Lock()

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from facechain.media.dataset.file_list import FolderSummary
     from facechain.media.marks.generator_model import Model
     from facechain.node.client.batch.batch_reader import BatchFolder
+    from facechain.node.settings.data_dir import DataDir
 
     from .delivery import Progress
     from .outbox import Draft
@@ -106,8 +107,12 @@ def load_batch(
     attach: Sequence[str] = (),
     register: Sequence[str] = (),
     upload: bool = True,
+    data_dir: DataDir | None = None,
 ) -> BatchFolder:
-    """Read a folder, a zip archive or a list of images as one batch, and report the progress as the step "read"."""
+    """Read a folder, a zip archive or a list of images as one batch, and report the progress as the step "read".
+
+    A published folder must have no copy of a secret in `data_dir`.
+    """
     from facechain.node.client.batch.batch_reader import read_batch, read_images
     from facechain.node.client.batch.secret_checks import check_plain_folder
 
@@ -122,11 +127,19 @@ def load_batch(
     if publish_folder:
         from facechain.node.client.batch.published_folder import read_published_folder
 
+        from .seed_uses import own_secrets
+
         if not isinstance(images, Path):
             raise UsageError("only the `Path` of a folder or a zip archive can be published as a folder")
         attach, register = ([given] if isinstance(given, str) else given for given in (attach, register))
         return read_published_folder(
-            images, attach, on_progress, skip_damaged=skip_damaged, register=register, upload=upload
+            images,
+            attach,
+            on_progress,
+            skip_damaged=skip_damaged,
+            register=register,
+            upload=upload,
+            own_secrets=None if data_dir is None else own_secrets(data_dir),
         )
     if isinstance(images, Path):
         batch = read_batch(images, on_progress=report_progress, skip_damaged=skip_damaged)

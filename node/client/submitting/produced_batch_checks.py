@@ -6,6 +6,7 @@ mistakes, and therefore take the node's word.
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -20,6 +21,7 @@ from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError, NotFoundError, UsageError
 from facechain.node.settings.data_dir import DataDir
 
+from .daily_quota import ASK_SECONDS
 from .outbox import shared_outbox
 from .seed_uses import generation_of, last_index, uses_at_node, uses_in_outbox
 
@@ -35,10 +37,30 @@ if TYPE_CHECKING:
 async def check_produced_batch(client: NodeApi, outbox: Outbox, draft: Draft, records: Records) -> None:
     """Raise `UsageError` if the batch must not be registered."""
     generation = generation_of(draft)
-    if draft.seed is not None and generation.get("seed_commitment") == seed_commitment(draft.seed).hex():
-        await _check_seed(client, outbox, draft, draft.seed, records)
+    if (seed := _published_seed(draft)) is not None:
+        at_node = await uses_at_node(client, seed_commitment(seed), last_index(records) + 1)
+        await in_thread(_check_seed, outbox, draft, seed, records, at_node, offers_override=True)
     if generation and draft.model is not None and all(stage.label != draft.model for stage in draft.stages):
         await _check_model(client, draft.model, generation, is_published=draft.published_model is not None)
+
+
+async def check_planned_batch(client: NodeApi | None, outbox: Outbox, draft: Draft, records: Records) -> None:
+    """Check the seed for a dry run, which writes nothing and works without a node. Raises `UsageError`."""
+    if (seed := _published_seed(draft)) is None:
+        return
+    at_node = []
+    if client is not None:
+        with suppress(ClientError, TimeoutError):
+            async with asyncio.timeout(ASK_SECONDS):
+                at_node = await uses_at_node(client, seed_commitment(seed), last_index(records) + 1)
+    await in_thread(_check_seed, outbox, draft, seed, records, at_node, offers_override=False)
+
+
+def _published_seed(draft: Draft) -> bytes | None:
+    """Return the seed that the batch would publish, if its images were generated from it."""
+    if draft.seed is None or generation_of(draft).get("seed_commitment") != seed_commitment(draft.seed).hex():
+        return None
+    return draft.seed
 
 
 async def _check_model(
@@ -69,18 +91,24 @@ async def _check_model(
         )
 
 
-async def _check_seed(client: NodeApi, outbox: Outbox, draft: Draft, seed: bytes, records: Records) -> None:
-    commitment, last = seed_commitment(seed), last_index(records)
-    submitted = await uses_at_node(client, commitment, last + 1)
-    submitted += await in_thread(uses_in_outbox, outbox, commitment, draft.network)
+def _check_seed(
+    outbox: Outbox,
+    draft: Draft,
+    seed: bytes,
+    records: Records,
+    at_node: list[SeedUse],
+    *,
+    offers_override: bool,
+) -> None:
+    submitted = at_node + uses_in_outbox(outbox, seed_commitment(seed), draft.network)
     seeds = SeedStore(folder=DataDir(root=shared_outbox(outbox.root).parent).seeds)
-    batch = SeedUse.of(generation_of(draft), last, public=True)
-    revealed = await in_thread(seeds.revealed_by, batch, seed, submitted)
+    batch = SeedUse.of(generation_of(draft), last_index(records), public=True)
+    revealed = seeds.revealed_by(batch, seed, submitted)
     if not revealed:
         return
-    if not batch.first_person and await in_thread(_has_typed_seed, draft):
+    if not batch.first_person and _has_typed_seed(draft):
         return
-    override = await in_thread(seeds.offer_override, batch, seed, revealed)
+    override = seeds.offer_override(batch, seed, revealed) if offers_override else ""
     raise UsageError(
         f"{draft.path} would publish the seed of a private batch, so that anyone could generate its images",
         advice=f"submit it with --private, and share no copy of its batch.json, which has the seed{override}",

@@ -10,7 +10,9 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.statement import seed_commitment
 from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.dataset.secret_files import OwnSecrets
 from facechain.media.dataset.seed_store import SeedStore, SeedUse
 from facechain.media.watermark.registration_code import CODE_BYTES, COMMITMENT_BYTES
 from facechain.node.client.base.api_tokens import ask_node
@@ -56,6 +58,15 @@ def uses_in_outbox(outbox: Outbox, commitment: bytes, network: bytes | None = No
             if counts:
                 found.append(SeedUse.of(generation, last_index(group.records()), public=is_public))
     return found
+
+
+def own_secrets(data_dir: DataDir) -> OwnSecrets:
+    """Return the secrets of a data directory. A seed counts as public if a batch in the outbox has published it."""
+
+    def is_public(seed: bytes) -> bool:
+        return any(use.public for use in uses_in_outbox(Outbox.of(data_dir), seed_commitment(seed)))
+
+    return OwnSecrets(data_dir.root, is_public)
 
 
 def uses_before_producing(data_dir: DataDir, api: str | None, commitment: bytes) -> list[SeedUse]:

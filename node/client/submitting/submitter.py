@@ -79,10 +79,6 @@ class Submitter:
             from .replacement_face_provenance import with_stand_in_source
 
             folder = await with_stand_in_source(self.client, folder)
-        if folder.file_list is not None:
-            from facechain.node.client.batch.secret_checks import check_no_own_secret
-
-            await in_thread(check_no_own_secret, folder, self.outbox.root.parent)
         folder, draft = draft_batch(folder, **options)
         for warning in folder.warnings:
             self.on_warning(warning)

@@ -14,6 +14,7 @@ from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from support.api_thread import ApiThread
 from support.chain import ADMIN, PRODUCER, keys, seed
 from support.commands import Capture, failure, output
+from support.folder_trees import image, write_tree, zipped
 from support.submitting import images, serve
 
 (VIEWER,) = keys(1, start=800)
@@ -81,6 +82,14 @@ def test_a_viewer_takes_the_content_key_out_of_a_grant(ready: dict[str, Any], ca
     assert (ready["folder"] / "out.key").stat().st_mode & 0o777 == 0o600
     assert run([*opened(ready, receipt["id"])]) == 5, "an existing file is left alone"
     capsys.readouterr()
+
+
+def test_a_saved_content_key_is_not_published(ready: dict[str, Any], capsys: Capture) -> None:
+    output(capsys, *opened(ready, output(capsys, *grant(ready))["id"]))
+    files = {"0.png": image(0), "a.zip": zipped({"notes": (ready["folder"] / "out.key").read_bytes()})}
+    folder = write_tree(ready["folder"] / "ours", files)
+    assert run(["submit", "--batch", str(folder), "--publish-folder", "--dry-run"]) != 0
+    assert "the key of an encrypted batch" in " ".join(capsys.readouterr().err.split())
 
 
 def test_a_grant_opens_up_to_its_last_block(

@@ -13,6 +13,7 @@ from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.client.submitting import produced_batch_checks
 from support.cluster_charts import skip_charts
 from support.commands import output
+from support.folder_trees import image, write_tree, zipped
 from support.onnx_generators import write_generator
 
 pytestmark = pytest.mark.usefixtures("image_node")
@@ -147,6 +148,9 @@ def test_a_sample_does_not_publish_a_private_seed_until_its_file_is_removed(
 
     monkeypatch.setattr(NodeApi, "get", noting)
     submit = ("submit", "--batch", "sample", *SEND)
+    kept = set(data_dir.glob("seeds/*"))
+    assert "seed of a private batch" in refusal(capsys, *submit, "--dry-run")
+    assert set(data_dir.glob("seeds/*")) == kept
     advice = refusal(capsys, *submit)
     assert "private batch has this seed" in refusal(capsys, *make, "--out", "again", "--no-submit")
     assert ("/v1/seeds/" in str(asked), seed in str(asked)) == (True, False)
@@ -181,3 +185,14 @@ def test_other_people_of_an_unsubmitted_private_batchs_passphrase_are_refused(ca
 def test_a_typed_seed_is_no_secret(capsys):
     output(capsys, *OWN, "--seed", "7", "--count", "4", "--private", "--out", "private")
     assert output(capsys, *OWN, "--seed", "7", "--out", "public")["link"]
+
+
+@pytest.mark.parametrize("produced, submitted", [(("--private",), ()), ((), ("--encrypt",)), ((), ())])
+def test_a_renamed_batch_file_is_attached_only_if_its_batch_is_public(produced, submitted, capsys):
+    output(capsys, *OWN, "--out", "batch", "--no-submit", *produced)
+    output(capsys, "submit", "--batch", "batch", *SEND, *submitted)
+    copy = Path("batch/batch.json").read_bytes()
+    for attached in (copy, zipped({"batch.json": copy})):
+        write_tree("ours", {"0.png": image(0), "notes": attached})
+        code = run(["submit", "--batch", "ours", "--publish-folder", "--dry-run"])
+        assert bool(code) == ("batch.json" in capsys.readouterr().err) == bool(produced or submitted)

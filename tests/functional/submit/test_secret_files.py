@@ -25,8 +25,10 @@ from facechain.media.anonymization.painter import FacePainter
 from facechain.media.anonymization.review.decisions import encode_decisions
 from facechain.media.dataset.seed_store import SeedStore
 from facechain.node.api.auth.token_file import load_or_create_token
+from facechain.node.client import NodeClient
 from facechain.node.client.batch.batch_rejection import BatchRejected
 from facechain.node.client.submitting.planning import load_batch
+from facechain.node.settings.data_dir import DataDir
 from support.commands import failure
 from support.faces import made_faces
 from support.folder_trees import image, read_tree, write_tree, zipped
@@ -157,7 +159,14 @@ def test_seeds_and_tokens_are_known_by_their_form_or_from_the_data_directory(
     ):
         with pytest.raises(BatchRejected, match=what):
             read({file.name: file.read_bytes()})
-        folder = write_tree(tmp_path / "ours", FACE | {"notes.txt": file.read_bytes()})
+        renamed = {"notes.txt": file.read_bytes().strip() + b"\r\n"}
+        for files in (renamed, {"a.zip": zipped(renamed)}, *in_shards("notes", file.read_bytes())):
+            with pytest.raises(BatchRejected, match=what):
+                read(files, data_dir=DataDir(root=data_dir))
+        folder = write_tree(tmp_path / "ours", FACE | renamed)
+        assert what in failure(capsys, "submit", "--batch", str(folder), "--publish-folder", "--dry-run")[1]
+        with NodeClient() as client, pytest.raises(BatchRejected, match=what):
+            client.dry_run(folder, publish_folder=True)
         assert (
             what in failure(capsys, "submit", "--batch", str(folder), "--publish-folder", "--key", "sam")[1]
         )
