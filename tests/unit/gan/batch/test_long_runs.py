@@ -199,3 +199,17 @@ def test_a_private_seed_is_refused_for_a_public_batch(capsys):
         assert "a private batch has this seed" in refusal(capsys, *seed, "--first", first, "--count", "21")
     assert not list(Path().glob("*more*"))
     output(capsys, *COMMAND, *seed, "--first", "24", "--private")
+
+
+@pytest.mark.parametrize("exact_rows", [3_072, 64], ids=["exact", "truncated"])
+def test_a_filtered_run_of_64_pixels_resumes_with_the_same_result(exact_rows, engine, capsys, monkeypatch):
+    monkeypatch.setattr("facechain.gan.batch.release_filter.EXACT_ROWS_MAX", exact_rows)
+    write_portraits(Path("p.onnx"), side=64)
+    seed, real = ("--seed", bytes(32).hex(), "--first", "6"), made_faces(people=210, per_person=1, side=64)
+    output(capsys, "generate", *COMMAND[2:8], *seed, "--count", "1", "--out", "copy")
+    shutil.copy("copy/00000006.png", write_folder(real, Path("real")))
+    options = (*seed, "--reference", "real", "--holdout-share", "0.5", "--false-match-rate", "1e-4")
+    engine.stop_before(3, *options)
+    result = output(capsys, *COMMAND, *options)
+    assert (engine.generated[0], Path("batch/images/00000006.png").exists()) == (3, False)
+    check_like_unbroken(capsys, result, *options)
