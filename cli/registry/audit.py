@@ -104,7 +104,8 @@ def audit(
 ) -> int:
     """Find out who registered an image, when, and from which model.
 
-    SUBJECT is an image file, its hash, the link or id of a batch, or a data set: a folder, a zip or tar archive, or a Parquet
+    SUBJECT is an image file, its hash (12 digits of a pixel hash will do),
+    the link or id of a batch, or a data set: a folder, a zip or tar archive, or a Parquet
     or Arrow file. With `-`, hashes and paths, or the lines of `sha256sum`, are read from standard input. Each
     folder from `produce` or `fetch` is audited as a whole batch. Other images are audited one by one, with the
     labels that their tables give them.

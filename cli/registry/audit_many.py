@@ -115,7 +115,13 @@ class AuditRun:
             output.counts_verified_files = len(subjects) == 1 and not self.verbose
             if proof is not None:
                 output.refuses_plain_folder = UsageError(_ONE_PROOF)
-            self._audit_list(subjects, output, proof)
+            if has_report and isinstance(subjects[0], BatchSubject) and not subjects[0].is_whole_id:
+                found = self._audit_named(subjects[0], output, is_alone=True)
+                if isinstance(found, ImageSubject):  # the digits were the start of a pixel hash
+                    return self.audit([str(found.source)], out=None, proof=proof)
+                self._write_proof(found, proof)
+            else:
+                self._audit_list(subjects, output, proof)
             return output.finish(self._codes)
 
     def _read_subjects(self, arguments: Sequence[str]) -> list[Subject]:

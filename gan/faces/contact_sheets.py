@@ -17,7 +17,8 @@ from facechain.gan.errors import ConfigError
 
 from .generation import encode_png
 
-HASH_DIGITS = 8
+HASH_DIGITS = 12
+"""The fewest digits that `facechain audit` completes."""
 FACE_SIDE = 96
 MARGIN = 8
 CAPTION_HEIGHT = 28

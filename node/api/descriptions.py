@@ -40,7 +40,8 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "names this batch as its predecessor.",
     "get_batch_withdrawals": "Includes the images that were removed through another batch. The batch may be in the mempool.",
     "get_batch_ids": "Returns at most 8 ids, and has `truncated` if there are more. "
-    "The mempool counts only if nothing on the chain matches.",
+    "The mempool counts only if nothing on the chain matches. "
+    "If no id matches, `pixel_hashes` has those of up to 8 registered images that do.",
     "get_batches_by_root": "Includes the batches in the mempool, so it shows whether a batch was submitted before. "
     "It has `truncated` if there are more than the 100 that are listed.",
     "get_batch_images": "Lists the images in order, 100 by default. For the next page, pass `next_first` as `first`.",

@@ -427,7 +427,7 @@ batches_waiting=FLAG,
                 )
             ),
         ),
-        "get_batch_ids": record("truncated", ids=some(HEX), truncated=FLAG),
+        "get_batch_ids": record("truncated", "pixel_hashes", ids=some(HEX), pixel_hashes=some(HEX), truncated=FLAG),
         "get_batch_parts": record(parts=some(HEX)),
         "get_batch_versions": record(
             **_VERSION, replaced=FLAG, earlier=some(record(**_VERSION)), later=some(record(**_VERSION))

@@ -11,13 +11,12 @@ from typing import Final
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.handlers.server_config_and_context import ApiContext
 from facechain.node.api.views.accounts import role_entries
-from facechain.node.api.views.data_sets import DataSetQuery, batch_ids, find_data_sets
+from facechain.node.api.views.data_sets import DataSetQuery, batch_ids, find_data_sets, pixel_hashes
 from facechain.node.index.batch_groups import PREFIX_DIGITS_MIN
 from facechain.node.index.catalogue import Catalogue
 from facechain.node.index.search_text import search_form
 from facechain.node.index.stage_index import shown_label
 from facechain.node.proofs.key_names import names_of
-from facechain.node.store.record_runs.update_and_lookup import checked_live_runs, pixel_hashes_from
 from facechain.node.store.schema import Table
 
 FOUND_MAX: Final = 20
@@ -133,7 +132,7 @@ def _with_prefix(snapshot: ChainSnapshot, digits: str) -> Iterator[SearchResult]
 
     An image is found by its file hash only if all 64 digits are given.
     """
-    chain, seen = snapshot.chain, set[bytes]()
+    chain = snapshot.chain
     first = bytes.fromhex(digits.ljust(DIGITS, "0"))
     last = bytes.fromhex(digits.ljust(DIGITS, "f"))
     for kind, table in (("block", Table.HEADERS), ("statement", Table.STATEMENTS)):
@@ -141,10 +140,8 @@ def _with_prefix(snapshot: ChainSnapshot, digits: str) -> Iterator[SearchResult]
             if key > last:
                 break
             yield SearchResult(kind=kind, name=key.hex())
-    for digest in _images(snapshot, first, last):
-        if digest not in seen:
-            seen.add(digest)
-            yield SearchResult(kind="image", name=digest.hex())
+    for digest in pixel_hashes(snapshot, digits, FOUND_MAX):
+        yield SearchResult(kind="image", name=digest.hex())
     if len(digits) == DIGITS and chain.claims_of_file(first, limit=1):
         yield SearchResult(kind="image", name=digits)
     keys = {key for _, key, _ in role_entries(snapshot) if first <= key <= last}
@@ -152,14 +149,3 @@ def _with_prefix(snapshot: ChainSnapshot, digits: str) -> Iterator[SearchResult]
         keys.add(first)
     for key in sorted(keys):
         yield SearchResult(kind="account", name=key.hex())
-
-
-def _images(snapshot: ChainSnapshot, first: bytes, last: bytes) -> Iterator[bytes]:
-    """Yield the registered pixel hashes that sort between `first` and `last` inclusive, possibly with repeats."""
-    reader = snapshot.chain.reader
-    for run in checked_live_runs(reader, Table.PIXEL_RUNS):
-        packed = pixel_hashes_from(reader, run, run, first, FOUND_MAX)
-        for at in range(0, len(packed), len(first)):
-            if packed[at : at + len(first)] > last:
-                break
-            yield packed[at : at + len(first)]

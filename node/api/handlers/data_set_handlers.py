@@ -18,6 +18,7 @@ from facechain.node.api.views.data_sets import (
     batch_ids,
     data_sets_view,
     ids_view,
+    pixel_hashes,
 )
 from facechain.node.index.batch_groups import PREFIX_DIGITS_MIN
 
@@ -83,4 +84,9 @@ async def get_batch_ids(request: web.Request) -> web.Response:
         if found.hex().startswith(prefix)
     }
     ids = await context.reader.view(lambda snapshot: batch_ids(snapshot, prefix)) or sorted(waiting)
-    return web.json_response(ids_view(ids, IDS_FOUND_MAX))
+    view = ids_view(ids, IDS_FOUND_MAX)
+    if not ids and (
+        images := await context.reader.view(lambda snapshot: pixel_hashes(snapshot, prefix, IDS_FOUND_MAX))
+    ):
+        view["pixel_hashes"] = [digest.hex() for digest in images]
+    return web.json_response(view)

@@ -23,6 +23,7 @@ from facechain.node.index.block_index import IndexIncomplete
 from facechain.node.index.catalogue import DataSetEntry, FoundDataSets, PublishedPart
 from facechain.node.index.stage_index import shown_label
 from facechain.node.proofs.key_names import names_of
+from facechain.node.store.record_runs.update_and_lookup import checked_live_runs, pixel_hashes_from
 from facechain.node.store.schema import Table
 
 from .batch_parts import stage_details
@@ -106,6 +107,15 @@ def batch_ids(snapshot: ChainSnapshot, prefix: str) -> list[bytes]:
         and entry.kind is Kind.IMAGE_BATCH
     ]
     return [*statements, *snapshot.catalogue.groups_starting(snapshot.chain, prefix)][: IDS_FOUND_MAX + 1]
+
+
+def pixel_hashes(snapshot: ChainSnapshot, prefix: str, limit: int) -> list[bytes]:
+    """Return the first `limit` registered pixel hashes that start with the lower-case hex digits `prefix`."""
+    reader, first, found = snapshot.chain.reader, bytes.fromhex(prefix.ljust(_DIGITS, "0")), set[bytes]()
+    for run in checked_live_runs(reader, Table.PIXEL_RUNS):
+        packed = pixel_hashes_from(reader, run, run, first, limit)
+        found.update(packed[at : at + len(first)] for at in range(0, len(packed), len(first)))
+    return sorted(digest for digest in found if digest.hex().startswith(prefix))[:limit]
 
 
 def ids_view(ids: Sequence[bytes], limit: int) -> JsonObject:

@@ -18,6 +18,7 @@ from .errors import NotFoundError, UsageError
 from .hash_parsing import HASH_DIGITS, SHORT_ID_DIGITS, hash_fault, parse_hash, parse_short_id
 from .node_url import is_local_link as is_local_link  # noqa: PLC0414 - exported
 from .node_url import without_credentials
+from .responses import Fields
 
 if TYPE_CHECKING:
     from .low_level_client import NodeApi
@@ -86,7 +87,7 @@ async def read_batch_id(client: NodeApi, given: bytes | str) -> bytes:
     if not ids:
         raise NotFoundError(
             f"the node at {client.api} has no batch whose id starts with {start}",
-            advice=f"check the id and the node; the hash of an image needs all {HASH_DIGITS} digits",
+            advice=f"check the id and the node; for an image, give all {HASH_DIGITS} digits of its hash",
         )
     if len(ids) > 1:
         raise UsageError(
@@ -94,3 +95,19 @@ async def read_batch_id(client: NodeApi, given: bytes | str) -> bytes:
             advice="give the whole id or the link",
         )
     return ids[0]
+
+
+async def complete_pixel_hash(client: NodeApi, start: str) -> bytes | None:
+    """Return the registered pixel hash that begins with the digits `start`. Nodes up to release 0.10.0 find none.
+
+    Raises:
+        UsageError: several images have this start.
+    """
+    answer = Fields.of("batch ids", await client.get("/v1/batch-ids", {"prefix": start}))
+    listed = () if answer.is_null("pixel_hashes") else answer.hashes("pixel_hashes")
+    found = {digest for digest in listed if digest.hex().startswith(start)}
+    if len(found) > 1:
+        raise UsageError(
+            f"the hashes of several images start with {start}", advice="give the whole hash, or the file"
+        )
+    return found.pop() if found else None

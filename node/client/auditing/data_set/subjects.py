@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeAlias
@@ -71,12 +72,12 @@ class BatchSubject:
         """Audit the batch, and return the result.
 
         If the subject is an id for which the node has no batch, return an `ImageSubject` instead. The caller
-        then reports the id like any unknown hash.
+        then reports the id like any other hash. The start of a pixel hash is completed.
 
         Raises:
-            UsageError: the subject is the only one (`is_alone`), and is a prefix that matches no batch id.
+            UsageError: the subject is the only one (`is_alone`), and is a prefix that matches no batch or image.
         """
-        from facechain.node.client.base.links import read_link
+        from facechain.node.client.base.links import complete_pixel_hash, read_link
 
         from .batch_download import BatchPruned
 
@@ -90,6 +91,10 @@ class BatchSubject:
         except NotFoundError as error:
             if is_link:
                 raise
+            if start := parse_short_id(self.text):
+                with suppress(NotFoundError, UnreachableError):
+                    if digest := await complete_pixel_hash(auditor.trust.node, start):
+                        return ImageSubject(source=digest.hex())
             self._refuse_cut_hash(error, is_alone=is_alone)
         except UnreachableError as error:
             if len(parse_short_id(self.text) or "") < CUT_HASH_DIGITS:
