@@ -73,7 +73,8 @@ class _Situation:
         if isinstance(error, KeyNotFound) and self._command in _WRITERS:
             return self._get_key()
         if isinstance(error, NodeRefused) and error.code == NO_ROLE and self._command in _WRITERS:
-            return self._use_usual_key()
+            usual = self._use_usual_key()
+            return f"{usual}; or, {error.advice}" if usual and "--grant" in (error.advice or "") else usual
         if isinstance(error, ClientError) and error.message.startswith(NO_KEY):
             return self._get_key()
         if isinstance(error, ClientError) and error.code == TOKEN_CODE:

@@ -91,7 +91,7 @@ def _examine(settings: NodeConfig) -> list[DoctorFinding]:
         if any(item.state is CheckSeverity.PROBLEM for item in store):  # LMDB can crash on a damaged page
             return findings
         findings += examine_start(settings, now_ms=time.time_ns() // 1_000_000)
-        return [*findings, *_examine_stored_votes(settings.layout)]
+        return [*findings, *_examine_stored_votes(settings)]
     return [*findings, *_examine_running_node(settings, user)]
 
 
@@ -108,18 +108,18 @@ def _examine_secrets(settings: NodeConfig) -> list[DoctorFinding]:
     return findings
 
 
-def _examine_stored_votes(layout: DataDir) -> list[DoctorFinding]:
+def _examine_stored_votes(settings: NodeConfig) -> list[DoctorFinding]:
     """Compare the recorded votes and decisions with the chain of a stopped node, and check its quorum and producers."""
     from facechain.consensus.base.errors import ConsensusError
     from facechain.node.client.administering.lost_decisions import describe_unstored_decisions
     from facechain.node.client.witnessing.lost_votes import stored_refusals
     from facechain.node.maintenance.doctor_checks import warning
-    from facechain.node.maintenance.doctor_quorum_checks import examine_producers
     from facechain.node.maintenance.errors import MaintenanceRefused
     from facechain.node.maintenance.stored_chain import stored_chain
     from facechain.node.settings.quorum_advice import minority_warning
     from facechain.node.store.errors import StoreError
 
+    layout = settings.layout
     with (
         suppress(MaintenanceRefused, ConsensusError, StoreError, OSError),
         stored_chain(layout, is_exclusive=False) as chain,
@@ -129,7 +129,7 @@ def _examine_stored_votes(layout: DataDir) -> list[DoctorFinding]:
         votes += [] if quorum is None else [warning("quorum", *quorum)]
         for number, lost in enumerate(describe_unstored_decisions(layout, chain), start=1):
             votes.append(warning(f"lost decision {number}", *lost))
-        return [*votes, *examine_producers(len(chain.administrators), len(chain.producers))]
+        return [*votes, *_examine_producers(settings, len(chain.administrators), chain.producers)]
     return []
 
 
@@ -182,7 +182,7 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     if checkpoints:
         yield from examine_decisions(proposals, checkpoints[0], status["block_version"])
         yield from ask_node(api, settings.layout, _examine_proofs_and_protocol)
-    yield from ask_node(api, settings.layout, _examine_roles)
+    yield from ask_node(api, settings.layout, partial(_examine_roles, settings))
     yield from examine_peer_versions(status, peers["peers"])
     is_single = is_single_server(status, has_named_peers=bool(peers["named"]))
     yield from examine_peers(
@@ -194,14 +194,27 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     )
 
 
-async def _examine_roles(client: NodeApi) -> list[DoctorFinding]:
-    from facechain.node.maintenance.doctor_quorum_checks import examine_producers
-
+async def _examine_roles(settings: NodeConfig, client: NodeApi) -> list[DoctorFinding]:
     roles = await client.get("/v1/roles")
     if roles.get("truncated"):
         return []
-    held = [entry["role"] for entry in roles["entries"] if entry["held"]]
-    return list(examine_producers(held.count("admin"), held.count("producer")))
+    held = [entry for entry in roles["entries"] if entry["held"]]
+    producers = frozenset(bytes.fromhex(entry["key"]) for entry in held if entry["role"] == "producer")
+    return _examine_producers(settings, sum(entry["role"] == "admin" for entry in held), producers)
+
+
+def _examine_producers(
+    settings: NodeConfig, administrators: int, producers: frozenset[bytes]
+) -> list[DoctorFinding]:
+    from facechain.cli.common.key_files_and_passphrases import ledger_key_info
+    from facechain.consensus.base.exit_codes import ReportedError
+    from facechain.node.maintenance.doctor_quorum_checks import examine_mining, examine_producers
+
+    key = None
+    if settings.mine and settings.mining_key is not None:
+        with suppress(ReportedError, OSError):  # a damaged key has a finding of its own
+            key = ledger_key_info(settings.layout, settings.mining_key).public
+    return [*examine_producers(administrators, len(producers)), *examine_mining(settings, key, producers)]
 
 
 def _examine_batch_folders(layout: DataDir) -> list[DoctorFinding]:

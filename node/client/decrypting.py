@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from facechain.media.files.synced import make_folders
+from facechain.node.settings.quorum_advice import grant_advice
 
 from .base.asyncio_bridge import in_thread
 from .base.errors import CheckFailedError, NotFoundError, RefusedError, UsageError
@@ -476,7 +477,8 @@ async def draft_grant(
     encryption_key = await client.encryption_key(viewer)
     if encryption_key is None:
         raise NotFoundError(
-            f"key {viewer.hex()} does not have the role viewer", advice="ask the administrators to grant it"
+            f"key {viewer.hex()} does not have the role viewer",
+            advice=f"{grant_advice('viewer', viewer)}, where HEX is what `facechain view key` printed for the viewer",
         )
     network_id = trusted or (await client.status()).network_id
     try:

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 _Key = TypeVar("_Key")
 
 
-def read_key(path: Path, passphrase: str | None = None) -> LedgerKey:
+def read_key(path: Path | str, passphrase: str | None = None) -> LedgerKey:
     """Load a signing key from a file, such as `keys/alice.pem` in the data directory.
 
     A key from `facechain key link` runs its signing command for each signature, and raises RefusedError if
@@ -35,13 +35,13 @@ def read_key(path: Path, passphrase: str | None = None) -> LedgerKey:
     from facechain.node.keys.external_signer_key import CommandPrivateKey
     from facechain.node.keys.keystore import read_key_file
 
-    key = _load_key(lambda ask: read_key_file(path, LedgerKey, ask), passphrase)
+    key = _load_key(lambda ask: read_key_file(Path(path), LedgerKey, ask), passphrase)
     if isinstance(key.private_key, CommandPrivateKey):
         return LedgerKey(CommandPrivateKey(key.public, key.private_key.command, error=RefusedError))
     return key
 
 
-def read_view_key(path: Path, passphrase: str | None = None) -> X25519PrivateKey:
+def read_view_key(path: Path | str, passphrase: str | None = None) -> X25519PrivateKey:
     """Load a view key, which decrypts private images, from a file written by `facechain view key`.
 
     Raises the same errors as `read_key`.
@@ -49,7 +49,7 @@ def read_view_key(path: Path, passphrase: str | None = None) -> X25519PrivateKey
     from facechain.node.keys import view_keys
 
     try:
-        return _load_key(lambda ask: view_keys.read_view_key(path, ask), passphrase)
+        return _load_key(lambda ask: view_keys.read_view_key(Path(path), ask), passphrase)
     except FileNotFoundError as error:
         raise NotFoundError(f"the view key {path} does not exist", advice="check the path") from error
 

@@ -3,7 +3,7 @@
 It reports:
 
 - a quorum that is not a majority, or that could not be reached if one key were lost
-- a network with only one producer
+- a network with only one producer, a mining key without the role, and a witness too hasty for several producers
 - peers whose final blocks conflict with this node's
 - proposals that have waited too long
 - the revocation of a stolen key, until it is final
@@ -13,11 +13,12 @@ It never recommends a proposal that may have been made with a stolen key.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any, Final
 
+from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.network_presets import RECOMMENDED_VERSION
-from facechain.node.settings.quorum_advice import describe_not_final, minority_warning
+from facechain.node.settings.quorum_advice import describe_not_final, grant_advice, minority_warning
 
 from .doctor_checks import CHECKPOINT_LAG_BLOCKS, DoctorFinding, good, problem, warning
 
@@ -65,6 +66,24 @@ def examine_producers(administrators: int, producers: int) -> Iterator[DoctorFin
             f"the network has {administrators} administrators but one producer, so its chain ends if that key is lost",
             "let a second organisation mine; a quorum grants its key the role with: "
             "facechain role propose producer KEY --grant",
+        )
+
+
+def examine_mining(
+    config: NodeConfig, key: bytes | None, producers: Collection[bytes]
+) -> Iterator[DoctorFinding]:
+    """Check that this node's settings fit the network's `producers`. `key` is its mining key, if it mines."""
+    if key is not None and key not in producers:
+        yield warning(
+            "mining role",
+            f"key {config.mining_key} is no producer on this node's chain, so the node mines no block",
+            f"if the key was rotated or stolen, change mining_key; otherwise, {grant_advice('producer', key)}",
+        )
+    if config.witness_key is not None and config.witness_depth == 0 and len(producers) > 1:
+        yield warning(
+            "witness depth",
+            f"witness_depth = 0 with {len(producers)} producers, so the witness may vote for a block that another's replaces",
+            "remove the line witness_depth from config.toml, and restart the node",
         )
 
 

@@ -28,6 +28,7 @@ from facechain.consensus.params import Params
 from facechain.consensus.proof_of_work import bits_to_target, block_work
 from facechain.consensus.state import StateView
 from facechain.consensus.validation import earliest_time
+from facechain.node.settings.quorum_advice import grant_advice
 
 from .pacing import UNPACED, Pace, needs_pacing, pace_after
 from .staggered_start import mines_alone, recent_producer_keys, turn_ms
@@ -338,10 +339,11 @@ class MinerController:
             self._logged_pause = True
             log.warning(
                 "mining is paused: key %s may not sign block %d (it needs the role %s and must stay within "
-                "the producer share)",
+                "the producer share); %s",
                 self._key.public.hex(),
                 situation.height,
                 SEALING_ROLE.label,
+                grant_advice(SEALING_ROLE.label, self._key.public),
             )
         await self._wait_for_change(None)
 

@@ -32,6 +32,7 @@ from facechain.node.api.base.parameters import (
     read_hash,
 )
 from facechain.node.api.base.route_types import Query
+from facechain.node.settings.quorum_advice import grant_advice
 
 from .register_images import sender_of
 from .server_config_and_context import ApiContext, context_of
@@ -187,5 +188,5 @@ async def _check_may_register(context: ApiContext, sender: RegistrationCredentia
         raise ApiProblem(
             403,
             "unauthorized-author",
-            f"the token's key {public.hex()} may not register images; an administrator can grant it the role submitter",
+            f"the token's key {public.hex()} may not register images; {grant_advice('submitter', public)}",
         )

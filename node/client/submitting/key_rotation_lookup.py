@@ -9,7 +9,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from facechain.consensus.enums_and_permissions import PERMISSIONS, Kind
 from facechain.node.client.base.responses import Fields, RoleHolding
+from facechain.node.settings.quorum_advice import grant_advice
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
@@ -46,12 +48,24 @@ async def successors(client: NodeApi, key: bytes) -> tuple[bytes, ...]:
     return tuple(found[1:])
 
 
-async def advice_without_role(client: NodeApi, key: bytes) -> str:
+async def advice_without_role(client: NodeApi, key: bytes, role: str = "submitter") -> str:
     """Return advice for a user whose statement was refused because the signing key `key` lacks the required role."""
     later = await successors(client, key)
     if later:
         return f"key {key.hex()} was rotated, so sign with its successor {later[-1].hex()}"
-    return f"ask an administrator to grant key {key.hex()} the role submitter"
+    if await stolen_since(client, key) is not None:
+        return f"key {key.hex()} was revoked as stolen, so create another with `facechain key new NAME`"
+    if role == "admin":
+        return f"name an administrator's key with --key; or, {grant_advice(role, key)}"
+    return grant_advice(role, key)
+
+
+async def advice_for_kind(client: NodeApi, key: bytes, kind: Kind) -> str | None:
+    """Return `advice_without_role`, or None if `key` may sign this kind of statement and was refused for its target."""
+    allowed = {role.label for role in PERMISSIONS[kind]}
+    if any(entry.held and entry.role in allowed for entry in await _roles(client, key)):
+        return None
+    return await advice_without_role(client, key, "submitter" if "submitter" in allowed else "admin")
 
 
 async def stolen_since(client: NodeApi, key: bytes) -> int | None:

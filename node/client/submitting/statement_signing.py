@@ -48,13 +48,19 @@ class Author:
 
         If `wait` is above 0, first wait until the statement has that many confirmations.
         """
+        from .key_rotation_lookup import NO_ROLE, advice_for_kind
         from .sent_decisions import SentDecisions
 
         status = await self.greet(client)
         async with signing_lock(self.outbox, self.key.public):
             sequence = await next_sequence(client, self.key.public)
             statement = await sign_now(self.key, status.network_id, kind, payload, sequence=sequence)
-            accepted = await client.submit(statement)
+            try:
+                accepted = await client.submit(statement)
+            except RefusedError as error:
+                if error.code == NO_ROLE:
+                    error.advice = await advice_for_kind(client, self.key.public, kind)
+                raise
             if self.outbox is not None:
                 await SentDecisions(self.outbox, status.network_id).record(client, statement)
         if wait == 0:

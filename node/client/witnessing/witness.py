@@ -14,6 +14,7 @@ from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.node.client.base.errors import ClientError
+from facechain.node.settings.quorum_advice import grant_advice
 
 from .checkpoint_signer import CheckpointSigner, Contradiction
 
@@ -112,7 +113,9 @@ class Witness:
         if status.content.get("mining_waits"):
             return self._report("waiting", "the node was restored, and has not caught up with a peer yet")
         if key not in checkpoint_status.administrators:
-            return self._report("waiting", f"{key.hex()} is not an administrator's key")
+            return self._report(
+                "waiting", f"{key.hex()} is not an administrator's key; {grant_advice('admin', key)}"
+            )
         if checkpoint_status.quorum > 1 and may_be_cut_off(status):
             return self._report("waiting", CUT_OFF)
         if status.network_id not in self._signers:

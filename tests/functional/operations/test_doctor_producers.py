@@ -35,3 +35,29 @@ def test_several_administrators_need_a_second_producer(
         assert node.end() == 0
     assert warnings() == running
     assert ["role propose producer" in cure for cure in running] == ([True] if warns else [])
+
+
+@pytest.mark.slow
+def test_mining_key_without_the_role_and_hasty_witness_are_named(data_dir, capsys, monkeypatch):
+    def cures():
+        run(["doctor", "--json"])
+        found = json.loads(capsys.readouterr().out)
+        return {
+            item["name"]: item["cure"] for item in found if item["name"] in {"mining role", "witness depth"}
+        }
+
+    for name in ("LISTEN", "API"):
+        monkeypatch.setenv(f"FACECHAIN_NODE_{name}", ANY_PORT)
+    write_document(
+        data_dir / "genesis.json", GenesisDocument.of(make_genesis(producers=(PRODUCER, SUBMITTER)))
+    )
+    config, settings = data_dir / "config.toml", 'mine = true\nwitness_key = "sam"\n'
+    with WarmNodeProcess(data_dir, data_dir / "genesis.json") as node:
+        config.write_text(f'{settings}mining_key = "stranger"\nwitness_depth = 0\n')
+        running = cures()
+        assert node.end() == 0
+    assert cures() == running
+    assert f"role propose producer {STRANGER.public.hex()} --grant" in running["mining role"]
+    assert "witness_depth" in running["witness depth"]
+    config.write_text(f'{settings}mining_key = "sam"\n')
+    assert cures() == {}
