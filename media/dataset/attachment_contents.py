@@ -90,7 +90,8 @@ def why_not_attached(name: str, file: IO[bytes], secrets: SecretSearch | None = 
         if is_split_zip(name, file):
             return SPLIT_ZIP
         file.seek(0)
-    return _Search().run(name, file, secrets or SecretSearch(), depth=0)
+    reason = _Search().run(name, file, secrets or SecretSearch(), depth=0)
+    return SPLIT_ZIP if reason == _CLOSED and is_split_zip(name, file) else reason
 
 
 class _Search:

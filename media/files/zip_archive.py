@@ -43,6 +43,7 @@ _ENTRY_START: Final = b"PK\x01\x02"
 _END_START: Final = b"PK\x05\x06"
 _END_RECORD: Final = struct.Struct("<4xH14xH")
 """The number of the part that has the end record, and the length of the comment after it."""
+_EARLIER_PART: Final = re.compile(r"\.z\d{2,}\Z", re.IGNORECASE)
 _FIRST_PIECE: Final = re.compile(r"\.zip[._-]?(?:part[._-]?)?(?:0*[01]|a+)\Z", re.IGNORECASE)
 _LOCAL_HEADER_BYTES: Final = 30
 _NO_OVERLAP: Final = "members that do not overlap"
@@ -82,12 +83,12 @@ def is_archive_name(path: str) -> bool:
 
 
 def is_split_zip(name: str, file: IO[bytes]) -> bool:
-    """Return whether a file is the last part from `zip -s`, or the first piece of a cut archive, such as `a.zip.001`."""
+    """Return whether a file is a part from `zip -s`, or the first piece of a cut archive, such as `a.zip.001`."""
     file.seek(max(0, file.seek(0, SEEK_END) - END_RECORD_BYTES))
     end = file.read()
     at = end.rfind(_END_START)
     if not 0 <= at <= len(end) - _END_RECORD.size:
-        return _FIRST_PIECE.search(name) is not None
+        return bool(_FIRST_PIECE.search(name) or _EARLIER_PART.search(name))
     part, comment_bytes = _END_RECORD.unpack_from(end, at)
     if part == 0xFFFF:  # with ZIP64, the number of parts precedes the record
         part = int.from_bytes(end[at - 4 : at], "little") - 1

@@ -18,7 +18,9 @@ SUBMIT = ("submit", "--key", "sam", "--wait", "1", "--batch")
 HOSTED = ("--publish-folder", "--no-objects")
 
 
-@pytest.mark.parametrize("parts, name", [(SPLIT, "a.zip"), (SPLIT, "a.z01"), (CUT, "a.zip.001")])
+@pytest.mark.parametrize(
+    "parts, name", [(SPLIT, "a.zip"), (SPLIT, "a.z01"), ({"a.z02": WHOLE[:900]}, "a.z02"), (CUT, "a.zip.001")]
+)
 def test_split_zip_is_named(parts, name, tmp_path, capsys):
     folder = write_tree(tmp_path / "ours", parts)
     for command in (
