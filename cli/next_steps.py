@@ -72,6 +72,8 @@ class _Situation:
         """Return advice for an error about a key, a role or a token, or None for any other error."""
         if isinstance(error, KeyNotFound) and self._command in _WRITERS:
             return self._get_key()
+        if isinstance(error, KeyNotFound) and not Keystore(self._data_dir.keys).names():
+            return self._create_mining_key()
         if isinstance(error, NodeRefused) and error.code == NO_ROLE and self._command in _WRITERS:
             usual = self._use_usual_key()
             return f"{usual}; or, {error.advice}" if usual and "--grant" in (error.advice or "") else usual
@@ -207,6 +209,12 @@ class _Situation:
         if self._data_dir.genesis_file.exists() or not is_local_link(self._api):
             return f"create one with `facechain key new author{self._same_data_dir()}`"
         return self._use_test_network()
+
+    def _create_mining_key(self) -> str | None:
+        name = self._typed("--mining-key") or ""
+        if not re.fullmatch(r"\w[\w-]*", name):  # a path
+            return None
+        return f"create it with `facechain key new {name}{self._same_data_dir()}`"
 
     def _use_usual_key(self) -> str | None:
         """Advise the key that publishes, if the user has named another."""

@@ -228,7 +228,8 @@ def check_can_start(config: NodeConfig) -> None:
 
     if config.mine and config.mining_key is None:
         raise UsageError(
-            "--mine needs a key to sign the blocks with", advice="name it with --mining-key NAME"
+            "--mine needs a key to sign the blocks with",
+            advice="name it with --mining-key NAME; to create one, run `facechain key new miner`",
         )
     if config.mine and config.mining_backend == MiningBackend.CUDA and not has_graphics_card():
         raise RefusedError(

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from facechain.media.files.synced import make_folders
-from facechain.node.settings.quorum_advice import grant_advice
+from facechain.media.system.role_advice import grant_advice
 
 from .base.asyncio_bridge import in_thread
 from .base.errors import CheckFailedError, NotFoundError, RefusedError, UsageError

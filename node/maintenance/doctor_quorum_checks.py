@@ -16,9 +16,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any, Final
 
+from facechain.media.system.role_advice import grant_advice
 from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.network_presets import RECOMMENDED_VERSION
-from facechain.node.settings.quorum_advice import describe_not_final, grant_advice, minority_warning
+from facechain.node.settings.quorum_advice import describe_not_final, minority_warning
 
 from .doctor_checks import CHECKPOINT_LAG_BLOCKS, DoctorFinding, good, problem, warning
 

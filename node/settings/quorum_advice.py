@@ -1,18 +1,10 @@
-"""Advises on a quorum that is no majority or has yet to vote, and on how it grants a missing role."""
+"""Advises on a quorum that is no majority or has yet to vote, for the role commands and for `facechain doctor`."""
 
 from __future__ import annotations
 
 from facechain.consensus.upgrade import has_v2_rules
 
 from .network_presets import RECOMMENDED_VERSION
-
-
-def grant_advice(role: str, key: bytes) -> str:
-    """Return the command that grants `role` to `key`. `admin` is the name that a single server gives its own key."""
-    command = f"facechain role propose {role} {key.hex()} --grant --key admin --wait 1"
-    if role == "viewer":
-        command += " --encryption-key HEX"
-    return f"to grant the role {role}, an administrator runs, with their own --key: `{command}`"
 
 
 def describe_not_final(height: int) -> tuple[str, str]:

@@ -58,7 +58,7 @@ def _mining_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str]:
     if status.mining and not status.may_mine:
         return (
             "this node's key may not sign the next block",
-            "check its role with 'facechain doctor' on its machine, or start another producer",
+            "if it lacks the role producer, run the command in the node's log, or start another producer",
         )
     tree = node.chain.tree
     seconds = block_work(tree.context(tree.tip).bits) / (status.hash_rate or PLAIN_HASHES_PER_SECOND)

@@ -10,8 +10,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.enums_and_permissions import PERMISSIONS, Kind
+from facechain.media.system.role_advice import grant_advice
 from facechain.node.client.base.responses import Fields, RoleHolding
-from facechain.node.settings.quorum_advice import grant_advice
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi

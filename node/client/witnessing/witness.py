@@ -13,8 +13,8 @@ from contextlib import AsyncExitStack, aclosing
 from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Any, Final
 
+from facechain.media.system.role_advice import grant_advice
 from facechain.node.client.base.errors import ClientError
-from facechain.node.settings.quorum_advice import grant_advice
 
 from .checkpoint_signer import CheckpointSigner, Contradiction
 

@@ -46,3 +46,10 @@ def test_a_shown_short_hash_is_audited_and_found(image_node, tmp_path, capsys):
 
 def test_read_key_takes_a_string(data_dir):
     assert read_key(f"{data_dir}/keys/sam.pem").public == SUBMITTER.public
+
+
+@pytest.mark.usefixtures("node")
+def test_a_new_producer_is_told_how_to_create_its_key(data_dir, capsys):
+    start = "node start --data-dir new --mine --mining-key miner --listen 127.0.0.1:0 --api 127.0.0.1:0"
+    assert run([*start.split(), "--genesis", str(data_dir / "genesis.json")]) != 0
+    assert "`facechain key new miner --data-dir " in capsys.readouterr().err

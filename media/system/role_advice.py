@@ -1,0 +1,9 @@
+"""Says how a key gets a role that it lacks, for the errors of clients, the node's log and `facechain doctor`."""
+
+
+def grant_advice(role: str, key: bytes) -> str:
+    """Return the command that grants `role` to `key`. `admin` is the name that a single server gives its own key."""
+    command = f"facechain role propose {role} {key.hex()} --grant --key admin --wait 1"
+    if role == "viewer":
+        command += " --encryption-key HEX"
+    return f"to grant the role {role}, an administrator runs, with their own --key: `{command}`"
