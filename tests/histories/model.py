@@ -33,6 +33,7 @@ class Claim:
     author: bytes
     pixels: bytes
     file: bytes
+    group: bytes
 
     @property
     def targets(self):
@@ -63,7 +64,11 @@ class Chain:
             case ImageBatch():
                 for number, record in enumerate(payload.records):
                     place = len(self.claims), height, statement.id, number, statement.header.batch.model
-                    self.claims.append(Claim(*place, author, record.pixel_hash, record.file_hash))
+                    self.claims.append(
+                        Claim(
+                            *place, author, record.pixel_hash, record.file_hash, statement.header.batch.group
+                        )
+                    )
                     self.batches[statement.id].append(self.claims[-1])
                 self._join(statement)
             case Retract():

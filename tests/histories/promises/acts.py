@@ -23,13 +23,6 @@ def check_acts(world):
             )
 
 
-def _set_of(world, group):
-    batches = (act.statement for act in world.acts if act.statement.header.batch)
-    parts = (part.decode_payload() for part in batches if part.header.batch.group == group)
-    pixels = {digest for part in parts for digest in part.records.pixel_hashes()}
-    return next(data for data in world.sets.values() if data.images[-1].pixel_hash in pixels)
-
-
 def _name_if_lost(world, chain, statement):
     """Return a pattern that `doctor` must print if the chain has neither the statement nor its effect."""
     if statement.id in chain.statements:
@@ -40,7 +33,7 @@ def _name_if_lost(world, chain, statement):
             is_lost = not is_withdrawn and not all(
                 chain.of_pixels(record.pixel_hash) for record in payload.records
             )
-            data = _set_of(world, statement.header.batch.group)
+            data = world.set_of(statement.header.batch.group)
             name = (
                 rf"{statement.id.hex()[:16]}|/{data.folder}\b|submitted from here.*and \d+ more|marked images"
             )

@@ -1,6 +1,7 @@
 """Checks which files a node hands out, and which sets it calls whole."""
 
 import io
+import re
 import zipfile
 from hashlib import sha256
 from pathlib import Path
@@ -12,10 +13,9 @@ def is_published(world, chain, file):
     """Return whether the key that registered a file first has made it public."""
     author = chain.first(file).author
     return any(
-        claim.file == file and claim.author == author and not chain.is_withdrawn(claim)
-        for data in world.sets.values()
-        if data.kind in PUBLIC
-        for claim in chain.sets.get(data.batch_on(chain), ())
+        world.set_of(claim.group).kind in PUBLIC
+        for claim in chain.claims
+        if claim.file == file and claim.author == author and not chain.is_withdrawn(claim)
     )
 
 
@@ -101,6 +101,21 @@ def fetch_as_newcomer(world, server, data):
     return answer, files
 
 
+def _erased_on_a_lost_branch(world, server, data, answer):
+    """Return the files that the node calls erased, if any branch bears that out. It obeys an erasure for good."""
+    erased = {chain.first(file).pixels for chain in world.branches for file in chain.erased}
+    found = {
+        image.file_hash
+        for image in data.images
+        if image.pixel_hash in erased and b'"erased"' in server.ask(f"/v1/objects/{image.file_hash.hex()}")[1]
+    }
+    if re.search(r"file list was erased|labels \(erased", answer.err) and any(
+        _are_attachments_erased(chain, data, data.batch_on(chain)) for chain in world.branches
+    ):
+        found |= _attachments(data)
+    return found
+
+
 def check_whole(world, server, data):
     """Compare the status with a fetch. Return False for a set that the status need not count."""
     chain = world.chain(server)
@@ -115,8 +130,7 @@ def check_whole(world, server, data):
     server.settle()
     others = {item["id"]: item["state"] for item in server.status()["data_sets"]["others"]}
     state, (answer, files) = others.get(batch.hex(), "whole"), fetch_as_newcomer(world, server, data)
-    if answer.json.get("erased"):  # a node obeys an erasure even after its chain has lost that block
-        due -= {file for tip in world.blocks for file in world.chain_to(tip).erased}
+    due -= _erased_on_a_lost_branch(world, server, data, answer)
     # A node also reports the portraits that it should have stored, although readers regenerate them.
     has_all = due <= files and (state == "whole" or not answer.json.get("generated"))
     world.check(

@@ -66,7 +66,7 @@ class World:
         self.used_keys, self.checks, self.numbers = set(), Counter(), itertools.count()
         self.kept_attached = set()
         """The pixels that somebody has withdrawn with `--keep-attached`."""
-        self._chains, self.last_answer = {}, None
+        self._chains, self._pixels, self.last_answer = {}, defaultdict(set), None
 
     def start(self):
         for name in ("lab",) if self.network == "single" else ("lab", "second"):
@@ -161,7 +161,22 @@ class World:
             self.mine(at)
         return answer
 
+    def _note_groups(self, statements):
+        """Note which set each batch belongs to. A chain may have only the part that lacks the set's own image."""
+        for part in (item for item in statements if item.header.batch):
+            self._pixels[part.header.batch.group].update(part.decode_payload().records.pixel_hashes())
+
+    def set_of(self, group):
+        return next(data for data in self.sets.values() if data.images[-1].pixel_hash in self._pixels[group])
+
+    @property
+    def branches(self):
+        """Every chain that any server has had."""
+        parents = {block.header.previous for block in self.blocks.values()}
+        return [self.chain_to(tip) for tip in self.blocks.keys() - parents]
+
     def acknowledge(self, at, home, before):
+        self._note_groups(at.waiting)
         if at in self.genuine:
             self.acts += [Act(statement, home) for statement in at.waiting if statement not in before]
 
@@ -185,6 +200,7 @@ class World:
             KEYS[self.key_of("partner" if producer.name == "second" else "miner", producer)]
         )
         self.blocks[block.hash] = block
+        self._note_groups(block.body.statements)
         self.log(
             f"    {producer.name} mines {block.header.height}: {[item.kind.name for item in block.body.statements]}"
         )

@@ -96,13 +96,16 @@ class Server:
         """The stored images, lists and attachments."""
         return [path for path in self.layout.objects.rglob("?" * 64) if path.is_file()]
 
-    def get(self, path):
-        """Return what a visitor gets at `path`, or None."""
+    def ask(self, path):
         with closing(HTTPConnection("127.0.0.1", self.addresses.api.port)) as connection:
             connection.request("GET", path)
             answer = connection.getresponse()
-            content = answer.read()
-        return content if answer.status == 200 else None
+            return answer.status, answer.read()
+
+    def get(self, path):
+        """Return what a visitor gets at `path`, or None."""
+        status, content = self.ask(path)
+        return content if status == 200 else None
 
     def status(self):
         self.node._final_blocks.update()
