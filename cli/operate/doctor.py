@@ -91,7 +91,7 @@ def _examine(settings: NodeConfig) -> list[DoctorFinding]:
         if any(item.state is CheckSeverity.PROBLEM for item in store):  # LMDB can crash on a damaged page
             return findings
         findings += examine_start(settings, now_ms=time.time_ns() // 1_000_000)
-        return [*findings, *_examine_stored_votes(settings)]
+        return [*findings, *_examine_stored_votes(settings.layout, settings)]
     return [*findings, *_examine_running_node(settings, user)]
 
 
@@ -108,7 +108,7 @@ def _examine_secrets(settings: NodeConfig) -> list[DoctorFinding]:
     return findings
 
 
-def _examine_stored_votes(settings: NodeConfig) -> list[DoctorFinding]:
+def _examine_stored_votes(layout: DataDir, settings: NodeConfig | None = None) -> list[DoctorFinding]:
     """Compare the recorded votes and decisions with the chain of a stopped node, and check its quorum and producers."""
     from facechain.consensus.base.errors import ConsensusError
     from facechain.node.client.administering.lost_decisions import describe_unstored_decisions
@@ -119,7 +119,6 @@ def _examine_stored_votes(settings: NodeConfig) -> list[DoctorFinding]:
     from facechain.node.settings.quorum_advice import minority_warning
     from facechain.node.store.errors import StoreError
 
-    layout = settings.layout
     with (
         suppress(MaintenanceRefused, ConsensusError, StoreError, OSError),
         stored_chain(layout, is_exclusive=False) as chain,
@@ -129,7 +128,9 @@ def _examine_stored_votes(settings: NodeConfig) -> list[DoctorFinding]:
         votes += [] if quorum is None else [warning("quorum", *quorum)]
         for number, lost in enumerate(describe_unstored_decisions(layout, chain), start=1):
             votes.append(warning(f"lost decision {number}", *lost))
-        return [*votes, *_examine_producers(settings, len(chain.administrators), chain.producers)]
+        if settings is not None:
+            votes += _examine_producers(settings, len(chain.administrators), chain.producers)
+        return votes
     return []
 
 
