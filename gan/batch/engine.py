@@ -21,11 +21,12 @@ from numpy.typing import NDArray
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.faces.generation import Renderer
 from facechain.media.system.resources import usable_cores
+from facechain.media.workers.worker_calls import WorkerCalls
 
 from .folder import EncodedImages, Mark, encode_images
 from .image_folder import FolderReader
 from .imagestore import ImageStore
-from .release_filter import ReleaseFilter
+from .release_filter import ReferenceFilter, ReleaseFilter
 
 OnDone = Callable[[int], object]
 
@@ -65,7 +66,10 @@ class Engine(Protocol):
 
 
 class LocalEngine:
-    """Generates or reads a batch's images, and filters and encodes them, in this process, on all CPU cores."""
+    """Generates or reads a batch's images, and filters and encodes them, on all cores of this machine.
+
+    `calls` is the pool that does so. Without one, threads of this process encode, and a single thread filters.
+    """
 
     def __init__(
         self,
@@ -73,18 +77,36 @@ class LocalEngine:
         *,
         release_filter: ReleaseFilter | None,
         store: ImageStore | None,
+        calls: WorkerCalls | None = None,
     ) -> None:
+        self._calls = calls
         self._renderer = renderer
         self._filter = release_filter
+        # A caller's own `check` may not be thread-safe. That of `RecognizerFilter` uses all cores by itself.
+        self._is_thread_safe = getattr(type(release_filter), "check", None) is ReferenceFilter.check
         self._store = store
 
     def candidates(self, blocks: range) -> Iterator[Candidates]:
-        for block, images in zip(blocks, self._renderer.render_micro_batches(blocks), strict=True):
+        from threadpoolctl import threadpool_limits
+
+        rendered = zip(blocks, self._renderer.render_micro_batches(blocks), strict=True)
+        # NumPy's limit belongs to the whole process, so it is set once for all threads that filter.
+        with threadpool_limits(limits=1):
+            if self._calls is not None and self._is_thread_safe:
+                yield from self._calls.map(self._filtered, rendered, here=True)
+            else:
+                yield from map(self._filtered, rendered)
+
+    def _filtered(self, rendered: tuple[int, Pixels]) -> Candidates:
+        block, images = rendered
+        if self._filter is not None and self._is_thread_safe:
+            accepted = self._filter.check(images).accepted
+        else:
             accepted = apply_release_filter(self._filter, images)
-            yield Candidates(block=block, images=images, accepted=accepted, computed_by=self._renderer.facts)
+        return Candidates(block=block, images=images, accepted=accepted, computed_by=self._renderer.facts)
 
     def encode(self, indices: Sequence[int], images: Pixels, on_done: OnDone) -> EncodedImages:
-        encoded = encode_images(indices, images, threads=usable_cores())
+        encoded = encode_images(indices, images, threads=usable_cores(), calls=self._calls)
         if self._store is not None:
             self._store.put_all(encoded.files)
         on_done(len(indices))
@@ -94,10 +116,13 @@ class LocalEngine:
 class MarkingEngine:
     """Wraps another `Engine` and adds signed provenance metadata to each PNG file.
 
-    The wrapped engine renders. Encoding and signing happen in this process, so workers never get the key.
+    The wrapped engine renders. The pool `calls` encodes. Signing happens in this process, so workers never get the key.
     """
 
-    def __init__(self, engine: Engine, *, mark: Mark, store: ImageStore | None) -> None:
+    def __init__(
+        self, engine: Engine, *, mark: Mark, store: ImageStore | None, calls: WorkerCalls | None = None
+    ) -> None:
+        self._calls = calls
         self._engine = engine
         self._mark = mark
         self._store = store
@@ -111,7 +136,12 @@ class MarkingEngine:
         If this engine was given an image store, the files are also saved there.
         """
         encoded = encode_images(
-            indices, images, on_image=lambda: on_done(1), mark=self._mark, threads=usable_cores()
+            indices,
+            images,
+            on_image=lambda: on_done(1),
+            mark=self._mark,
+            threads=usable_cores(),
+            calls=self._calls,
         )
         if self._store is not None:
             self._store.put_all(encoded.files)

@@ -6,19 +6,38 @@ views of the same person. Both are calibrated in the same way, and keep the trai
 
 from __future__ import annotations
 
+from functools import cache
+
 import numpy as np
+import torch
+from threadpoolctl import ThreadpoolController
 
 from facechain.gan.data.aligned_crops import is_aligned
 from facechain.gan.data.datasets import FaceSet, Pixels
 from facechain.gan.data.face_framing import FaceFraming, recognise_framing
 from facechain.gan.errors import FilterError
-from facechain.gan.model.face_embedding import CELEBA_CROP, SHA256, WHOLE_IMAGE, FaceEmbedding, Framing
+from facechain.gan.faces.image_workers import open_workers
+from facechain.gan.model.face_embedding import (
+    CELEBA_CROP,
+    IMAGES_AT_ONCE,
+    SHA256,
+    SIDE,
+    WHOLE_IMAGE,
+    FaceEmbedding,
+    Framing,
+)
 
-from .release_filter import Floats, ReferenceFilter
+from .release_filter import BLOCK, Floats, ReferenceFilter
 
 FRAMINGS = (CELEBA_CROP, WHOLE_IMAGE)
 FRAMING_PEOPLE = 48
 """Maximum number of people used to choose how faces are cropped for the recogniser. Each gives two images."""
+
+
+@cache
+def _openmp() -> ThreadpoolController:
+    """Return the control of PyTorch's threads. Its limit applies only to the thread that sets it."""
+    return ThreadpoolController().select(user_api="openmp")
 
 
 class FaceEmbedder:
@@ -28,8 +47,17 @@ class FaceEmbedder:
         self.network = FaceEmbedding(framing)
 
     def embed(self, images: Pixels) -> Floats:
-        """Map uint8 images (N, R, R, 3) to unit vectors (N, 128)."""
-        points = self.network.embed(images)
+        """Map uint8 images (N, R, R, 3) to unit vectors (N, 128). A whole data set is divided among the cores."""
+        if len(images) <= BLOCK:
+            return self._embed_on_one_core(images)
+        parts = (images[start : start + IMAGES_AT_ONCE] for start in range(0, len(images), IMAGES_AT_ONCE))
+        with open_workers(SIDE * SIDE) as calls:
+            return np.concatenate(list(calls.map(self._embed_on_one_core, parts, here=True)))
+
+    def _embed_on_one_core(self, images: Pixels) -> Floats:
+        torch.get_num_threads()  # PyTorch sets up each thread at its first call, which would undo the limit
+        with _openmp().limit(limits=1):  # sums split by thread would differ in the last bits
+            points = self.network.embed(images)
         unit: Floats = points / np.linalg.norm(points, axis=1, keepdims=True)
         return unit
 

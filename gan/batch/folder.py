@@ -10,22 +10,23 @@ import hashlib
 import itertools
 import shutil
 from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
 from facechain.consensus.image_records import Record, Records
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.errors import BatchFolderError
 from facechain.gan.faces.generation import (
-    PNG_MEDIA_TYPE,
     ImageObject,
     describe_object,
     encode_png,
     image_name,
     manifest_bytes,
 )
+from facechain.gan.faces.image_workers import pieces
 from facechain.gan.json_files import canonical_json
 from facechain.gan.provenance_records import StageRecord, extend
 from facechain.media.dataset.batch_file import FORMAT
@@ -35,9 +36,10 @@ from facechain.media.files.synced import make_folders, sync_tree
 from facechain.media.pixels.perceptual_hashing import perceptual_hashes
 from facechain.media.pixels.pixel_hashing import Pixels as DecodedImage
 from facechain.media.pixels.pixel_hashing import pixel_hash
+from facechain.media.workers.worker_calls import WorkerCalls, map_in_threads
 
 THREADED_PIXELS = 128 * 128
-"""Smaller images are encoded on one thread, because they take less time than handing them to another."""
+"""Without worker processes, smaller images are encoded on one thread, because threads would contend for the GIL."""
 
 Mark = Callable[[bytes], bytes]
 """A function that adds provenance metadata to a PNG file without changing its pixels."""
@@ -98,34 +100,48 @@ def encode_images(
     on_image: Callable[[], object] = lambda: None,
     mark: Mark | None = None,
     threads: int = 1,
+    calls: WorkerCalls | None = None,
 ) -> EncodedImages:
     """Encode uint8 images (N, H, W, 3) as PNG files, and return them with their file, pixel and perceptual hashes.
 
-    `mark`, if given, adds provenance metadata to each file before the file is hashed.
+    `mark`, if given, adds provenance metadata to each file before the file is hashed. It runs in the caller's
+    thread. The other work is done by the pool `calls`, or else by `threads` threads.
     """
-    files: list[bytes] = []
-    hashes: list[bytes] = []
     height, width = images.shape[1:3]
-    with ThreadPoolExecutor(threads, thread_name_prefix="encode") as pool:
-        is_threaded = threads > 1 and height * width >= THREADED_PIXELS
-        plain = list(pool.map(encode_png, images) if is_threaded else map(encode_png, images))
-    for pixels, data in zip(images, plain, strict=True):
-        files.append(data if mark is None else mark(data))
-        hashes.append(
-            pixel_hash(
-                DecodedImage(width=width, height=height, rgb=pixels.tobytes(), media_type=PNG_MEDIA_TYPE)
-            )
-        )
+    threads = threads if height * width >= THREADED_PIXELS else 1
+    spread = partial(map_in_threads, threads=threads) if calls is None else calls.map
+    done: list[_EncodedImage] = []
+    for image in itertools.chain.from_iterable(spread(_encode_piece, pieces(images))):
+        done.append(image if mark is None else image.with_file(mark(image.file)))
         on_image()
     return EncodedImages(
         indices=tuple(indices),
         width=width,
         height=height,
-        files=tuple(files),
-        objects=tuple(describe_object(data) for data in files),
-        pixel_hashes=tuple(hashes),
-        perceptual=tuple(perceptual_hashes(images)),
+        files=tuple(image.file for image in done),
+        objects=tuple(image.described for image in done),
+        pixel_hashes=tuple(image.pixel_hash for image in done),
+        perceptual=tuple(image.perceptual for image in done),
     )
+
+
+class _EncodedImage(NamedTuple):
+    file: bytes
+    described: ImageObject
+    pixel_hash: bytes
+    perceptual: bytes
+
+    def with_file(self, file: bytes) -> _EncodedImage:
+        return self._replace(file=file, described=describe_object(file))
+
+
+def _encode_piece(images: Pixels) -> list[_EncodedImage]:
+    return [
+        _EncodedImage(file, describe_object(file), pixel_hash(DecodedImage.from_array(pixels)), perceptual)
+        for pixels, file, perceptual in zip(
+            images, map(encode_png, images), perceptual_hashes(images), strict=True
+        )
+    ]
 
 
 def join_encoded(parts: Sequence[EncodedImages]) -> EncodedImages:

@@ -27,11 +27,13 @@ from facechain.gan.clusters.clustering import (
     SmallClusters,
     cluster_features,
 )
+from facechain.gan.clusters.face_attributes import FaceFeatures
 from facechain.gan.clusters.files import write_clustering
 from facechain.gan.clusters.image_features import ClusterBy, open_features
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.data.face_framing import SAMPLE_IMAGES
 from facechain.gan.faces.generation import AnyGenerator, image_name
+from facechain.gan.faces.image_workers import PIECE_PIXELS, open_workers, pieces
 from facechain.gan.provenance_records import (
     StageRecord,
     find_label,
@@ -42,8 +44,9 @@ from facechain.gan.provenance_records import (
 from facechain.media.dataset.layout import CLUSTERING_FOLDER
 from facechain.media.errors import MarkError
 from facechain.media.files.synced import make_folders
-from facechain.media.watermark.interface import Watermarks, embed_in
+from facechain.media.watermark.interface import BuiltInWatermarks, Watermarks, embed_in
 from facechain.media.watermark.registration_code import watermark_code
+from facechain.media.workers.worker_calls import WorkerCalls
 
 from .data_set import check_publishable, write_data_set, write_title
 from .description import open_renderer
@@ -77,6 +80,8 @@ FitClusters = Callable[[ClusteringOptions, int], ClusteringOptions]
 """A function that returns the clustering options to use for a given number of images."""
 
 NO_FILTER = "none"
+_FEATURE_PIXELS = 8 * PIECE_PIXELS
+"""Workers describe faces in larger pieces than they encode, because the network is sent with each."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -129,11 +134,13 @@ def produce(
     keep_names: Callable[[Sequence[int]], str | None] = lambda _: None,
     label_secret: Callable[[], bytes] = secrets.token_bytes,
     damaged: DamagedFolder | None = None,
+    calls: WorkerCalls | None = None,
 ) -> ProducedBatch:
     """Generate images with `loaded`, and write them as a batch to the folder `out`.
 
     Images that `release_filter` rejects are left out. If `engine` is given, it renders, filters and stores
-    the images instead of this process. If `damaged` is given, the existing folder `out` is repaired.
+    the images instead of this process. If `damaged` is given, the existing folder `out` is repaired. `calls` is
+    the pool of workers, if the caller has opened one for its engine.
 
     `watermarks` embeds a watermark in each image. `mark` then adds signed metadata to each file before it is
     hashed. With `mark`, the same seed therefore gives different files each time.
@@ -145,22 +152,23 @@ def produce(
     `annotate` may add off-chain files before the folder gets its final name, and may return a dict of columns
     for `metadata.jsonl`. `label_secret` returns the secret from which the salt of the labels is derived.
     """
-    job = _Job(
-        loaded=loaded,
-        model_stages=model_stages,
-        options=options.for_source(loaded),
-        device=device,
-        release_filter=release_filter,
-        store=store,
-        on_progress=on_progress,
-        watermarks=watermarks,
-        label_secret=label_secret,
-    )
-    job.check(out, fit_clusters, is_new=damaged is None)
-    engine = engine or job.local_engine()
-    if mark is not None:
-        engine = MarkingEngine(engine, mark=mark, store=store)
     with ExitStack() as stack:
+        job = _Job(
+            loaded=loaded,
+            model_stages=model_stages,
+            options=options.for_source(loaded),
+            device=device,
+            release_filter=release_filter,
+            store=store,
+            on_progress=on_progress,
+            watermarks=watermarks,
+            label_secret=label_secret,
+            calls=calls or stack.enter_context(open_workers(loaded.width * loaded.height)),
+        )
+        job.check(out, fit_clusters, is_new=damaged is None)
+        engine = engine or job.local_engine()
+        if mark is not None:
+            engine = MarkingEngine(engine, mark=mark, store=store, calls=job.calls)
         if run is None or job.declared is not None:  # a folder is read again, because it may have changed
             spool, log = stack.enter_context(open_spool(out.parent)), None
         else:
@@ -189,6 +197,7 @@ class _Job:
     on_progress: Progress
     watermarks: Watermarks | None
     label_secret: Callable[[], bytes]
+    calls: WorkerCalls
     without_watermark: int = 0
 
     @property
@@ -216,7 +225,7 @@ class _Job:
 
     def local_engine(self) -> Engine:
         source = open_renderer(self.loaded, self.options, device=self.device, workers=None)
-        return LocalEngine(source, release_filter=self.release_filter, store=self.store)
+        return LocalEngine(source, release_filter=self.release_filter, store=self.store, calls=self.calls)
 
     def select(
         self,
@@ -258,7 +267,7 @@ class _Job:
         """
         options = self.options
         self.on_progress("cluster", 0, 1)
-        clusters = _in_thread(partial(_cluster, selection.images, options), name="cluster")
+        clusters = _in_thread(partial(_cluster, selection.images, options, self.calls), name="cluster")
         is_final = options.clustering.small is SmallClusters.MERGE
         encoded = self._write_images(folder, engine, selection) if is_final else None
         clustering = clusters.result()
@@ -313,8 +322,10 @@ class _Job:
         if not isinstance(self.release_filter, RecognizerFilter):
             return []
         reader, names = self.release_filter.reader, []
-        for place, index in enumerate(selection.indices):
-            if reader.find(selection.images[place]) is None:
+        images = (selection.images[place] for place in range(len(selection.indices)))
+        for place, face in enumerate(self.calls.map(reader.find, images, here=True)):
+            if face is None:
+                index = selection.indices[place]
                 names.append(self.declared.names[index] if self.declared else image_name(index))
             self.on_progress("find faces", place + 1, len(selection.indices))
         return names
@@ -339,9 +350,14 @@ class _Job:
         """Embed a watermark in each of the images that can carry one, and count the others."""
         self.without_watermark += len(images)
         if self.watermarks is not None:
-            for image, index in zip(images, indices, strict=True):
-                with suppress(MarkError):
-                    image[:] = embed_in(image, watermark_code(self.options.seed, index), self.watermarks)
+            spread = (
+                self.calls.map if type(self.watermarks) is BuiltInWatermarks else map
+            )  # others hold a model
+            codes = [watermark_code(self.options.seed, index) for index in indices]
+            embed = partial(_with_watermark, self.watermarks)
+            for place, marked in enumerate(spread(embed, zip(images, codes, strict=True))):
+                if marked is not None:
+                    images[place] = marked
                     self.without_watermark -= 1
         return images
 
@@ -384,10 +400,18 @@ def _shareable(url: str) -> str | None:
     return url if separator and protocol not in {"file", "local"} else None
 
 
-def _cluster(images: Pixels | ImageSpool, options: ProduceOptions) -> Clustering:
+def _with_watermark(watermarks: Watermarks, image_and_code: tuple[Pixels, bytes]) -> Pixels | None:
+    with suppress(MarkError):
+        return embed_in(*image_and_code, watermarks)
+    return None
+
+
+def _cluster(images: Pixels | ImageSpool, options: ProduceOptions, calls: WorkerCalls) -> Clustering:
     step = -(-len(images) // SAMPLE_IMAGES) if options.clustering.by is ClusterBy.FACE else len(images)
     features = open_features(options.clustering, sample=images[::step])
-    rows = np.concatenate([features(images[chunk]) for chunk in chunks(images)])
+    parts = (part for chunk in chunks(images) for part in pieces(images[chunk], _FEATURE_PIXELS))
+    spread = calls.map if isinstance(features, FaceFeatures) else map  # pixels cost less than sending them
+    rows = np.concatenate(list(spread(features, parts)))
     return cluster_features(rows, features, options=options.clustering, seed=options.seed)
 
 

@@ -21,11 +21,13 @@ from typing import Final, Self
 from facechain.consensus.latent_vectors import SEED_BYTES
 from facechain.consensus.statement import seed_commitment
 from facechain.gan.errors import CheckpointError, ConfigError, DatasetError, FilterError, MissingPackageError
+from facechain.gan.faces.image_workers import open_workers
 from facechain.gan.recognition.real_people import Progress as OpenProgress
 from facechain.media.dataset.folder_damage import is_damaged
 from facechain.media.dataset.seed_store import UNKNOWN_USE, SeedStore, SeedUse, has_private_batch
 from facechain.media.files.synced import sync_tree
 from facechain.media.watermark.interface import Watermarks
+from facechain.media.workers.worker_calls import WorkerCalls
 
 from .build_release_filter import CalibratedFilter
 from .damaged_folder import CannotRepair, DamagedFolder, Submitted
@@ -283,7 +285,10 @@ class BatchProducer:
     ) -> ProducedBatch:
         is_new = not run.holds_work
         try:
-            with self._engine(description, stores=damaged is None) as engine:
+            with (
+                open_workers(self.source.loaded.width * self.source.loaded.height) as calls,
+                self._engine(description, calls, stores=damaged is None) as engine,
+            ):
                 return produce(
                     run.out,
                     loaded=self.source.loaded,
@@ -302,6 +307,7 @@ class BatchProducer:
                     label_secret=self.seeds.label_secret,
                     keep_names=lambda indices: self._keep_names(run.out, indices),
                     damaged=damaged,
+                    calls=calls,
                 )
         except CannotRepair:
             if is_new:  # so that the corrected command is not refused
@@ -315,7 +321,7 @@ class BatchProducer:
             raise
 
     @contextmanager
-    def _engine(self, description: BatchDescription, *, stores: bool) -> Iterator[Engine]:
+    def _engine(self, description: BatchDescription, calls: WorkerCalls, *, stores: bool) -> Iterator[Engine]:
         if not stores:
             description = replace(description, store_url=None)
         if self.is_on_ray:
@@ -324,5 +330,8 @@ class BatchProducer:
         else:
             renderer = description.open_renderer(self.source.loaded, workers=self.workers)
             yield LocalEngine(
-                renderer, release_filter=self.release_filter, store=self.store if stores else None
+                renderer,
+                release_filter=self.release_filter,
+                store=self.store if stores else None,
+                calls=calls,
             )

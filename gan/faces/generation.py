@@ -13,10 +13,9 @@ from __future__ import annotations
 import hashlib
 import itertools
 import time
-from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
@@ -33,8 +32,10 @@ from facechain.media.files.synced import make_folders, sync_files
 from facechain.media.pixels.copies import UNCHANGED, CopyOptions, make_copy
 from facechain.media.pixels.png_encoding import encode_png as encode_png  # noqa: PLC0414 - released under this path
 from facechain.media.system.resources import spare_memory_bytes, usable_cores
+from facechain.media.workers.worker_calls import map_in_threads
 
 from .call_memory import calls_that_fit, measure_call
+from .image_workers import PIECE_PIXELS, open_workers
 from .onnx_generator import Floats, OnnxGenerator, OnnxRenderer
 from .output_folder import MANIFEST_FORMAT as MANIFEST_FORMAT  # noqa: PLC0414 - released under this path
 from .output_folder import kept_image, own_leftovers, present_images
@@ -137,7 +138,8 @@ class Renderer:
         self._workers = (workers or usable_cores()) if self.facts["device"] == "cpu" else 1
         self._call_key = loaded.digest, micro_batch
         self._kept_bytes = loaded.trial_bytes if isinstance(loaded, OnnxGenerator) else 0
-        self._output_bytes = OUTPUT_PIXEL_BYTES * micro_batch * loaded.width * loaded.height
+        self.image_pixels = loaded.width * loaded.height
+        self._output_bytes = OUTPUT_PIXEL_BYTES * micro_batch * self.image_pixels
 
     def render(self, indices: Sequence[int]) -> Iterator[tuple[int, Pixels]]:
         """Generate the images with these indices, which must ascend. Yield each index with its uint8 image (H, W, 3)."""
@@ -176,17 +178,7 @@ class Renderer:
                 yield first
                 jobs = jobs[1:]
         workers = min(self._workers, _FITTING_CALLS.get(self._call_key, 1))
-        waiting: deque[Future[Pixels]] = deque()
-        with ThreadPoolExecutor(workers, thread_name_prefix="render") as pool:
-            try:
-                for job in jobs:
-                    waiting.append(pool.submit(render, job))
-                    if len(waiting) > workers:
-                        yield waiting.popleft().result()
-                while waiting:
-                    yield waiting.popleft().result()
-            finally:
-                pool.shutdown(wait=True, cancel_futures=True)
+        yield from map_in_threads(render, jobs, threads=workers, name="render")
 
     def _fit_to_memory(self, first_call: Callable[[], Pixels]) -> Pixels | None:
         """Work out how many calls fit into memory. Return the result of `first_call` if it had to be measured.
@@ -274,6 +266,31 @@ def _delete(paths: Sequence[Path]) -> None:
         path.unlink(missing_ok=True)
 
 
+def _encode_piece(
+    piece: Sequence[tuple[int, Pixels]], *, copies: CopyOptions, kept_in: Path | None
+) -> list[tuple[int, bytes, ImageObject]]:
+    """Encode and hash numbered images. With `kept_in`, return that folder's complete files of them instead."""
+    files = []
+    for index, original in piece:
+        pixels = original if copies == UNCHANGED else make_copy(original, options=copies)
+        data = encode_png(pixels) if kept_in is None else kept_image(kept_in / image_name(index), pixels)
+        if data is not None:
+            files.append((index, data, describe_object(data)))
+    return files
+
+
+def _encoded(
+    renderer: Renderer, indices: Sequence[int], copies: CopyOptions, *, kept_in: Path | None = None
+) -> Iterator[tuple[int, bytes, ImageObject]]:
+    """Yield each image's index, file and hash. All cores encode while the generator makes the next images."""
+    pixels = max(renderer.image_pixels * (4 if copies.border else 1), (copies.size or 0) ** 2)
+    images = renderer.render(indices)
+    pieces = iter(lambda: list(itertools.islice(images, max(1, PIECE_PIXELS // pixels))), [])
+    with open_workers(pixels) as calls:
+        for files in calls.map(partial(_encode_piece, copies=copies, kept_in=kept_in), pieces):
+            yield from files
+
+
 def write_images(
     renderer: Renderer,
     out: Path,
@@ -298,22 +315,15 @@ def write_images(
     indices = range(first, first + count)
     present = present_images(out, indices)
     leftovers = own_leftovers(out, has_table=renderer.portraits is not None)
-
-    def generated(wanted: Sequence[int]) -> Iterator[tuple[int, Pixels]]:
-        for index, pixels in renderer.render(wanted):
-            yield index, pixels if copies == UNCHANGED else make_copy(pixels, options=copies)
-
     described: dict[int, ImageObject] = {}
-    for index, pixels in generated(present):
-        if (data := kept_image(out / image_name(index), pixels)) is not None:
-            described[index] = describe_object(data)
-            on_image()
+    for index, _, item in _encoded(renderer, present, copies, kept_in=out):
+        described[index] = item
+        on_image()
     if not present:  # they describe other images; beside kept ones they stay until the new ones are complete
         _delete(leftovers)
-    for index, pixels in generated([index for index in indices if index not in described]):
-        data = encode_png(pixels)
+    for index, data, item in _encoded(renderer, [i for i in indices if i not in described], copies):
         (out / image_name(index)).write_bytes(data)
-        described[index] = describe_object(data)
+        described[index] = item
         on_image()
     sync_files(f"{out}/{image_name(index)}" for index in indices)
     _delete(leftovers)

@@ -50,6 +50,8 @@ TRIAL_IMAGES: Final = 8
 """How many portraits from a GPU are compared with the CPU's before that GPU is used."""
 EXPORT_ADVICE: Final = "a generator takes float32 latents of shape (N, D), and returns RGB images of shape (N, 3, H, W) in [-1, 1]"
 
+_ROUNDED_PIXELS: Final = 2**16
+"""How many pixels are rounded at a time. They should fit the processor's cache, because a GPU waits meanwhile."""
 _CUDA_12_ADVICE: Final = (
     'uninstall onnxruntime-gpu, and install "onnxruntime-gpu[cuda,cudnn]<1.27" "nvidia-cudnn-cu12<9.11"'
 )
@@ -132,8 +134,14 @@ class OnnxRenderer:
         images = _run(self._network, latents, generator.path, one_by_one=self.is_one_by_one)
         if images.shape[2:] != (generator.height, generator.width):
             raise CheckpointError(f"{generator.path} makes images of several sizes", advice=EXPORT_ADVICE)
-        levels = np.rint((images + np.float32(1)) * np.float32(HALF_RANGE)).clip(0, 255).astype(np.uint8)
-        return np.ascontiguousarray(levels.transpose(0, 2, 3, 1))
+        pixels = np.empty((len(images), generator.height, generator.width, 3), dtype=np.uint8)
+        step = max(1, _ROUNDED_PIXELS // (generator.height * generator.width))
+        for start in range(0, len(images), step):
+            levels = (images[start : start + step] + np.float32(1)) * np.float32(HALF_RANGE)
+            np.rint(levels, out=levels).clip(0, 255, out=levels)
+            for channel in range(3):  # NumPy is slow where it runs along three channels
+                pixels[start : start + step, :, :, channel] = levels[:, channel]
+        return pixels
 
 
 def load_onnx_generator(path: Path, *, any_range: bool = False) -> OnnxGenerator:
