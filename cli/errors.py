@@ -17,6 +17,7 @@ from typing import Final
 import click
 
 from facechain.media.system.command_lines import join_words
+from facechain.media.system.gpus import GPU_OUT_OF_MEMORY, GPU_OUTAGE, OUTAGE_ADVICE
 from facechain.media.system.install_advice import install_advice, installed_opencv, opencv_repair_advice
 from facechain.media.system.systemd import Priority, with_priority
 from facechain.node.client.base.errors import (
@@ -115,15 +116,13 @@ _BEFORE_ADVICE: Final = re.compile(
 )
 """Where the advice begins in the errors of a node's store, settings and sockets, which have only a message."""
 
-GPU_OUT_OF_MEMORY: Final = r"CUDA (error: )?out of memory|(CUBLAS|CUDNN)_STATUS_\w*ALLOC\w*_FAILED"
-"""A pattern for the messages with which PyTorch reports a full GPU."""
-
 _GPU_ADVICE: Final = {
     GPU_OUT_OF_MEMORY: (
         "the GPU is out of memory",
-        "lower --micro-batch or the training batch, or use --device cpu",
+        "lower --micro-batch or the training batch, wait until other programs have freed the GPU, or use --device cpu",
     ),
-    r"CUDA error: (no kernel image|.*busy or unavailable|uncorrectable ECC|.*driver)|CUDNN_STATUS_\w*(ARCH_MISMATCH|NOT_INITIALIZED)": (
+    GPU_OUTAGE: ("the GPU failed", f"{OUTAGE_ADVICE}, or use --device cpu"),
+    r"CUDA error: (no kernel image|.*driver)|CUDNN_STATUS_\w*(ARCH_MISMATCH|NOT_INITIALIZED)": (
         "PyTorch cannot compute on the GPU",
         "check that the GPU and its driver suit this build of PyTorch, or use --device cpu",
     ),

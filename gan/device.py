@@ -4,22 +4,26 @@ from __future__ import annotations
 
 import logging
 import os
+import re
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass
+from functools import cache
 from threading import RLock
 from typing import Any
 
 import torch
 
 from facechain.media.errors import REFUSED
+from facechain.media.system.gpus import GPU_OUT_OF_MEMORY, GPU_OUTAGE, OUTAGE_ADVICE, is_gpu_expected
 from facechain.media.system.resources import cpu_quota_cores
 
-from .errors import ConfigError, ProducerError
+from .errors import ConfigError, GpuUnavailableError, ProducerError
 from .malloc_tuning import keep_freed_memory
 
 CHOICES = ("auto", "cpu", "cuda")
 CPU = torch.device("cpu")
+_OTHER_BUILD = "install a build of PyTorch that suits the GPU and its driver"
 
 _log = logging.getLogger(__name__)
 _cuda_flags = RLock()
@@ -62,7 +66,8 @@ def open_device(name: str, *, bf16: bool, number: int = 0) -> Device:
     """Open the device `auto`, `cpu` or `cuda` (GPU `number`). bfloat16 is enabled only if the hardware supports it.
 
     `auto` takes the first GPU from `number` on that can compute, and otherwise the CPU. It logs a warning for
-    each GPU that it skips. A full GPU is not skipped, because a run that was meant for it could take days on a CPU.
+    each GPU that it skips, and if PyTorch cannot see one that the machine seems to have. A full GPU is not skipped,
+    because a run that was meant for it could take days on a CPU.
 
     Raises:
         ConfigError: the name is unknown, or `cuda` names a GPU that does not exist.
@@ -89,13 +94,11 @@ def select_gpu(number: int) -> torch.device:
     `torch.cuda.is_available` only counts GPUs. It is also true for one that is too old for PyTorch's kernels.
 
     Raises:
-        ConfigError: there is no such GPU.
+        ConfigError: there is no such GPU. It is a `GpuUnavailableError` if PyTorch sees none at all.
         DeviceError: the GPU cannot compute.
     """
     if not torch.cuda.is_available():
-        raise ConfigError(
-            "no CUDA device was found", advice="check the GPU and its driver, or use --device cpu"
-        )
+        raise _unseen_gpu_error()
     if number >= (count := torch.cuda.device_count()):
         raise ConfigError(
             f"there is no GPU {number}: this machine has {count}, numbered from 0",
@@ -108,16 +111,39 @@ def select_gpu(number: int) -> torch.device:
         torch.addmm(ones, ones, ones).cpu()  # the copy waits for the result, and so for any error
     except RuntimeError as error:
         reason = str(error).strip().partition("\n")[0]
-        if "out of memory" in reason or "ALLOC_FAILED" in reason:
+        if re.search(GPU_OUT_OF_MEMORY, reason):
             raise
+        remedy = OUTAGE_ADVICE if re.search(GPU_OUTAGE, reason) else _OTHER_BUILD
         raise DeviceError(
             f"PyTorch {torch.__version__} cannot compute on GPU {number} ({reason})",
-            advice="install a build of PyTorch that suits the GPU and its driver, or use --device cpu",
+            advice=f"{remedy}, or use --device cpu",
         ) from error
     return gpu
 
 
+def _unseen_gpu_error() -> GpuUnavailableError:
+    found = f"PyTorch {torch.__version__} found no CUDA device"
+    if is_gpu_expected():
+        found += ", although this machine seems to have a GPU"
+    if not torch.backends.cuda.is_built():  # type: ignore[no-untyped-call]
+        return GpuUnavailableError(
+            f"{found}: this build has no CUDA support", advice=f"{_OTHER_BUILD}, or use --device cpu"
+        )
+    return GpuUnavailableError(
+        found,
+        advice=f"check with nvidia-smi that the driver works and supports CUDA {torch.version.cuda}, and that a "
+        "service or container may use the GPU, or use --device cpu",
+    )
+
+
+@cache
+def _warn_once_of_unseen_gpu() -> None:
+    _log.warning("warning: computing on the CPU, because %s", _unseen_gpu_error())
+
+
 def _first_working_gpu(first: int) -> torch.device | None:
+    if not torch.cuda.is_available() and is_gpu_expected():
+        _warn_once_of_unseen_gpu()
     for number in range(first, torch.cuda.device_count() if torch.cuda.is_available() else 0):
         try:
             return select_gpu(number)

@@ -17,6 +17,15 @@ ProducerError = ExplainedError
 """The base class of the errors raised while training a model, generating images or marking them as synthetic."""
 
 
+class GpuUnavailableError(ConfigError):
+    """The GPU is full, is not there yet or was reset. The same options may work later.
+
+    A service exits and is restarted instead of waiting, because CUDA repeats most failures until the process ends.
+    """
+
+    exit_code = REFUSED
+
+
 class DatasetError(ProducerError):
     """A data set is missing or empty, or contains a file that cannot be used."""
 

@@ -47,11 +47,15 @@ _SESSIONS: Final[WeakValueDictionary[tuple[bytes, int, bool], Any]] = WeakValueD
 
 
 class CudaUnavailableError(ValueError):
-    """ONNX Runtime's CUDA provider cannot be loaded. `advice` says what to install."""
+    """ONNX Runtime's CUDA provider cannot be loaded. `advice` says what to install.
 
-    def __init__(self, message: str, *, advice: str) -> None:
+    `may_pass` is true if no Python package is known to be missing, so that the driver may only be late.
+    """
+
+    def __init__(self, message: str, *, advice: str, may_pass: bool = False) -> None:
         super().__init__(message)
         self.advice = advice
+        self.may_pass = may_pass
 
 
 class OnnxNetwork:
@@ -154,10 +158,12 @@ def _unloaded_provider_error(printed: str) -> CudaUnavailableError:
         return CudaUnavailableError(
             "NVIDIA's driver was not found",
             advice="install the driver, and start a container with --gpus all",
+            may_pass=True,
         )
     return CudaUnavailableError(
         f"it could not load the CUDA libraries {', '.join(missing)}".strip(),
         advice=onnx_runtime_repair_advice(for_gpu=True),
+        may_pass=not missing,
     )
 
 

@@ -18,13 +18,18 @@ REPEAT_SECONDS: Final = 0.1
 
 @contextmanager
 def stop_on_signals() -> Iterator[Callable[[], bool]]:
-    """Yield a function that returns whether SIGINT or SIGTERM has arrived. Repeating the signal ends the process."""
+    """Yield a function that returns whether SIGINT or SIGTERM has arrived.
+
+    A second Ctrl-C ends the process at once. A second SIGTERM does not: Slurm and systemd signal every process of a
+    job, and a launcher then passes its own signal on. torchrun does that with SIGINT too. All three send SIGKILL later.
+    """
     asked = False
 
     def ask(number: int, _frame: object) -> None:
         nonlocal asked
         asked = True
-        signal.signal(number, before[signal.Signals(number)])
+        if number == signal.SIGINT and "TORCHELASTIC_RUN_ID" not in os.environ:
+            signal.signal(number, before[signal.SIGINT])
 
     before = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
     for number in before:

@@ -27,6 +27,8 @@ from facechain.cli.output_formatting.expression import (
     scores_content,
 )
 
+from .training_advice import advising_to_resume
+
 if TYPE_CHECKING:
     from facechain.gan.expression.checkpoints import LoadedClassifier
     from facechain.gan.expression.config import ExpressionConfig
@@ -143,9 +145,10 @@ def train(
     from facechain.gan.expression.training_run import ExpressionRun
     from facechain.gan.training.run_lock import lock_run_folder
 
-    where = open_device(device, bf16=config.bf16)
+    with advising_to_resume(out):
+        where = open_device(device, bf16=config.bf16)
     faces = _load(data, config.classifier.resolution, for_training=True)
-    with lock_run_folder(out):
+    with advising_to_resume(out), lock_run_folder(out):
         run = ExpressionRun(
             out,
             config=config,

@@ -36,7 +36,7 @@ from facechain.cli.errors import ExitCode
 from facechain.cli.help_pages import USUAL, SectionedCommand
 
 from .privacy_report import dp_options, made_private, with_privacy
-from .training_advice import TrainingAdvice, explaining_lack_of_memory
+from .training_advice import TrainingAdvice, advising_to_resume, explaining_lack_of_memory
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -233,7 +233,7 @@ def train(
     _check_weights(config)
     if data is None or out is None:
         raise click.UsageError("training needs --data FACES and --out RUN (except with --dry-run).")
-    with _group(out, device) as group:
+    with advising_to_resume(out), _group(out, device) as group:
         advice = TrainingAdvice(
             config=config,
             data=data,

@@ -9,6 +9,8 @@ from facechain.cli.common.generator_options import show
 from facechain.cli.common.options import examples, file_option, folder_option, json_option
 from facechain.cli.common.output import say
 
+from .training_advice import advising_to_resume
+
 
 @click.command(
     "train-anonymizer",
@@ -81,16 +83,17 @@ def train_anonymizer(
         say(f"step {done:,} of {probe_steps + steps + (enlarger_steps or steps):,}; losses: {figures}")
 
     network = open_detector(detector).network
-    record = train_and_export.train_anonymizer(
-        data,
-        out,
-        network,
-        steps=steps,
-        probe_steps=probe_steps,
-        enlarger_steps=enlarger_steps,
-        perceptual=perceptual,
-        seed=seed,
-        resume=resume,
-        progress=progress,
-    )
+    with advising_to_resume(out):
+        record = train_and_export.train_anonymizer(
+            data,
+            out,
+            network,
+            steps=steps,
+            probe_steps=probe_steps,
+            enlarger_steps=enlarger_steps,
+            perceptual=perceptual,
+            seed=seed,
+            resume=resume,
+            progress=progress,
+        )
     show(record, as_json=as_json)

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import itertools
+import os
 import re
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from facechain.cli.errors import GPU_OUT_OF_MEMORY, RefusedError, changed_command
+from facechain.cli.errors import RefusedError, changed_command
 from facechain.media.system.command_lines import join_words
+from facechain.media.system.gpus import GPU_OUT_OF_MEMORY, GPU_OUTAGE
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -167,14 +169,42 @@ def explaining_lack_of_memory() -> Iterator[None]:
         ) from error
 
 
-def _lack_of_memory(error: Exception) -> str | None:
+@contextmanager
+def advising_to_resume(out: Path) -> Iterator[None]:
+    """Name `--resume` first if memory runs out or the GPU fails, and the run folder `out` has a checkpoint.
+
+    Such trouble often passes. A new run would lose the work so far, and spend a private run's ε again.
+    """
+    from facechain.gan.model.checkpoints import newest_state
+
+    try:
+        yield
+    except (MemoryError, RuntimeError, RefusedError) as error:
+        original = error.__cause__ if isinstance(error, RefusedError) else error
+        cause, when = _lack_of_memory(original), "memory is free"
+        if cause is None and re.search(GPU_OUTAGE, str(original)):
+            cause, when = f"the GPU failed ({_first_sentences(original)})", "the GPU works"
+        if cause is None or newest_state(out) is None:
+            raise
+        # The options of torchrun are unknown here, so its command cannot be printed.
+        command = changed_command({"--resume": None}, () if "RANK" in os.environ else None)
+        advice = f"when {when} again, continue from the last checkpoint: {command}"
+        if isinstance(error, RefusedError):
+            advice += f". Only if that fails too, {error.advice}"
+        raise RefusedError(cause, advice=advice) from error
+
+
+def _first_sentences(error: BaseException | None) -> str:
+    return ". ".join(str(error).strip().partition("\n")[0].split(". ")[:2]).rstrip(".")
+
+
+def _lack_of_memory(error: BaseException | None) -> str | None:
     """Return a message that says whether GPU or main memory ran out, or None for any other error.
 
     PyTorch raises RuntimeError in both cases, so only the error's text distinguishes them.
     """
-    detail = ". ".join(str(error).strip().partition("\n")[0].split(". ")[:2]).rstrip(".")
     if re.search(GPU_OUT_OF_MEMORY, str(error)):
-        return f"the GPU is out of memory ({detail})"
+        return f"the GPU is out of memory ({_first_sentences(error)})"
     if isinstance(error, MemoryError) or re.search("DefaultCPUAllocator|bad_alloc", str(error)):
         return "this machine is out of memory"
     return None

@@ -251,6 +251,8 @@ class _Job:
         )
         if self.declared is not None:
             self._fit(fit_clusters, len(selection.indices))
+        if selection.computed_by.get("device") == "cpu" and self.watermarks is None:
+            self.calls.stay_in_process()  # such a generator takes most of the time, and threads suffice for the rest
         return selection
 
     def write(

@@ -20,7 +20,14 @@ from typing import Final, Self
 
 from facechain.consensus.latent_vectors import SEED_BYTES
 from facechain.consensus.statement import seed_commitment
-from facechain.gan.errors import CheckpointError, ConfigError, DatasetError, FilterError, MissingPackageError
+from facechain.gan.errors import (
+    CheckpointError,
+    ConfigError,
+    DatasetError,
+    FilterError,
+    GpuUnavailableError,
+    MissingPackageError,
+)
 from facechain.gan.faces.image_workers import open_workers
 from facechain.gan.recognition.real_people import Progress as OpenProgress
 from facechain.media.dataset.folder_damage import is_damaged
@@ -309,6 +316,8 @@ class BatchProducer:
                     damaged=damaged,
                     calls=calls,
                 )
+        except GpuUnavailableError:
+            raise  # the candidates stay for the next attempt
         except CannotRepair:
             if is_new:  # so that the corrected command is not refused
                 run.clear()

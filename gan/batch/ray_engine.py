@@ -18,7 +18,7 @@ from typing import Any, ClassVar
 from uuid import UUID, uuid4
 
 from facechain.gan.data.datasets import Pixels
-from facechain.gan.errors import ConfigError, ProducerError
+from facechain.gan.errors import GpuUnavailableError, ProducerError
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.portrait_options import PortraitOptions
 from facechain.media.errors import REFUSED
@@ -143,7 +143,9 @@ class RayEngine:
             )
             if ray.wait(tasks, timeout=GPU_WAIT_SECONDS)[0] or cluster_gpus():
                 return
-        raise ConfigError("the Ray cluster has no GPU", advice="add a worker with one, or use --device cpu")
+        raise GpuUnavailableError(
+            "the Ray cluster has no GPU", advice="add a worker with one, or use --device cpu"
+        )
 
     def encode(self, indices: Sequence[int], images: Pixels, on_done: OnDone) -> EncodedImages:
         import ray

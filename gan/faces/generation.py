@@ -286,8 +286,11 @@ def _encoded(
     pixels = max(renderer.image_pixels * (4 if copies.border else 1), (copies.size or 0) ** 2)
     images = renderer.render(indices)
     pieces = iter(lambda: list(itertools.islice(images, max(1, PIECE_PIXELS // pixels))), [])
+    encode = partial(_encode_piece, copies=copies, kept_in=kept_in)
     with open_workers(pixels) as calls:
-        for files in calls.map(partial(_encode_piece, copies=copies, kept_in=kept_in), pieces):
+        if renderer.facts["device"] == "cpu":
+            calls.stay_in_process()  # threads keep up with such a generator
+        for files in calls.map(encode, pieces):
             yield from files
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import json
 import logging
+import re
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache
@@ -22,12 +23,12 @@ from numpy.typing import NDArray
 from facechain.consensus.audit.model_terms import TRAINED_FROM
 from facechain.gan.data.datasets import HALF_RANGE, Pixels
 from facechain.gan.data.identities import PeopleRule
-from facechain.gan.errors import CheckpointError, ConfigError, ProducerError, check_range
+from facechain.gan.errors import CheckpointError, ConfigError, GpuUnavailableError, ProducerError, check_range
 from facechain.gan.model import portrait_code
 from facechain.gan.model.latents import latent_batch
 from facechain.media.formats.onnx_file import OnnxRefused, check_onnx
 from facechain.media.onnx_network import CudaUnavailableError, OnnxNetwork, runtime_version
-from facechain.media.system.gpus import is_gpu_expected
+from facechain.media.system.gpus import GPU_OUT_OF_MEMORY, OUTAGE_ADVICE, is_cuda_failure, is_gpu_expected
 from facechain.media.system.resources import resident_bytes
 
 from .portrait_options import PortraitOptions, portrait_codes
@@ -103,6 +104,7 @@ class OnnxRenderer:
 
     Raises:
         ConfigError: the micro-batch has too many pixels, or `cuda` was asked for and does not work.
+        GpuUnavailableError: the reason for that may pass. A call raises it too if the GPU fails later.
     """
 
     def __init__(self, generator: OnnxGenerator, device: str, *, micro_batch: int) -> None:
@@ -131,7 +133,12 @@ class OnnxRenderer:
     def __call__(self, latents: Floats) -> Pixels:
         """Return the uint8 images (N, H, W, 3) of the latent vectors (N, D), rounding half to even."""
         generator = self._generator
-        images = _run(self._network, latents, generator.path, one_by_one=self.is_one_by_one)
+        try:
+            images = _run(self._network, latents, generator.path, one_by_one=self.is_one_by_one)
+        except ProducerError as error:
+            if self.facts["device"] != "cpu" and _is_gpu_trouble(error.__cause__):
+                raise _gpu_refusal(error) from error
+            raise
         if images.shape[2:] != (generator.height, generator.width):
             raise CheckpointError(f"{generator.path} makes images of several sizes", advice=EXPORT_ADVICE)
         pixels = np.empty((len(images), generator.height, generator.width, 3), dtype=np.uint8)
@@ -317,18 +324,34 @@ def _on_gpu(generator: OnnxGenerator, micro_batch: int) -> OnnxNetwork:
     raise ValueError("its portraits differ from those of a CPU")
 
 
-def _gpu_refusal(error: Exception) -> ConfigError:
-    """Return an error that says in one line why the GPU failed, and what would help."""
+def _is_gpu_trouble(error: BaseException | None) -> bool:
+    return isinstance(error, MemoryError) or is_cuda_failure(str(error))
+
+
+def _gpu_refusal(error: BaseException) -> ConfigError:
+    """Return an error that says in one line why the GPU failed, and what would help.
+
+    It is a `GpuUnavailableError`, unless trying again is of no use with these packages and this generator.
+    """
+    if isinstance(error, ProducerError) and error.__cause__ and _is_gpu_trouble(error.__cause__):
+        error = error.__cause__  # the generator's file is not at fault
     reason = " ".join((error.message if isinstance(error, ProducerError) else str(error)).split())
-    remedy = error.advice if isinstance(error, CudaUnavailableError | ConfigError) else None
-    for sign, (plain_reason, cure) in _CUDA_TOO_NEW.items():
-        if sign in reason:
-            reason, remedy = plain_reason, f"{cure}; for CUDA 12, {_CUDA_12_ADVICE}"
-            break
-    return ConfigError(
-        f"ONNX Runtime cannot use a GPU: {reason:.300}",
-        advice=f"use --device cpu, or {remedy}" if remedy else "use --device cpu",
-    )
+    remedy, may_pass = None, False
+    if sign := next((sign for sign in _CUDA_TOO_NEW if sign in reason), None):
+        reason, cure = _CUDA_TOO_NEW[sign]
+        remedy = f"{cure}; for CUDA 12, {_CUDA_12_ADVICE}"
+    elif isinstance(error, CudaUnavailableError):
+        remedy, may_pass = error.advice, error.may_pass
+    elif isinstance(error, MemoryError) or re.search(GPU_OUT_OF_MEMORY, reason):
+        reason = "it is out of memory"
+        remedy, may_pass = "try again when other programs have freed it, or lower --micro-batch", True
+    elif is_cuda_failure(reason):
+        reason = reason.partition(" ; GPU=")[0][-300:]  # CUDA's own words follow the name of a layer
+        remedy, may_pass = OUTAGE_ADVICE, True
+    message = f"ONNX Runtime cannot use a GPU: {reason:.300}"
+    if may_pass:
+        return GpuUnavailableError(message, advice=f"{remedy}, or use --device cpu")
+    return ConfigError(message, advice=f"use --device cpu, or {remedy}" if remedy else "use --device cpu")
 
 
 @cache

@@ -114,6 +114,10 @@ class WorkerCalls:
         call = function if here else partial(self.call, function)
         return map_in_threads(call, arguments, threads=self.workers, queued=self.workers)
 
+    def stay_in_process(self) -> None:
+        """Run all later calls in this process, because workers would not make up for the time of their start."""
+        self._may_start = False
+
     def close(self) -> None:
         """End the workers. Later calls run in this process."""
         self._may_start = False

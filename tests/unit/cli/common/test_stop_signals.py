@@ -1,7 +1,12 @@
 """A service ends on SIGTERM, wherever the signal finds it."""
 
+import signal
 import subprocess
 import sys
+
+import pytest
+
+from facechain.cli.common.stop_signals import stop_on_signals
 
 IN_A_FINALISER = """
 import signal, threading
@@ -22,3 +27,21 @@ def test_a_signal_that_arrives_in_a_finaliser_is_not_lost():
         [sys.executable, "-c", IN_A_FINALISER], capture_output=True, timeout=60, check=False
     )
     assert (done.returncode, done.stderr) == (0, b"")
+
+
+@pytest.mark.parametrize(
+    "number, by_torchrun, ends",
+    [(signal.SIGTERM, False, False), (signal.SIGINT, True, False), (signal.SIGINT, False, True)],
+)
+def test_only_a_second_ctrl_c_ends_training_without_a_checkpoint(monkeypatch, number, by_torchrun, ends):
+    if by_torchrun:
+        monkeypatch.setenv("TORCHELASTIC_RUN_ID", "none")
+    ended = []
+    before = signal.signal(number, lambda *_: ended.append(number))
+    try:
+        with stop_on_signals() as stopped:
+            signal.raise_signal(number)
+            signal.raise_signal(number)
+            assert (stopped(), bool(ended)) == (True, ends)
+    finally:
+        signal.signal(number, before)

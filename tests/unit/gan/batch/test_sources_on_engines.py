@@ -146,7 +146,7 @@ def test_the_number_of_tasks_follows_the_cluster(cluster, options, tasks, monkey
 
 
 def test_a_cluster_that_gets_no_gpu_is_refused(capsys):
-    assert run([*BATCH, "--generator", "g.onnx", *RAY, "--device", "cuda", "--out", "ray"]) == 3
+    assert run([*BATCH, "--generator", "g.onnx", *RAY, "--device", "cuda", "--out", "ray"]) == 5
     assert "error: the Ray cluster has no GPU" in capsys.readouterr().err
 
 

@@ -4,7 +4,8 @@ import json
 import os
 import shutil
 import subprocess
-from contextlib import ExitStack
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
@@ -15,6 +16,7 @@ from facechain.gan.errors import ConfigError
 from facechain.gan.model.checkpoints import load_state, newest_state, state_tensors
 from facechain.gan.training.distributed import ALONE, ProcessGroup, open_group
 from facechain.gan.training.train_generator import read_stats
+from support.deadline import wait_until
 from support.faces import made_faces, write_zip
 from support.ports import free_ports
 from support.warm_start import warm_facechain, warm_python
@@ -37,8 +39,9 @@ def launch(*words: str) -> subprocess.CompletedProcess[bytes]:
     return finished
 
 
-def launch_without_torchrun(*words: str) -> list[bytes]:
-    """Start two processes with the variables that torchrun sets, as a scheduler does, and return their output."""
+@contextmanager
+def two_processes(*words: str) -> Iterator[list[subprocess.Popen[bytes]]]:
+    """Start two processes with the variables that torchrun sets, as a scheduler does."""
     (port,) = free_ports(1)
     group = {"WORLD_SIZE": "2", "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(port)}
     with ExitStack() as stack:
@@ -51,6 +54,11 @@ def launch_without_torchrun(*words: str) -> list[bytes]:
                 )
             )
             stack.callback(processes[-1].kill)
+        yield processes
+
+
+def launch_without_torchrun(*words: str) -> list[bytes]:
+    with two_processes(*words) as processes:
         printed = [process.communicate(timeout=DEADLINE_SECONDS)[0] for process in processes]
     assert [process.returncode for process in processes] == [0, 0]
     return printed
@@ -124,3 +132,21 @@ def test_one_process_under_torchrun_is_alone(monkeypatch: pytest.MonkeyPatch) ->
         monkeypatch.setenv(name, value)
     with open_group(cuda=False) as group:
         assert group is ALONE
+
+
+@pytest.mark.slow
+def test_processes_that_get_sigterm_again_and_again_write_their_checkpoint(tmp_path: Path) -> None:
+    data, out = write_zip(made_faces(people=8, per_person=4), tmp_path / "faces.zip"), tmp_path / "run"
+    length = ("--preset=tiny", "--set=batch=2", "--images=900000", "--checkpoint-images=900000")
+    with two_processes("train", f"--data={data}", f"--out={out}", "--device=cpu", *length) as processes:
+
+        def have_ended() -> bool:
+            for process in processes:
+                process.terminate()
+            return all(process.poll() is not None for process in processes)
+
+        stats = out / "stats.jsonl"
+        wait_until(lambda: stats.exists() and stats.stat().st_size, seconds=40, what="some steps")
+        wait_until(have_ended, seconds=30, what="the end of both processes")
+    assert newest_state(out) is not None
+    assert (out / "generator.safetensors").exists()

@@ -152,8 +152,28 @@ def test_the_advice_after_a_lack_of_memory_works(capsys, monkeypatch, step, memo
     before_step(monkeypatch, allocate)
     said = train(capsys, "--checkpoint-images", 16, code=5)
     assert f"{memory} is out of memory" in said
-    config = config_of(follow(said))
+    assert ("--resume" in said) == bool(step)
+    config = config_of(follow(said.rpartition("Only if")[2]))
     assert (config.batch, config.total_images) == (4, 48 if step else 64)
+
+
+@pytest.mark.parametrize("trouble", ["CUDA out of memory", "CUDA error: unspecified launch failure"])
+def test_the_first_advice_after_trouble_with_the_gpu_finishes_the_same_private_run(
+    capsys, monkeypatch, trouble
+):
+    def fail(*_, **__):
+        raise RuntimeError(trouble)
+
+    options = ("--dp-epsilon", 10, "--images", 16, "--checkpoint-images", 8)
+    with monkeypatch.context() as patch:
+        patch.setattr(TrainingRun, "_samples", fail)  # right after the first checkpoint
+        in_mid_run = train(capsys, *options, code=5)
+        patch.setattr("facechain.gan.device.open_device", fail)
+        at_start = train(capsys, *options, "--resume", code=5)
+    words = follow(in_mid_run)
+    assert words == [*TRAIN, *map(str, options), "--resume"]
+    assert "resumed after 8 images" in capsys.readouterr().err
+    assert shlex.split(at_start.split("`")[1]) == ["facechain", *words]
 
 
 def test_a_private_run_starts_again_from_no_weights_of_its_own(capsys, monkeypatch):
@@ -166,7 +186,7 @@ def test_a_private_run_starts_again_from_no_weights_of_its_own(capsys, monkeypat
     said = train(capsys, "--dp-epsilon", 10, code=5)
     assert "discriminator loss" not in said
     assert "its ε adds to what this run has spent" in said
-    config = config_of(follow(said))
+    config = config_of(follow(said.partition("Only if")[2]))
     assert (config.privacy.epsilon, config.start_sha256) == (10, "")
     assert "train further" not in capsys.readouterr().err
 
