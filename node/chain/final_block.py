@@ -80,6 +80,11 @@ class FinalBlockRecord:
         block = self._recorded or self._voted_final(reader)
         return None if block is None or block.is_in(reader) else block
 
+    def height_in(self, reader: Reader) -> int:
+        """Return the height of a store's newest final block. A restored store may have that block without its votes."""
+        recorded = self._recorded.height if self._recorded and self._recorded.is_in(reader) else 0
+        return max(recorded, stored_number(reader, CHECKPOINT_KEY))
+
     def _voted_final(self, reader: Reader) -> FinalBlock | None:
         if not self._votes:
             return None

@@ -24,7 +24,7 @@ from facechain.node.settings.data_dir import PRIVATE_MODE, DataDir
 from facechain.node.store.errors import StoreError
 from facechain.node.store.interface import Reader
 from facechain.node.store.lmdb_file_check import DATA_NAME
-from facechain.node.store.meta_keys import CHECKPOINT_KEY, NETWORK_KEY, stored_number
+from facechain.node.store.meta_keys import NETWORK_KEY
 from facechain.node.store.schema import OLDEST_SCHEMA, Table, height_key
 
 from .errors import MaintenanceRefused
@@ -54,6 +54,11 @@ def reading_store(folder: Path) -> Iterator[Reader]:
 def record_of(layout: DataDir, reader: Reader) -> FinalBlockRecord:
     """Return a data directory's record for the network of a store."""
     return FinalBlockRecord(layout, reader.get(Table.META, NETWORK_KEY) or b"")
+
+
+def final_height(folder: Path, reader: Reader) -> int:
+    """Return the height up to which the store in `folder` is final."""
+    return record_of(DataDir(root=folder.parent), reader).height_in(reader)
 
 
 def lost_final_block(layout: DataDir) -> FinalBlock | None:
@@ -110,8 +115,8 @@ def heights_missing(old: Reader, new: Reader) -> range:
     return range(shared + 1, top + 1)
 
 
-def count_dropped(old: Reader, new: Reader) -> DroppedBlocks | None:
-    """Count what replacing the store `old` with `new` would drop. Return None if that is no block."""
+def count_dropped(folder: Path, old: Reader, new: Reader) -> DroppedBlocks | None:
+    """Count what replacing the store `old`, which is in `folder`, with `new` would drop. Return None if that is no block."""
     if not (heights := heights_missing(old, new)):
         return None
     chain, found = ChainReader(old), Counter[str]()
@@ -123,7 +128,7 @@ def count_dropped(old: Reader, new: Reader) -> DroppedBlocks | None:
             )
         except UNREADABLE:
             found["unreadable"] += 1
-    final = min(stored_number(old, CHECKPOINT_KEY), heights[-1])
+    final = min(final_height(folder, old), heights[-1])
     return DroppedBlocks(
         heights=heights,
         final=len(range(heights[0], final + 1)),

@@ -141,7 +141,7 @@ def reindex(
             with reading_store(folder) as reader, LmdbStore.open(work) as target:
                 done = _rebuild(folder, reader, target, progress)
                 with target.read() as rebuilt:
-                    dropped = count_dropped(reader, rebuilt)
+                    dropped = count_dropped(folder, reader, rebuilt)
             if dropped and dropped.final:
                 before_drop(dropped)
             delete_database(folder / CATALOGUE_FILE)

@@ -43,6 +43,7 @@ from facechain.node.store.meta_keys import (
 from facechain.node.store.schema import Table, height_key
 
 from .errors import MaintenanceRefused
+from .lost_blocks import final_height
 from .open_store import require_store
 from .progress import Progress, silent
 
@@ -90,6 +91,8 @@ def roll_back(
     """
     require_store(folder)
     with LmdbStore.open(folder) as store:
+        with store.read() as reader:
+            _check_height(reader, height, final_height(folder, reader), force=force)
         return roll_back_store(store, height, refuse=refuse, force=force, drop=drop, progress=progress)
 
 
@@ -105,7 +108,7 @@ def roll_back_store(
     """Make block `height` the tip of an open store. The options are those of :func:`roll_back`."""
     with store.read() as reader:
         top = reader.count(Table.ACTIVE) - 1
-        _check_height(reader, height, top, force=force)
+        _check_height(reader, height, stored_number(reader, CHECKPOINT_KEY), force=force)
         above = list(_off_chain(reader, height))
         dropped = _checked_ids(reader, range(height + 1, top + 1), drop)
         first = reader.get(Table.ACTIVE, height_key(height + 1)) if refuse else None
@@ -185,7 +188,8 @@ def _off_chain(reader: Reader, height: int) -> Iterator[bytes]:
             yield key
 
 
-def _check_height(reader: Reader, height: int, top: int, *, force: bool) -> None:
+def _check_height(reader: Reader, height: int, checkpoint: int, *, force: bool) -> None:
+    top = reader.count(Table.ACTIVE) - 1
     if not 0 <= height <= top:
         raise MaintenanceRefused(f"--to must be a height from 0 to {top}, not {height}")
     lowest = max(stored_number(reader, PRUNED_KEY) - 1, stored_number(reader, BASE_KEY))
@@ -194,7 +198,6 @@ def _check_height(reader: Reader, height: int, top: int, *, force: bool) -> None
             f"cannot roll back to {height}: this store has no undo data below height {lowest}; "
             f"{UNUSABLE_STORE if stored_number(reader, PRUNED_KEY) else DAMAGED_STORE}"
         )
-    checkpoint = stored_number(reader, CHECKPOINT_KEY)
     if height < checkpoint and not force:
         raise MaintenanceRefused(
             f"--to {height} is below the accepted checkpoint at height {checkpoint}; add --force to roll "

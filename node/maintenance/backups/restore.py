@@ -148,7 +148,7 @@ def _dropped_by(source: DataDir, layout: DataDir, reading: Access) -> DroppedBlo
     """Count the blocks that a backup lacks. Raises one of `UNREADABLE` if the present store is damaged."""
     check_pages(layout.store)
     with reading_store(layout.store) as old, reading(), reading_store(source.store) as new:
-        return count_dropped(old, new)
+        return count_dropped(layout.store, old, new)
 
 
 def _prepare_drop(source: DataDir, layout: DataDir, reading: Access, before_drop: BeforeDrop) -> bool:

@@ -37,9 +37,11 @@ def _check_former_store(world, at, before, content):
 
 def _check_loss_is_noticed(world, at, before):
     is_lost = before.final is not None and before.final not in world.chain(at).hashes
-    world.check(
-        "loss-noticed", bool(at.status()["lost_final_blocks"]) == is_lost, f"final blocks lost: {is_lost}"
-    )
+    # An earlier restore may have kept a final block, and lost only its votes.
+    dropped = before.hashes - world.chain(at).hashes
+    may_be_lost = any(world.chain_to(tip).final in dropped for tip in world.blocks)
+    is_said = bool(at.status()["lost_final_blocks"])
+    world.check("loss-noticed", is_lost <= is_said <= may_be_lost, f"final blocks lost: {is_lost}")
 
 
 def _rejoin(world, at):
@@ -69,6 +71,7 @@ def damage_files(world, *, at, data, image, how, what):
     if (
         data.kind not in UPLOADED
         or named in data.attached
+        or named.file_hash not in hashes_of(at.uploads)
         or at.waiting
         or not data.batch_on(world.chain(at))
         or not is_served(at, named)
@@ -128,9 +131,8 @@ def damage_store(world, *, at, how, depth):
                 break
             advice = answer.err
         answer = world.run("db verify", at)
-        world.check(
-            "advice-works", answer.code == 0 or (how == "emptied" and not before.final), advice, answer
-        )
+        is_intact = answer.code == 0 or "the chain is intact" in answer.err  # files may still be damaged
+        world.check("advice-works", is_intact or (how == "emptied" and not before.final), advice, answer)
     if content:
         _check_former_store(world, at, before, content)
     _check_loss_is_noticed(world, at, before)
@@ -172,4 +174,5 @@ def roll_back(world, *, at, depth):
     with at.stopped():
         answer = world.run(f"db rollback --to {before.height - depth}", at)
     world.check("repair-loses-nothing", world.chain(at).height >= before.final_height, answer)
+    world.check("repair-loses-nothing", not at.status()["lost_final_blocks"], answer)
     return answer.code == 0 and _rejoin(world, at)
