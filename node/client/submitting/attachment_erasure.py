@@ -30,7 +30,7 @@ from facechain.node.client.base.errors import ClientError, NotFoundError, Refuse
 from facechain.node.client.base.links import batch_link
 from facechain.node.client.base.versions import versions_of
 
-from .batch_parts import all_parts
+from .batch_parts import all_parts, author_of_pruned
 from .outbox_archive import with_archived
 from .pending_erasures import PendingErasures
 from .withdrawal_targets import claims_of, is_administrator
@@ -201,7 +201,8 @@ async def _plan(client: NodeApi, target: WithdrawalTarget, key: bytes) -> Erasur
     content = (await client.statement(parts[0])).content
     if (header := content.get("batch")) and not header.get("clustering"):
         raise RefusedError(f"nothing was erased: batch {parts[0].hex()} has no attachments")
-    if content.get("author") != key.hex() and not await is_administrator(client, key):
+    author = content.get("author") or await author_of_pruned(client, parts[0])
+    if author != key.hex() and not await is_administrator(client, key):
         raise RefusedError(
             f"nothing was erased: batch {parts[0].hex()} belongs to another key",
             advice="sign with the key that registered it, or with an administrator's",

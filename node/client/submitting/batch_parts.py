@@ -87,6 +87,13 @@ async def is_split_version(client: NodeApi, batch: bytes) -> bool:
     return False
 
 
+async def author_of_pruned(client: NodeApi, batch: bytes) -> str | None:
+    """Return the key, in hex, that signed a batch whose statement the node has pruned. An old node cannot tell."""
+    with suppress(NotFoundError):
+        return (await versions_of(client, batch)).hash("author").hex()
+    return None
+
+
 async def clustering_details(client: NodeApi, header: Mapping[str, Any]) -> tuple[tuple[str, str], ...]:
     """Return the details of the clustering stage that a batch's header names, as a node gives both in JSON."""
     clustering = Fields.of("batch", header).optional_hash("clustering")

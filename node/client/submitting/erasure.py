@@ -28,7 +28,7 @@ from facechain.node.client.base.errors import (
 )
 
 from .attachment_erasure import attachment_warnings
-from .batch_parts import target_parts
+from .batch_parts import author_of_pruned, target_parts
 from .key_rotation_lookup import predecessors
 from .outbox_archive import with_archived
 from .pending_erasures import PendingErasures, WaitingImage
@@ -317,6 +317,8 @@ async def _plan_batch(client: NodeApi, batch: bytes, key: bytes | None, *, is_ol
         )
     request, author = Erasure(batch=batch), found.content.get("author")
     if author is None:
+        if key is not None and (author := await author_of_pruned(client, batch)) not in {None, key.hex()}:
+            return _Plan(requests=(), files=0, warnings=(f"batch {batch.hex()} belongs to key {author}",))
         warning = (
             f"the node has pruned batch {batch.hex()}, so it is not known which files this covers; {WHO_MAY}"
         )

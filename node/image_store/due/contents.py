@@ -14,7 +14,7 @@ from typing import Final
 
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.state import StateView
-from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.consensus.withhold_or_erase_requests import FileState, Publication
 from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
 from facechain.media.dataset.given_up import given_up_marker
 from facechain.media.errors import FileRejected
@@ -265,7 +265,10 @@ class SetContents:
             states |= {digest: rule.state(digest) for digest in hidden}
             for digest in [digest for digest, state in states.items() if state is Holding.HIDDEN]:
                 on_chain = rule.states.state(rule.chain, digest)
-                if on_chain is not None and on_chain.is_withheld:  # hiding it takes nothing from the set
+                is_kept_back = on_chain is FileState.PRIVATE and facts.batch.header.public
+                if is_kept_back or (
+                    on_chain and on_chain.is_withheld
+                ):  # hiding it takes nothing from the set
                     states[digest] = Holding.WITHDRAWN
         return FileGroup(batch=IMAGES, states=states, cached=cached, height=height)
 

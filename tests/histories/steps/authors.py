@@ -109,13 +109,16 @@ def grant_view(world, *, at, data):
 def _remove(world, at, data, signer, line):
     """Run `retract` or `erase`. Return the new chain if the command succeeded and was mined."""
     key = world.key_of(data.author if signer == "author" else signer, at)
+    acts = len(world.acts)
     answer = world.sign(f"{line} --yes --force", key, at)
     if answer.json.get("waiting"):  # those requests follow when the outbox is resumed
         world.run("submit --resume --json", at, world.home_of(key, at).folder)
         world.mine(at)
         world.last_answer = answer
     check_serving(world, at)
-    return world.chain(at) if answer.code == 0 and not at.waiting else None
+    # A statement that lost its sequence number to another is left to the check at the end.
+    is_mined = all(act.statement.id in world.chain(at).statements for act in world.acts[acts:])
+    return world.chain(at) if answer.code == 0 and is_mined and not at.waiting else None
 
 
 @step(4, signer=SIGNERS, count=(1, 1, 2), keeps=(0, 0, 0, 1))
@@ -176,10 +179,13 @@ def erase_set(world, *, at, data, signer):
 
 @step(0.7, signer=SIGNERS)
 def erase_attachments(world, *, at, data, signer):
-    batch = data.batch_on(world.chain(at))
+    batch, key = data.batch_on(world.chain(at)), KEYS[world.key_of(data.author, at)].public
     if chain := batch and _remove(world, at, data, signer, f"erase {world.name_of(batch, at)} --attachments"):
         world.check("removal-takes-effect", batch in chain.without_attachments, batch.hex())
         check_whole(world, at, data)
+    elif batch and "belongs to another key" in world.last_answer.err:
+        is_own = data.own_claim(world.chain(at)).author == key
+        world.check("removal-takes-effect", not is_own, world.last_answer)
     return chain
 
 
