@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import closing
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
@@ -32,6 +33,7 @@ from .metrics.frechet import frechet_distance
 from .model.checkpoints import CHECKPOINTS, GENERATOR_FILE, load_generator, newest_state
 from .model.config import TrainingConfig, override, to_json
 from .model.latents import derive_seed
+from .training.stopping import Stopping, never_stopping
 from .training.train_generator import TrainingRun
 
 VARIANTS: Final = {
@@ -131,6 +133,7 @@ def run_trainings(
     options: AblationOptions,
     device: Device,
     on_step: OnStep = lambda _: None,
+    stopping: Stopping = never_stopping,
 ) -> list[TrainingRow]:
     """Train each version of the GAN in the ablation study once per seed, and return one result row per version.
 
@@ -162,10 +165,11 @@ def run_trainings(
                     options=options,
                     device=device,
                     within_clusters=variant == WITHIN_CLUSTERS,
+                    stopping=stopping,
                 )
             )
             if options.within_clusters and not overrides:
-                curves.append(_curve(folder, measure, points=min(CURVE_POINTS, config.steps)))
+                curves.append(_curve(folder, measure, config))
         rows.append(
             TrainingRow(
                 variant=variant,
@@ -235,6 +239,7 @@ def _train_once(
     options: AblationOptions,
     device: Device,
     within_clusters: bool,
+    stopping: Stopping,
 ) -> dict[str, float]:
     path = folder / ROW_FILE
     budget = {"config": json.loads(to_json(config)), "count": options.count, "data": faces.digest}
@@ -258,8 +263,11 @@ def _train_once(
         run.trainer.draw_within(
             cluster_images(run.training.images, options=clustering, seed=RENDER_SEED).labels
         )
-    result = run.run(checkpoint_images=options.images // (CURVE_POINTS if options.within_clusters else 1))
-    run.close()
+    every = options.images // (CURVE_POINTS if options.within_clusters else 1)
+    with stopping() as stopped, closing(run):
+        result = run.run(stop=stopped, checkpoint_images=every)
+    if stopped():
+        raise KeyboardInterrupt
     found = {"distance": measure(result.generator), "images_per_second": result.images_per_second}
     write_atomically(path, lambda target: target.write_bytes(canonical_json({**found, "budget": budget})))
     return found
@@ -279,12 +287,14 @@ def _other_budget(folder: Path) -> ConfigError:
     return ConfigError(f"{folder} contains a training run with another budget", advice="choose another --out")
 
 
-def _curve(folder: Path, measure: Callable[[Path], float], *, points: int) -> dict[str, float]:
-    """Return the distance at each checkpoint of a finished run, by the number of images seen."""
+def _curve(folder: Path, measure: Callable[[Path], float], config: TrainingConfig) -> dict[str, float]:
+    """Return the distance at each regular checkpoint of a finished run, by the number of images seen."""
     path = folder / CURVE_FILE
     if not path.is_file():
         generators = sorted((folder / CHECKPOINTS).glob(f"*/{GENERATOR_FILE}"))
-        if len(generators) < points:
+        every = max(1, config.total_images // CURVE_POINTS // config.batch) * config.batch
+        generators[:-1] = [file for file in generators[:-1] if int(file.parent.name) % every == 0]
+        if len(generators) < min(CURVE_POINTS, config.steps):
             raise ConfigError(
                 f"{folder} was trained without --within-clusters, and kept too few checkpoints for a comparison",
                 advice="choose another --out",

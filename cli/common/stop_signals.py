@@ -31,7 +31,8 @@ def stop_on_signals() -> Iterator[Callable[[], bool]]:
         if number == signal.SIGINT and "TORCHELASTIC_RUN_ID" not in os.environ:
             signal.signal(number, before[signal.SIGINT])
 
-    before = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
+    may_handle = threading.current_thread() is threading.main_thread()
+    before = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM) if may_handle}
     for number in before:
         signal.signal(number, ask)
     try:

@@ -12,6 +12,7 @@ import click
 from facechain.cli.common.generator_options import device_option, load_faces, training_holdout_option
 from facechain.cli.common.options import examples, json_option, path_option
 from facechain.cli.common.output import emit, say
+from facechain.cli.common.stop_signals import stop_on_signals
 
 
 @click.command(
@@ -93,6 +94,7 @@ def ablation(
         options=options,
         device=where,
         on_step=lambda text: say(f"training: {text}"),
+        stopping=stop_on_signals,
     )
     made = study.generate(out / "as-printed-0" / GENERATOR_FILE, count, where)
     spaces = study.compare_spaces(made, network, clusters=clusters)

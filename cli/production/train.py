@@ -463,7 +463,12 @@ def _run(run: "TrainingRun", checkpoint_images: int) -> "RunResult":
             advance(tick.images_seen - seen)
             seen = tick.images_seen
             if prints_lines and (tick.is_checkpoint or time.monotonic() - printed_at >= LINE_SECONDS):
-                say(_progress_line(run, tick))
+                try:
+                    say(_progress_line(run, tick))
+                except BrokenPipeError:
+                    # The signal also ends a reader such as `tee`, and the checkpoint is still to be written.
+                    if not stopped():
+                        raise
                 printed_at = time.monotonic()
 
         return run.run(on_tick=on_tick, stop=stopped, checkpoint_images=checkpoint_images)

@@ -8,6 +8,7 @@ import click
 from facechain.cli.common.generator_options import show
 from facechain.cli.common.options import examples, file_option, folder_option, json_option
 from facechain.cli.common.output import say
+from facechain.cli.common.stop_signals import stop_on_signals
 
 from .training_advice import advising_to_resume
 
@@ -95,5 +96,6 @@ def train_anonymizer(
             seed=seed,
             resume=resume,
             progress=progress,
+            stopping=stop_on_signals,
         )
     show(record, as_json=as_json)

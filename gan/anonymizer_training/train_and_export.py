@@ -23,6 +23,7 @@ from facechain.gan.malloc_tuning import keep_large_blocks
 from facechain.gan.model.checkpoints import load_state, state_to_resume
 from facechain.gan.model.portrait_file import require_onnx
 from facechain.gan.training.run_lock import lock_run_folder
+from facechain.gan.training.stopping import Stopping, never_stopping
 from facechain.media.anonymization.crop_geometry_and_attributes import AGE, BINARY, CROP, VALUES
 from facechain.media.anonymization.model_v1 import ModelV1
 from facechain.media.anonymization.painter import FacePainter
@@ -52,6 +53,7 @@ def train_anonymizer(
     seed: int = 0,
     resume: bool = False,
     progress: Progress = lambda _done, _losses: None,
+    stopping: Stopping = never_stopping,
 ) -> dict[str, object]:
     """Train the model that replaces real faces with synthetic ones, and write it into the folder `out`.
 
@@ -85,7 +87,7 @@ def train_anonymizer(
             seed=seed,
             data_digest=faces.digest,
         )
-        training = Training(plan, out, state)
+        training = Training(plan, out, state, stopping=stopping)
         examples = training.train_probe(faces.training, progress)
 
         def show_progress(done: int, losses: Mapping[str, float]) -> None:

@@ -29,6 +29,7 @@ from facechain.gan.model.checkpoints import (
     save_state,
     state_tensors,
 )
+from facechain.gan.training.stopping import Stopping, never_stopping
 from facechain.media.anonymization.crop_geometry_and_attributes import (
     AGE,
     FACE,
@@ -80,8 +81,10 @@ class Training:
         ConfigError: the checkpoint was made with other step counts, seed or data than `plan` has.
     """
 
-    def __init__(self, plan: Plan, folder: Path, state: Path | None = None) -> None:
-        self.plan, self._folder = plan, folder
+    def __init__(
+        self, plan: Plan, folder: Path, state: Path | None = None, *, stopping: Stopping = never_stopping
+    ) -> None:
+        self.plan, self._folder, self._stopping = plan, folder, stopping
         with torch.random.fork_rng(devices=[]):
             torch.manual_seed(plan.seed)
             self._probing = ProbeTrainer()
@@ -140,24 +143,29 @@ class Training:
         Checkpoints are saved at intervals. After each, yield the mean losses since the previous one.
         """
         while self.done < start + steps:
-            started, history = time.process_time(), []
-            for _ in range(min(CHECKPOINT_STEPS, start + steps - self.done)):
-                rng = np.random.default_rng([self.plan.seed, self.done])
-                history.append(trainer.step(examples, chances, rng, self.done - start, steps))
-                self.done += 1
-                if not math.isfinite(sum(history[-1].values())):
-                    raise TrainingDivergedError(
-                        f"training diverged at step {self.done}", advice="try another --seed"
-                    )
-            self.processor_seconds += time.process_time() - started
-            state = {
-                "plan": asdict(self.plan),
-                "done": self.done,
-                "processor_seconds": self.processor_seconds,
-            }
-            parts = {name: part.state_dict() for name, part in self._parts.items()}
-            save_state(checkpoint_folder(self._folder, self.done) / STATE_FILE, state | parts)
-            drop_old_states(self._folder)
+            with self._stopping() as stopped:
+                started, history = time.process_time(), []
+                for _ in range(min(CHECKPOINT_STEPS, start + steps - self.done)):
+                    rng = np.random.default_rng([self.plan.seed, self.done])
+                    history.append(trainer.step(examples, chances, rng, self.done - start, steps))
+                    self.done += 1
+                    if not math.isfinite(sum(history[-1].values())):
+                        raise TrainingDivergedError(
+                            f"training diverged at step {self.done}", advice="try another --seed"
+                        )
+                    if stopped():
+                        break
+                self.processor_seconds += time.process_time() - started
+                state = {
+                    "plan": asdict(self.plan),
+                    "done": self.done,
+                    "processor_seconds": self.processor_seconds,
+                }
+                parts = {name: part.state_dict() for name, part in self._parts.items()}
+                save_state(checkpoint_folder(self._folder, self.done) / STATE_FILE, state | parts)
+                drop_old_states(self._folder)
+            if stopped():
+                raise KeyboardInterrupt
             yield {name: fmean(row[name] for row in history if name in row) for name in history[-1]}
 
     def _restore(self, state: Mapping[str, object]) -> None:

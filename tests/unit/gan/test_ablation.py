@@ -1,4 +1,5 @@
 import json
+import signal
 from dataclasses import replace
 from pathlib import Path
 
@@ -6,14 +7,17 @@ import numpy as np
 import pytest
 from click.testing import CliRunner
 
+from facechain.cli.main import run
 from facechain.cli.production.ablation import ablation
 from facechain.gan import ablation as study
 from facechain.gan.device import Device
 from facechain.gan.errors import ConfigError
 from facechain.gan.metrics.extractors import open_network
+from facechain.gan.model.checkpoints import newest_state
 from facechain.gan.model.config import override
 from facechain.gan.model.presets import PPSA_PAPER, TINY
 from facechain.gan.training.batch_order import ClusterBatches
+from facechain.gan.training.step import Trainer
 from support.faces import made_faces, write_zip
 
 FACES = made_faces(people=10, per_person=2)
@@ -103,3 +107,19 @@ def test_a_run_without_curves_is_not_compared_with_training_within_clusters(tmp_
         study.run_trainings(
             TINY, FACES, network, tmp_path, options=replace(options, within_clusters=True), device=cpu
         )
+
+
+def test_sigterm_writes_a_checkpoint_that_adds_no_point_to_the_curve(tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr(study, "VARIANTS", {"as printed": ()})
+    monkeypatch.setattr(study, "CURVE_POINTS", 1)
+    data, step = write_zip(FACES, tmp_path / "faces.zip"), Trainer.run_step
+    words = ["ablation", f"--data={data}", f"--out={tmp_path}", "--preset=tiny", "--images=16", "--seeds=1"]
+    words += ["--count=10", "--clusters=2", "--holdout-share=0.4", "--within-clusters", "--json"]
+    with monkeypatch.context() as patch:
+        patch.setattr(Trainer, "run_step", lambda own: signal.raise_signal(signal.SIGTERM) or step(own))
+        assert run(words) == 130
+    assert int(newest_state(tmp_path / "as-printed-0").parent.name) == 8
+    assert run(words) == 0
+    assert [list(row["curves"][0]) for row in json.loads(capsys.readouterr().out)["trainings"]] == [
+        ["16"]
+    ] * 2

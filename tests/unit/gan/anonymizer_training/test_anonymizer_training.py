@@ -2,7 +2,9 @@
 
 import dataclasses
 import json
+import signal
 import sys
+from types import SimpleNamespace
 
 import numpy as np
 import onnx
@@ -10,6 +12,7 @@ import pytest
 import torch
 from PIL import Image
 
+from facechain.cli.main import run
 from facechain.gan.anonymizer_training import train_and_export, training
 from facechain.gan.anonymizer_training.assemble_generator import FaceSampler
 from facechain.gan.anonymizer_training.batches import (
@@ -340,3 +343,16 @@ def test_the_command_trains_a_model_that_anonymize_accepts(data, tmp_path, capsy
         str(tmp_path / "out"),
     )
     assert (tmp_path / "out" / "00.png").exists()
+
+
+def test_sigterm_writes_a_checkpoint_after_the_current_step(data, tmp_path, monkeypatch):
+    step = training.ProbeTrainer.step
+    monkeypatch.setattr(
+        "facechain.media.anonymization.open_detector", lambda _: SimpleNamespace(network=detector)
+    )
+    monkeypatch.setattr(
+        training.ProbeTrainer, "step", lambda *given: signal.raise_signal(signal.SIGTERM) or step(*given)
+    )
+    for done, options in enumerate([(), ("--resume",)], 1):
+        assert run(["train-anonymizer", str(data), f"--out={tmp_path}", *options]) == 130
+        assert int(newest_state(tmp_path).parent.name) == done

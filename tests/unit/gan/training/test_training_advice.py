@@ -1,9 +1,12 @@
 """What `facechain train` says while it runs and when it ends, and that the commands which it advises work."""
 
+import io
 import json
+import os
 import re
 import shlex
 import shutil
+import signal
 from dataclasses import replace
 from pathlib import Path
 
@@ -12,6 +15,7 @@ import torch
 
 from facechain.cli.main import run
 from facechain.cli.production import train as train_command
+from facechain.gan.model.checkpoints import newest_state
 from facechain.gan.model.config import override
 from facechain.gan.model.presets import PRESETS, TINY
 from facechain.gan.training import collapse, loop, next_run
@@ -209,3 +213,16 @@ def test_a_run_resumes_without_its_samples(capsys, monkeypatch):
     shutil.rmtree("run/samples")
     train(capsys, "--resume")
     assert Path("run/samples/000000064.png").exists()
+
+
+def test_a_signal_that_also_ends_the_reader_of_the_log_leaves_a_checkpoint(monkeypatch):
+    def stop_the_job(_trainer):
+        os.close(reader)
+        signal.raise_signal(signal.SIGTERM)
+
+    reader, writer = os.pipe()
+    with io.TextIOWrapper(io.FileIO(writer, "w"), encoding="utf-8") as log, monkeypatch.context() as patch:
+        patch.setattr("sys.stderr", log)
+        before_step(patch, stop_the_job)
+        assert run(TRAIN) != 0
+    assert int(newest_state(Path("run")).parent.name) == TINY.batch
