@@ -6,6 +6,8 @@ views of the same person. Both are calibrated in the same way, and keep the trai
 
 from __future__ import annotations
 
+import os
+import threading
 from functools import cache
 
 import numpy as np
@@ -26,8 +28,9 @@ from facechain.gan.model.face_embedding import (
     FaceEmbedding,
     Framing,
 )
+from facechain.media.workers.worker_calls import THREAD_NAME
 
-from .release_filter import BLOCK, Floats, ReferenceFilter
+from .release_filter import Floats, ReferenceFilter
 
 FRAMINGS = (CELEBA_CROP, WHOLE_IMAGE)
 FRAMING_PEOPLE = 48
@@ -47,8 +50,13 @@ class FaceEmbedder:
         self.network = FaceEmbedding(framing)
 
     def embed(self, images: Pixels) -> Floats:
-        """Map uint8 images (N, R, R, 3) to unit vectors (N, 128). A whole data set is divided among the cores."""
-        if len(images) <= BLOCK:
+        """Map uint8 images (N, R, R, 3) to unit vectors (N, 128). They are divided among the cores."""
+        # Side by side, threads of the pool and Ray's workers would each take all cores, and the memory for them.
+        is_one_of_many = (
+            threading.current_thread().name.startswith(THREAD_NAME)
+            or os.environ.get("OMP_NUM_THREADS") == "1"
+        )
+        if is_one_of_many or len(images) <= IMAGES_AT_ONCE:
             return self._embed_on_one_core(images)
         parts = (images[start : start + IMAGES_AT_ONCE] for start in range(0, len(images), IMAGES_AT_ONCE))
         with open_workers(SIDE * SIDE) as calls:

@@ -35,6 +35,8 @@ SINGLE_THREADED: Final = {"OPENBLAS_NUM_THREADS": "1", "OPENCV_FOR_THREADS_NUM":
 
 A worker should use one core, and NumPy's idle threads would busy-wait on the other cores.
 """
+THREAD_NAME: Final = "calls"
+"""How the names of the threads of `WorkerCalls.map` begin."""
 
 _last_functions: dict[type, object] = {}
 """A worker keeps its last function of each type, so that a neural network in it is not loaded for every call."""
@@ -46,7 +48,7 @@ def map_in_threads(
     *,
     threads: int,
     queued: int = 0,
-    name: str = "calls",
+    name: str = THREAD_NAME,
 ) -> Iterator[ResultT]:
     """Yield `function(argument)` for each argument, in order, and compute the next results meanwhile.
 

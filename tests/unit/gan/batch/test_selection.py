@@ -98,6 +98,7 @@ def test_memory_does_not_grow_with_the_pixels_of_a_batch(tmp_path, monkeypatch):
     options = ProduceOptions(count=2, seed=SEED, micro_batch=1, clustering=ClusteringOptions(clusters=2))
     make = partial(produce, loaded=loaded, model_stages=stages, device="cpu")
     monkeypatch.setattr("facechain.gan.faces.generation.usable_cores", lambda: 1)
+    monkeypatch.setattr("facechain.gan.faces.image_workers.usable_cores", lambda: 1)
     make(tmp_path / "imports", options=options)
     tracemalloc.start()
     try:

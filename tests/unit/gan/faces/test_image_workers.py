@@ -113,6 +113,13 @@ def test_the_filter_checks_several_micro_batches_at_once(tmp_path):
 def test_reference_faces_get_the_same_embeddings_on_several_cores(monkeypatch):
     embedder = face_recognition_filter.FaceEmbedder(WHOLE_IMAGE)
     images = made_faces(people=20, per_person=1).images
+    parts, embed = [], embedder.network.embed
+    monkeypatch.setattr(embedder.network, "embed", lambda part: parts.append(len(part)) or embed(part))
+    monkeypatch.setenv("OMP_NUM_THREADS", "1")  # as in a Ray worker
     alone = embedder.embed(images)
-    monkeypatch.setattr(face_recognition_filter, "BLOCK", 1)
+    monkeypatch.delenv("OMP_NUM_THREADS")
+    with closing(worker_calls.WorkerCalls(2)) as calls:
+        assert np.array_equal(*calls.map(embedder.embed, [images], here=True), alone)
+    assert parts == [20, 20], "a worker starts no pool of its own"
     assert np.array_equal(embedder.embed(images), alone)
+    assert sorted(parts[2:]) == [4, 16]
