@@ -316,7 +316,9 @@ class BatchProducer:
                     damaged=damaged,
                     calls=calls,
                 )
-        except GpuUnavailableError:
+        except GpuUnavailableError as error:
+            if run.holds_work and "--micro-batch" in error.advice:
+                error.advice += f". To change --micro-batch, first delete the stopped run {run.folder}"
             raise  # the candidates stay for the next attempt
         except CannotRepair:
             if is_new:  # so that the corrected command is not refused

@@ -2,6 +2,7 @@
 
 import configparser
 import itertools
+import shutil
 from pathlib import Path
 
 import pytest
@@ -110,3 +111,11 @@ def test_a_card_that_pytorch_cannot_see_is_reported(monkeypatch, caplog, capsys,
         assert caplog.text.count(words) == warnings
     assert run([*SERVICE, "--generator=celeba-32", "--device=cuda"]) == RESTARTED
     assert "seems to have a GPU" in capsys.readouterr().err.partition("error:")[2]
+
+
+def test_the_advice_to_lower_the_micro_batch_of_a_stopped_run_works(capsys):
+    once = [word for word in SERVICE if word != "--batches=1"]
+    with failing_card(FULL, from_use=5):
+        assert run(once) == RESTARTED
+    shutil.rmtree(capsys.readouterr().err.split("first delete the stopped run")[1].strip())
+    assert run([*once, "--micro-batch=1"]) == 0
