@@ -95,17 +95,19 @@ def show_command(*, image: str, api: str, data_dir: DataDir) -> None:
     )
 
     digest = hash_of_file(Path(image)) if Path(image).is_file() else hash_unless_file(image)
+    hidden = HiddenImages(data_dir.hidden_pictures)
     try:
         target = _find(image, api, data_dir)
     except (
         NotFoundError,
         UsageError,
     ):  # the node names no hidden attachment, and may have lost the statement
-        hidden = HiddenImages(data_dir.hidden_pictures)
         if digest is None or not (digest in hidden or digest in hidden.statements.ids()):
             raise
         target = HidingTarget(files=(digest,)) if digest in hidden else HidingTarget(statements=(digest,))
-    for name in HiddenImages(data_dir.hidden_pictures).to_delete() & {*target.files, *target.statements}:
+    if target.files and digest is not None and digest in hidden:  # the node named only others with its pixels
+        target = HidingTarget(files=tuple(dict.fromkeys((*target.files, digest))))
+    for name in hidden.to_delete() & {*target.files, *target.statements}:
         show_again(data_dir.hidden_pictures / DELETED, name)
     for digest in target.files:
         show_again(data_dir.hidden_pictures, digest)

@@ -47,6 +47,8 @@ class Chain:
         self.roles = {(Role.ADMIN, key) for key in genesis.administrators}
         self.roles |= {(grant.role, grant.subject) for grant in genesis.grants}
         self.claims, self.statements, self.batches = [], {}, defaultdict(list)
+        self.dropped = set()
+        """The registrations that an erasure names. Their sets lose them, even if the file is another key's."""
         self.sets = {}
         """For each part, the registrations of all parts of its set."""
         self._groups, self._part_index, self._withdrawn_at, self.without_attachments = {}, {}, {}, set()
@@ -100,12 +102,10 @@ class Chain:
             is_allowed = signer == claim.author or signer in self.administrators
             if is_allowed and erasure.record == ATTACHMENTS_RECORD:
                 self.without_attachments.add(erasure.batch)
-            if (
-                is_allowed
-                and erasure.record in {None, claim.record}
-                and claim.author == self.first(claim.file).author
-            ):
-                self.erased.add(claim.file)
+            if is_allowed and erasure.record in {None, claim.record}:
+                self.dropped.add(claim)
+                if claim.author == self.first(claim.file).author:
+                    self.erased.add(claim.file)
 
     def _completes_quorum(self, subject, signer):
         self._signers[subject].add(signer)

@@ -35,12 +35,12 @@ class HidingTarget:
 
 
 async def find_image(client: NodeApi, digest: bytes) -> HidingTarget:
-    """Return all registered files with this pixel hash or file hash, or else the attachment with this hash.
+    """Return all registered files with this pixel hash or file hash, or else the served file with this hash.
 
     Raises NotFoundError if there is none.
     """
     files = {item.file_hash: None for item in await client.registrations(digest) if item.file_hash}
-    if not files and (await client.find([digest]))[0].attached_by:
+    if not files and await _is_served_unregistered(client, digest):
         files[digest] = None
     if not files:
         raise NotFoundError(f"no registered image or attachment has the hash {digest.hex()}")
@@ -48,17 +48,23 @@ async def find_image(client: NodeApi, digest: bytes) -> HidingTarget:
 
 
 async def find_file(client: NodeApi, path: Path) -> HidingTarget:
-    """Return the registered files with the pixels of an image, and the file itself if a batch has attached it."""
+    """Return the registered files with the pixels of an image, and the file itself if the node serves it."""
     from facechain.node.client.auditing.image.image_reading import open_image
 
     digest = await in_thread(hash_of_file, path)
-    if not (await client.find([digest]))[0].attached_by:
+    if not await _is_served_unregistered(client, digest):
         opened = await in_thread(open_image, path)
         return await find_image(client, opened.pixel_hash or opened.file_hash)
     with suppress(ClientError):  # most attachments are no registered images
         found = await find_image(client, (await in_thread(open_image, path)).pixel_hash or digest)
         return HidingTarget(files=tuple(dict.fromkeys((digest, *found.files))))
     return HidingTarget(files=(digest,))
+
+
+async def _is_served_unregistered(client: NodeApi, digest: bytes) -> bool:
+    """Return whether a file is an attachment, or an upload whose batch still waits or was lost."""
+    (found,) = await client.find([digest])
+    return bool(found.attached_by) or (not found.claims and await client.image_object(digest) is not None)
 
 
 def hash_of_file(path: Path) -> bytes:

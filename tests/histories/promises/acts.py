@@ -47,7 +47,7 @@ def _name_if_lost(world, chain, statement):
             files = {
                 item.file
                 for item in chain.batches.get(erasure.batch, ())
-                if erasure.record in {None, item.record}
+                if erasure.record in {None, item.record} and item not in chain.dropped
             }
             is_lost, name = not files <= chain.erased, f"erasure of [^;]*{erasure.batch.hex()}"
             if erasure.record == ATTACHMENTS_RECORD:

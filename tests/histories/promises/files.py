@@ -107,7 +107,7 @@ def _erased_on_a_lost_branch(world, server, data, answer):
     found = {
         image.file_hash
         for image in data.images
-        if image.pixel_hash in erased and b'"erased"' in server.ask(f"/v1/objects/{image.file_hash.hex()}")[1]
+        if image.pixel_hash in erased and server.file_state(image.file_hash) == "erased"
     }
     if re.search(r"file list was erased|labels \(erased", answer.err) and any(
         _are_attachments_erased(chain, data, data.batch_on(chain)) for chain in world.branches
@@ -121,7 +121,7 @@ def check_whole(world, server, data):
     chain = world.chain(server)
     if data.kind not in PUBLIC or not (batch := data.batch_on(chain)) or not chain.is_batch_valid(batch):
         return False
-    left = (claim.file for claim in chain.sets[batch] if not chain.is_withdrawn(claim))
+    left = (claim.file for claim in set(chain.sets[batch]) - chain.dropped if not chain.is_withdrawn(claim))
     due = {file for file in left if not chain.is_withheld(file) and is_published(world, chain, file)}
     if not due:
         return False

@@ -155,16 +155,16 @@ def withdraw_model(world, *, at, data, signer):
 
 @step(3, signer=SIGNERS)
 def erase_image(world, *, at, data, image, signer):
-    file = data.images[image].file_hash
-    if (chain := _remove(world, at, data, signer, f"erase {path_of(data.images[image])}")) and chain.first(
-        file
-    ):
-        same = {claim.file for claim in chain.of_pixels(data.images[image].pixel_hash)}
-        has_other_effect = same & chain.erased or not data.batch_on(
-            chain
-        )  # on another file, or in the outbox
-        is_excepted = has_other_effect and f"the file {file.hex()} stays" in world.last_answer.err
-        world.check("removal-takes-effect", file in chain.erased or is_excepted, world.last_answer)
+    named, before = data.images[image], world.chain(at)
+    chain, file = _remove(world, at, data, signer, f"erase {path_of(named)}"), named.file_hash
+    # Of the batches that are in no block yet, the command knows only those of its own outbox.
+    if chain and (first := chain.first(file)):
+        answer, signer = world.last_answer, data.author if signer == "author" else signer
+        is_known = before.first(file) or KEYS[world.key_of(signer, at)].public == first.author
+        same = {claim.file for claim in chain.of_pixels(named.pixel_hash)}
+        has_other_effect = same & chain.erased or answer.json["waiting"] or not data.batch_on(before)
+        is_excepted = not is_known or (has_other_effect and f"the file {file.hex()} stays" in answer.err)
+        world.check("removal-takes-effect", file in chain.erased or is_excepted, answer)
     return chain
 
 

@@ -78,12 +78,16 @@ def start_old_copy(world):
     return True
 
 
-@step(1)
-def hide(world, *, at, data, image):
+@step(1, undoes=(0, 0, 1))
+def hide(world, *, at, data, image, undoes=0):
+    was_served = is_served(at, data.images[image])
     if world.run(f"node picture hide {path_of(data.images[image])}", at).code:
         return False
     world.check("hidden-not-served", not is_served(at, data.images[image]), at.name)
     check_whole(world, at, data)
+    if undoes and was_served:
+        answer = world.run(f"node picture show {path_of(data.images[image])}", at)
+        world.check("advice-works", is_served(at, data.images[image]), answer)
     return True
 
 

@@ -65,6 +65,12 @@ def _can_rejoin(world, at):
     return at in world.genuine and not any(server.is_pruned for server in world.genuine if server is not at)
 
 
+def _upload_as_advised(world, at, data, advice):
+    for_this_set = advised(advice.partition(data.batch_on(world.chain(at)).hex())[2], "submit --batch")
+    line = (for_this_set or advised(advice, "submit --batch")[-1:])[0]
+    return world.run(line.replace("COPY", str(data.folder)), at)
+
+
 @step(2.5, how=("deleted", "changed"), what=("image", "image", "all"))
 def damage_files(world, *, at, data, image, how, what):
     named, tip = data.images[image], at.tip
@@ -101,8 +107,12 @@ def damage_files(world, *, at, data, image, how, what):
         and not at.is_pruned
         and world.chain(at).is_batch_valid(data.batch_on(world.chain(at)))
     ):
-        for_this_set = advised(advice.partition(data.batch_on(world.chain(at)).hex())[2], "submit --batch")
-        answer = world.run((for_this_set or uploads[-1:])[0].replace("COPY", str(data.folder)), at)
+        answer = _upload_as_advised(world, at, data, advice)
+        if not is_served(
+            at, named
+        ):  # advice that also covers a set kept elsewhere begins with the file lists
+            at.settle()
+            answer = _upload_as_advised(world, at, data, _findings(world, at))
         world.check("advice-works", is_served(at, named), answer)
     check_serving(world, at)
     return True

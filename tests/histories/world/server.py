@@ -96,16 +96,19 @@ class Server:
         """The stored images, lists and attachments."""
         return [path for path in self.layout.objects.rglob("?" * 64) if path.is_file()]
 
-    def ask(self, path):
-        with closing(HTTPConnection("127.0.0.1", self.addresses.api.port)) as connection:
-            connection.request("GET", path)
-            answer = connection.getresponse()
-            return answer.status, answer.read()
-
-    def get(self, path):
+    def get(self, path, posted=None):
         """Return what a visitor gets at `path`, or None."""
-        status, content = self.ask(path)
-        return content if status == 200 else None
+        with closing(HTTPConnection("127.0.0.1", self.addresses.api.port)) as connection:
+            connection.request(
+                "POST" if posted else "GET", path, posted, {"Content-Type": "application/json"}
+            )
+            answer = connection.getresponse()
+            content = answer.read()
+        return content if answer.status == 200 else None
+
+    def file_state(self, digest):
+        answer = self.get("/v1/look-ups", json.dumps({"hashes": [digest.hex()]}))
+        return (json.loads(answer)["images"][0].get("file") or {}).get("state")
 
     def status(self):
         self.node._final_blocks.update()
