@@ -106,8 +106,8 @@ def fingerprint(content: bytes) -> str:
 class OwnSecrets:
     """The secrets of a data directory whose renamed copies only a comparison can find."""
 
-    def __init__(self, data_dir: Path, is_public_seed: Callable[[bytes], bool]) -> None:
-        self._is_public_seed = is_public_seed
+    def __init__(self, data_dir: Path, is_private_seed: Callable[[bytes], bool]) -> None:
+        self._is_private_seed = is_private_seed
         saved = data_dir.glob(f"seeds/*{SAVED_KEY_SUFFIX}")
         self._known = {path.stem: "the key of an encrypted batch" for path in saved}
         for pattern, what in _IN_DATA_DIR.items():
@@ -119,8 +119,8 @@ class OwnSecrets:
     def identify(self, start: bytes) -> str | None:
         """Return which secret the file with this start is, or None."""
         batch = _BATCH_SEED.match(start)
-        if batch is not None and not self._is_public_seed(bytes.fromhex(batch[1].decode())):
-            return "a batch.json with a seed that you have not published"
+        if batch is not None and self._is_private_seed(bytes.fromhex(batch[1].decode())):
+            return f"a batch.json with {_SEED}"
         return self._known.get(fingerprint(start))
 
 

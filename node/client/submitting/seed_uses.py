@@ -61,12 +61,14 @@ def uses_in_outbox(outbox: Outbox, commitment: bytes, network: bytes | None = No
 
 
 def own_secrets(data_dir: DataDir) -> OwnSecrets:
-    """Return the secrets of a data directory. A seed counts as public if a batch in the outbox has published it."""
+    """Return the secrets of a data directory. A seed is one if a private batch there has it, and none has published it."""
 
-    def is_public(seed: bytes) -> bool:
-        return any(use.public for use in uses_in_outbox(Outbox.of(data_dir), seed_commitment(seed)))
+    def is_private(seed: bytes) -> bool:
+        if uses := uses_in_outbox(Outbox.of(data_dir), seed_commitment(seed)):
+            return not any(use.public for use in uses)
+        return SeedStore(folder=data_dir.seeds).has(seed)
 
-    return OwnSecrets(data_dir.root, is_public)
+    return OwnSecrets(data_dir.root, is_private)
 
 
 def uses_before_producing(data_dir: DataDir, api: str | None, commitment: bytes) -> list[SeedUse]:

@@ -196,3 +196,6 @@ def test_a_renamed_batch_file_is_attached_only_if_its_batch_is_public(produced, 
         write_tree("ours", {"0.png": image(0), "notes": attached})
         code = run(["submit", "--batch", "ours", "--publish-folder", "--dry-run"])
         assert bool(code) == ("batch.json" in capsys.readouterr().err) == bool(produced or submitted)
+    if not submitted:
+        elsewhere = run(["submit", "--batch", "ours", "--publish-folder", "--dry-run", "--data-dir", "other"])
+        assert bool(elsewhere) == bool(produced)
