@@ -30,6 +30,7 @@ from facechain.node.client.auditing.data_set.subjects import (
     lone_hash,
 )
 from facechain.node.client.base.errors import UnreachableError
+from facechain.node.client.base.hash_parsing import parse_hash, parse_short_id
 
 from .data_set_options import expected_batch
 from .next_commands import NextCommands
@@ -280,6 +281,11 @@ class AuditRun:
         )
         if not isinstance(found, ImageSubject):
             output.batch(found)
+        elif parse_short_id(subject.text) and parse_hash(str(found.source)):
+            say(
+                f"note: no batch id starts with {subject.text}, so this is about the one image with the pixel hash "
+                f"{found.source}. Another image's hash can start alike; to be sure, audit the file"
+            )
         return found
 
     def _audit_id(self, batch: RegisteredBatch, output: AuditOutput) -> BatchAudit:
