@@ -7,3 +7,8 @@ def grant_advice(role: str, key: bytes) -> str:
     if role == "viewer":
         command += " --encryption-key HEX"
     return f"to grant the role {role}, an administrator runs, with their own --key: `{command}`"
+
+
+def cautious_grant_advice(role: str, key: bytes) -> str:
+    """Return `grant_advice` for a caller that does not know whether the key has lost the role for a reason."""
+    return f"if the key was rotated or stolen, use another; otherwise, {grant_advice(role, key)}"

@@ -19,7 +19,7 @@ from facechain.consensus.enums_and_permissions import PERMISSIONS, Kind
 from facechain.media.errors import MarkError
 from facechain.media.marks.generator_model import Model
 from facechain.media.pixels.pixel_hashing import MEDIA_TYPES
-from facechain.media.system.role_advice import grant_advice
+from facechain.media.system.role_advice import cautious_grant_advice
 from facechain.media.watermark.strength import WatermarkStrength
 from facechain.node.api.base.error_responses import ApiProblem, bad_request
 from facechain.node.api.base.limits import CONFIRMATIONS_AWAITED_MAX
@@ -188,5 +188,5 @@ async def _check_may_register(context: ApiContext, sender: RegistrationCredentia
         raise ApiProblem(
             403,
             "unauthorized-author",
-            f"the token's key {public.hex()} may not register images; {grant_advice('submitter', public)}",
+            f"the token's key {public.hex()} may not register images; {cautious_grant_advice('submitter', public)}",
         )

@@ -13,7 +13,7 @@ from contextlib import AsyncExitStack, aclosing
 from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from facechain.media.system.role_advice import grant_advice
+from facechain.media.system.role_advice import cautious_grant_advice
 from facechain.node.client.base.errors import ClientError
 
 from .checkpoint_signer import CheckpointSigner, Contradiction
@@ -114,7 +114,7 @@ class Witness:
             return self._report("waiting", "the node was restored, and has not caught up with a peer yet")
         if key not in checkpoint_status.administrators:
             return self._report(
-                "waiting", f"{key.hex()} is not an administrator's key; {grant_advice('admin', key)}"
+                "waiting", f"{key.hex()} is not an administrator's key; {cautious_grant_advice('admin', key)}"
             )
         if checkpoint_status.quorum > 1 and may_be_cut_off(status):
             return self._report("waiting", CUT_OFF)

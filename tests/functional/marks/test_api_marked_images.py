@@ -248,7 +248,7 @@ async def test_each_mistake_is_refused_and_registers_nothing(tmp_path: Path) -> 
         for arguments, status, code, words in (
             ((None, "model=a"), 401, "token-required", "token"),
             ((plain, "model=a"), 403, "no-signer", "node token new"),
-            ((stranger, "model=a"), 403, "unauthorized-author", "role submitter"),
+            ((stranger, "model=a"), 403, "unauthorized-author", "otherwise, to grant the role submitter"),
             ((token, ""), 400, "bad-request", "?model=NAME"),
             ((token, "model=a%0Ab"), 400, "bad-request", "control characters"),
             ((token, "model=a&model_weights=12"), 400, "bad-request", "64 hex digits"),
