@@ -7,14 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cache
 from itertools import islice
 from typing import Final
 
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.state import StateView
-from facechain.consensus.withhold_or_erase_requests import FileState, Publication
+from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
 from facechain.media.dataset.given_up import given_up_marker
 from facechain.media.errors import FileRejected
@@ -261,15 +261,9 @@ class SetContents:
         absent = [digest for digest in digests if digest not in states]
         cached, hidden = self.folders.fetched.among(absent), self.folders.hidden.by_operator(states)
         states |= self.absent_images(absent, facts, cached)
-        with self.rule() as rule:
+        with self.rule(facts.batch) as rule:
             states |= {digest: rule.state(digest) for digest in hidden}
-            for digest in [digest for digest, state in states.items() if state is Holding.HIDDEN]:
-                on_chain = rule.states.state(rule.chain, digest)
-                is_kept_back = on_chain is FileState.PRIVATE and facts.batch.header.public
-                if is_kept_back or (
-                    on_chain and on_chain.is_withheld
-                ):  # hiding it takes nothing from the set
-                    states[digest] = Holding.WITHDRAWN
+            _excuse_withheld(states, rule)
         return FileGroup(batch=IMAGES, states=states, cached=cached, height=height)
 
     def _attached(
@@ -289,6 +283,7 @@ class SetContents:
                     file.digest, batch, found, unseen=unseen, is_image=is_named_as_image(path)
                 )
                 sizes[file.digest] = file.size_bytes
+            _excuse_withheld(states, rule, batch)
         return FileGroup(batch=batch.id, states=states, sizes=sizes, is_recorded=is_recorded)
 
     def _bytes_of(self, batch: AttachingBatch, file: RecordedFile) -> Bytes:
@@ -309,3 +304,13 @@ def _is_removed(chain: ChainReader, part: bytes) -> bool:
 def is_named_as_image(path: str) -> bool:
     """Return whether an attachment counts as an image while its bytes are not here to show that."""
     return path.lower().endswith(tuple(IMAGE_SUFFIXES))
+
+
+def _excuse_withheld(
+    states: dict[bytes, Holding], rule: FileRule, attached_to: AttachingBatch | None = None
+) -> None:
+    """Count the hidden files that the chain withholds anyway as withdrawn, since hiding them takes nothing from a set."""
+    unhidden = replace(rule, hidden_ids=frozenset(), has_marker=lambda _digest: False)
+    for digest, state in states.items():
+        if state is Holding.HIDDEN and unhidden.state(digest, attached_to) is Holding.WITHDRAWN:
+            states[digest] = Holding.WITHDRAWN
