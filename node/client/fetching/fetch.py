@@ -241,6 +241,8 @@ async def _refuse_withdrawn(folder: Path, batch: RegisteredBatch, nodes: FetchNo
     reasons = "; ".join(reason.text for reason in batch.reasons)
     if newer := await newer_version(None if nodes is None else nodes.client, batch.parts[0].id):
         advice = "; ".join(filter(None, (advice, f"the node names a newer version: {newer.link}")))
+    if nodes is not None and (disagreement := nodes.disagreement()):
+        advice = "; ".join(filter(None, (advice, disagreement)))
     raise BatchWithdrawn(f"no image of batch {batch.id.hex()} is fetched, because {reasons}", advice=advice)
 
 

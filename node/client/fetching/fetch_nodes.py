@@ -274,14 +274,25 @@ class FetchNodes:
     def warnings(self) -> list[str]:
         """Return warnings that say why other nodes were asked, and whether the result may be out of date."""
         found = [*self._nodes.passed_over(), *(f"the node at {node} lacks files" for node in self._lacking)]
+        return [*found, *filter(None, (self.disagreement(), self._cut_off))]
+
+    def disagreement(self) -> str | None:
+        """Return a sentence on what counts against the batch although the current node does not show it."""
         if unknown := removed_in(self.batch) - removed_in(self._proven):
-            found.append(
-                f"the node at {self._prover.node.api} does not know of withdrawals or erasures that another node or "
-                "the folder's earlier proof shows, so those images were left out"
+            what = (
+                "withdrawals or erasures that another node or the folder's earlier proof shows, "
+                "so those images were left out"
             )
             if any(unknown & removed_in(earlier) for earlier in self._earlier):
-                found[-1] += ". If their author confirms that they may be used, fetch into a new folder"
-        return found if self._cut_off is None else [*found, self._cut_off]
+                what += ". If their author confirms that they may be used, fetch into a new folder"
+        elif self.batch.result is Result.DISPUTED and self._proven.result is not Result.DISPUTED:
+            what = (
+                "the dispute that another node or the folder's earlier proof shows. "
+                "If an administrator confirms that it no longer holds, fetch into a new folder"
+            )
+        else:
+            return None
+        return f"the node at {self._prover.node.api} does not know of {what}"
 
 
 def is_gone(error: ClientError) -> bool:
