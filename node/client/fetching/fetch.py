@@ -488,7 +488,8 @@ async def _remove_gone(nodes: FetchNodes | None, gone: Mapping[str, BatchMember]
     if nodes is None:
         files.undeleted += (name for image in present for name in files.earlier[image.stem])
         return
-    async for image, is_proven in nodes.confirm_each_gone(present):
+    # All are confirmed first. After a failure, no proof would record why a file went, and it could come back.
+    for image, is_proven in [answer async for answer in nodes.confirm_each_gone(present)]:
         if is_proven:
             await in_thread(files.remove, image)
         else:

@@ -213,11 +213,7 @@ class FetchNodes:
     async def confirm_each_gone(
         self, images: Sequence[BatchMember]
     ) -> AsyncIterator[tuple[BatchMember, bool]]:
-        """Yield each image with the result of `confirm_gone`. One request gets the proofs of many images.
-
-        An `UnprovenErasure` is raised last, so that it keeps no other image from being deleted.
-        """
-        unproven = None
+        """Yield each image with the result of `confirm_gone`. One request gets the proofs of many images."""
         for start in range(0, len(images), GROUP_MAX):
             group = images[start : start + GROUP_MAX]
             wanted = [image.record.pixel_hash for image in group if self._needs_own_proof(image)]
@@ -226,12 +222,7 @@ class FetchNodes:
                 with suppress(NotANode):  # a proxy may refuse POST
                     proofs = dict(zip(wanted, await self.client.all_evidence(wanted), strict=False))
             for image in group:
-                try:
-                    yield image, await self.confirm_gone(image, proofs.get(image.record.pixel_hash))
-                except UnprovenErasure as error:
-                    unproven = unproven or error
-        if unproven is not None:
-            raise unproven
+                yield image, await self.confirm_gone(image, proofs.get(image.record.pixel_hash))
 
     def _proven_part(self, image: BatchMember) -> BatchPart:
         return next(part for part in self._proven.parts if part.id == image.part.id)
@@ -261,8 +252,8 @@ class FetchNodes:
                 return False
             if image.index not in own.withdrawn:
                 raise UnprovenErasure(
-                    f"the node says that image {image.stem} was erased, but does not prove it, so your file "
-                    "was not deleted. A restore or a fork can take an erasure off the chain",
+                    f"the node says that image {image.stem} was erased, but does not prove it, so the fetch "
+                    "stopped. A restore or a fork can take an erasure off the chain",
                     advice="ask another node, or fetch into a new folder to go on without the image",
                 )
             raise CheckFailedError(

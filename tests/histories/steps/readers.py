@@ -103,6 +103,10 @@ def fetch(world, *, at, reader, data):
             del removed[file]
         else:
             world.check("removed-stays-out", file not in after, file.hex(), answer)
+    for file in filter(
+        chain.is_removed, (before - after) & {claim.file for claim in chain.sets[batch]}
+    ):  # also if the fetch failed afterwards
+        removed.setdefault(file, chain.height)
     if answer.code in {0, 1} and answer.out:
         for file in filter(chain.is_removed, (claim.file for claim in chain.sets[batch])):
             world.check("removed-stays-out", file not in after, f"{file.hex()} was not deleted", answer)
