@@ -48,7 +48,7 @@ def hide_command(*, image: str, api: str, data_dir: DataDir, delete: bool = Fals
     """
     from facechain.node.image_store.storage.operator_hidden import DELETED, hide, hide_statement
 
-    target = _find(image, api, data_dir)
+    target = _find_with_hidden(image, api, data_dir)
     _warn_of_other_sets(target, api, data_dir)
     confirm_loss("This node may have the only copy. Delete it?", is_waived=yes or not delete)
     for digest in target.files:
@@ -85,8 +85,6 @@ def show_command(*, image: str, api: str, data_dir: DataDir) -> None:
 
     What was erased stays hidden. An image that was hidden with its batch comes back only with that batch.
     """
-    from facechain.node.client.administering.hiding import HidingTarget, hash_of_file
-    from facechain.node.client.base.hash_parsing import hash_unless_file
     from facechain.node.image_store.storage.operator_hidden import (
         DELETED,
         HiddenImages,
@@ -94,19 +92,7 @@ def show_command(*, image: str, api: str, data_dir: DataDir) -> None:
         show_statement,
     )
 
-    digest = hash_of_file(Path(image)) if Path(image).is_file() else hash_unless_file(image)
-    hidden = HiddenImages(data_dir.hidden_pictures)
-    try:
-        target = _find(image, api, data_dir)
-    except (
-        NotFoundError,
-        UsageError,
-    ):  # the node names no hidden attachment, and may have lost the statement
-        if digest is None or not (digest in hidden or digest in hidden.statements.ids()):
-            raise
-        target = HidingTarget(files=(digest,)) if digest in hidden else HidingTarget(statements=(digest,))
-    if target.files and digest is not None and digest in hidden:  # the node named only others with its pixels
-        target = HidingTarget(files=tuple(dict.fromkeys((*target.files, digest))))
+    target, hidden = _find_with_hidden(image, api, data_dir), HiddenImages(data_dir.hidden_pictures)
     for name in hidden.to_delete() & {*target.files, *target.statements}:
         show_again(data_dir.hidden_pictures / DELETED, name)
     for digest in target.files:
@@ -133,6 +119,28 @@ def _report(word: str, target: HidingTarget) -> None:
         say(f"{word}: {digest.hex()}")
     if target.warning:
         say(f"warning: {target.warning}")
+
+
+def _find_with_hidden(image: str, api: str, data_dir: DataDir) -> HidingTarget:
+    """Return what `_find` does, and also the named file or statement if it is hidden already."""
+    from facechain.node.client.administering.hiding import HidingTarget, hash_of_file
+    from facechain.node.client.base.hash_parsing import hash_unless_file
+    from facechain.node.image_store.storage.operator_hidden import HiddenImages
+
+    digest = hash_of_file(Path(image)) if Path(image).is_file() else hash_unless_file(image)
+    hidden = HiddenImages(data_dir.hidden_pictures)
+    try:
+        target = _find(image, api, data_dir)
+    except (
+        NotFoundError,
+        UsageError,
+    ):  # the node names no hidden attachment, and may have lost the statement
+        if digest is None or not (digest in hidden or digest in hidden.statements.ids()):
+            raise
+        target = HidingTarget(files=(digest,)) if digest in hidden else HidingTarget(statements=(digest,))
+    if target.files and digest is not None and digest in hidden:  # the node named only others with its pixels
+        target = HidingTarget(files=tuple(dict.fromkeys((*target.files, digest))))
+    return target
 
 
 def _find(text: str, api: str, data_dir: DataDir) -> HidingTarget:

@@ -278,7 +278,7 @@ batches_waiting=FLAG,
             pending_rotation=maybe(HEX),
         ),
         "get_statement_withdrawals": record(
-            "truncated", truncated=FLAG,
+            "truncated", truncated=FLAG, author=HEX,
             withdrawals=some(record(id=HEX, author=HEX, height=NUMBER)), reinstated_height=maybe(NUMBER)
         ),
         "get_roles": record(

@@ -61,7 +61,7 @@ def withdrawals_view(snapshot: ChainSnapshot, target: bytes, record: int | None)
     Raises:
         ApiProblem: 404 `statement-not-found`.
     """
-    if snapshot.state.stage(target) is None:
+    if (entry := snapshot.state.stage(target)) is None:
         raise not_found(
             STATEMENT_NOT_FOUND, f"{target.hex()} is not a batch or stage on this chain", got=target.hex()
         )
@@ -70,6 +70,7 @@ def withdrawals_view(snapshot: ChainSnapshot, target: bytes, record: int | None)
     authors = {item.author for scope, (_, item) in related.counting_withdrawals(target) if scope == record}
     return {
         **({"truncated": True} if len(authors) > len(shown) else {}),
+        "author": entry.author.hex(),
         "withdrawals": [
             {"id": statement.id.hex(), "author": statement.author.hex(), "height": place.height}
             for place, statement in shown

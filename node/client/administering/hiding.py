@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.media.dataset.given_up import given_up_marker
 from facechain.node.client.base.asyncio_bridge import in_thread
-from facechain.node.client.base.errors import ClientError, NotFoundError, UsageError
+from facechain.node.client.base.errors import ClientError, NotFoundError, UnreachableError, UsageError
 from facechain.node.client.submitting.batch_parts import all_parts
 from facechain.node.client.submitting.shared_images import BATCHES_NAMED_MAX, registered_files
 from facechain.node.client.submitting.statement_signing import status_if_held
@@ -40,7 +40,7 @@ async def find_image(client: NodeApi, digest: bytes) -> HidingTarget:
     Raises NotFoundError if there is none.
     """
     files = {item.file_hash: None for item in await client.registrations(digest) if item.file_hash}
-    if not files and await _is_served_unregistered(client, digest):
+    if not files and await _is_served(client, digest):
         files[digest] = None
     if not files:
         raise NotFoundError(f"no registered image or attachment has the hash {digest.hex()}")
@@ -48,23 +48,23 @@ async def find_image(client: NodeApi, digest: bytes) -> HidingTarget:
 
 
 async def find_file(client: NodeApi, path: Path) -> HidingTarget:
-    """Return the registered files with the pixels of an image, and the file itself if the node serves it."""
+    """Return the registered files with the pixels of an image, and the file itself if the node knows it."""
     from facechain.node.client.auditing.image.image_reading import open_image
 
     digest = await in_thread(hash_of_file, path)
-    if not await _is_served_unregistered(client, digest):
-        opened = await in_thread(open_image, path)
-        return await find_image(client, opened.pixel_hash or opened.file_hash)
-    with suppress(ClientError):  # most attachments are no registered images
-        found = await find_image(client, (await in_thread(open_image, path)).pixel_hash or digest)
-        return HidingTarget(files=tuple(dict.fromkeys((digest, *found.files))))
-    return HidingTarget(files=(digest,))
+    is_known = (await client.find([digest]))[0].claims or await _is_served(client, digest)
+    try:
+        files = (await find_image(client, (await in_thread(open_image, path)).pixel_hash or digest)).files
+    except ClientError as error:  # most attachments are no registered images
+        if not is_known or isinstance(error, UnreachableError):
+            raise
+        files = ()
+    return HidingTarget(files=(digest, *files) if is_known and digest not in files else files)
 
 
-async def _is_served_unregistered(client: NodeApi, digest: bytes) -> bool:
-    """Return whether a file is an attachment, or an upload whose batch still waits or was lost."""
-    (found,) = await client.find([digest])
-    return bool(found.attached_by) or (not found.claims and await client.image_object(digest) is not None)
+async def _is_served(client: NodeApi, digest: bytes) -> bool:
+    """Return whether the node hands out a file. No registration names it if its batch waits, is lost or is pruned."""
+    return bool((await client.find([digest]))[0].attached_by) or await client.image_object(digest) is not None
 
 
 def hash_of_file(path: Path) -> bytes:

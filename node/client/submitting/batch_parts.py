@@ -88,9 +88,10 @@ async def is_split_version(client: NodeApi, batch: bytes) -> bool:
 
 
 async def author_of_pruned(client: NodeApi, batch: bytes) -> str | None:
-    """Return the key, in hex, that signed a batch whose statement the node has pruned. An old node cannot tell."""
+    """Return the key, in hex, that signed a part that the node has pruned. Nodes up to release 0.10.0 do not tell."""
     with suppress(NotFoundError):
-        return (await versions_of(client, batch)).hash("author").hex()
+        answer = await client.get(f"/v1/statements/{batch.hex()}/withdrawals")
+        return Fields.of("withdrawals", answer).optional_text("author")
     return None
 
 

@@ -127,6 +127,10 @@ async def erase(
     owners = (item.author.hex() for item in waiting if item not in withheld)
     warnings = [text for plan in plans for text in plan.warnings]
     warnings += (f"the image waits in the outbox of key {owner}" for owner in owners)
+    if await _is_missed_upload(client, target, withheld):
+        warnings.append(
+            f"the file {target.digest.hex()} stays, since its batch is in no block; erase it again when it is"
+        )
     requests = list(dict.fromkeys(request for plan in plans for request in plan.requests))
     later = sum(item.request not in requests for item in unmined)
     if not requests and not later:
@@ -149,6 +153,14 @@ async def erase(
         warnings=(*dict.fromkeys(warnings), *([OLD_NODE] if is_old_node else [])),
         waiting=later,
     )
+
+
+async def _is_missed_upload(client: NodeApi, target: WithdrawalTarget, withheld: list[WaitingImage]) -> bool:
+    """Return whether the node serves the named file, although neither the chain nor this outbox has it."""
+    if not target.is_file or any(item.file_hash == target.digest for item in withheld):
+        return False
+    (found,) = await client.find([target.digest])
+    return not found.claims and await client.image_object(target.digest) is not None
 
 
 async def _send(

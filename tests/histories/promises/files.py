@@ -70,7 +70,8 @@ def _are_attachments_erased(chain, data, batch):
     has_lost_labels = data.kind == "labelled" and any(
         image.file_hash in chain.erased for image in data.images
     )
-    return has_lost_labels or batch in chain.without_attachments
+    is_emptied = batch in chain.sets and chain.dropped.issuperset(chain.sets[batch])
+    return has_lost_labels or is_emptied or batch in chain.without_attachments
 
 
 def check_received(world, server, data, files):
@@ -131,6 +132,8 @@ def check_whole(world, server, data):
     others = {item["id"]: item["state"] for item in server.status()["data_sets"]["others"]}
     state, (answer, files) = others.get(batch.hex(), "whole"), fetch_as_newcomer(world, server, data)
     due -= _erased_on_a_lost_branch(world, server, data, answer)
+    if due <= _attachments(data):  # a set whose images are all erased is not counted
+        return False
     # A node also reports the portraits that it should have stored, although readers regenerate them.
     has_all = due <= files and (state == "whole" or not answer.json.get("generated"))
     world.check(

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from facechain.node.client import MarkingClient
 from facechain.node.client.base.errors import RefusedError
-from histories.promises.files import check_serving, check_whole
+from histories.promises.files import check_serving, check_whole, is_served
 from histories.steps.administrators import decide
 from histories.steps.table import step
 from histories.world.data_sets import (
@@ -156,11 +156,12 @@ def withdraw_model(world, *, at, data, signer):
 @step(3, signer=SIGNERS)
 def erase_image(world, *, at, data, image, signer):
     named, before = data.images[image], world.chain(at)
+    was_served = is_served(at, named)
     chain, file = _remove(world, at, data, signer, f"erase {path_of(named)}"), named.file_hash
-    # Of the batches that are in no block yet, the command knows only those of its own outbox.
+    # Of the batches that are in no block yet, the command knows only its outbox and this node's uploads.
     if chain and (first := chain.first(file)):
         answer, signer = world.last_answer, data.author if signer == "author" else signer
-        is_known = before.first(file) or KEYS[world.key_of(signer, at)].public == first.author
+        is_known = was_served or before.first(file) or KEYS[world.key_of(signer, at)].public == first.author
         same = {claim.file for claim in chain.of_pixels(named.pixel_hash)}
         has_other_effect = same & chain.erased or answer.json["waiting"] or not data.batch_on(before)
         is_excepted = not is_known or (has_other_effect and f"the file {file.hex()} stays" in answer.err)

@@ -86,6 +86,8 @@ def hide(world, *, at, data, image, undoes=0):
     world.check("hidden-not-served", not is_served(at, data.images[image]), at.name)
     check_whole(world, at, data)
     if undoes and was_served:
+        again = world.run(f"node picture hide {path_of(data.images[image])}", at)
+        world.check("hidden-not-served", data.images[image].file_hash.hex() in again.text, again)
         answer = world.run(f"node picture show {path_of(data.images[image])}", at)
         world.check("advice-works", is_served(at, data.images[image]), answer)
     return True
