@@ -209,7 +209,10 @@ def _signed_sequence(group: OutboxBatch) -> float:
 
 
 def note_withdrawal(outbox: Outbox, target: bytes, *, is_whole: bool = False) -> None:
-    """Mark the batches that have the part or stage `target`. Call this before its withdrawal is sent."""
+    """Mark the batches that have the part or stage `target`. Call this before its withdrawal is sent.
+
+    Repeat it with `is_whole` only once a node has accepted that, because the part's loss is then no longer reported.
+    """
     for group in with_archived(outbox):
         # A damaged batch cannot be sent either.
         with suppress(CheckFailedError, DecodeError, FileNotFoundError, KeyError):

@@ -265,13 +265,15 @@ async def send_retractions(
     timeout_seconds: float,
 ) -> list[StatementStatus]:
     """Sign and send withdrawals, and return their statuses once all have `wait` confirmations."""
-    for target, is_whole in {(payload.target, payload.record is None) for payload in payloads}:
-        await in_thread(note_withdrawal, outbox, target, is_whole=is_whole)
+    for target in {payload.target for payload in payloads}:
+        await in_thread(note_withdrawal, outbox, target)
     sent: list[StatementStatus] = []
     try:
         for item in payloads:
             patience_seconds = timeout_seconds if sent else 0
             sent.append(await send_patiently(client, author, Kind.RETRACT, item, patience_seconds))
+            if item.record is None:
+                await in_thread(note_withdrawal, outbox, item.target, is_whole=True)
     except ClientError as error:
         if sent:
             error.advice = (
