@@ -33,8 +33,10 @@ def _name_if_lost(world, chain, statement):
             is_lost = not is_withdrawn and not all(
                 chain.of_pixels(record.pixel_hash) for record in payload.records
             )
-            data = world.set_of(group := statement.header.batch.group)
-            name = rf"{statement.id.hex()[:16]}|{group.hex()[:16]}|/{data.folder}\b|submitted from here.*and \d+ more|marked images"
+            data = world.set_of(statement.header.batch.group)
+            name = rf"{statement.id.hex()[:16]}|/{data.folder}\b|submitted from here.*and \d+ more"
+            if data.kind == "marked":  # it has no folder, and no id after an attempt to send it again
+                name += "|marked images|from a marking client"
         case Retract():
             is_done = (payload.target, payload.record) in {*chain.withdrawn, *chain.reinstated}
             is_lost, name = (
