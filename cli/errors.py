@@ -31,7 +31,7 @@ from facechain.node.client.base.errors import (
     UsageError,
 )
 
-from .terminal_text import escaped, for_stderr
+from .terminal_text import escaped, for_stderr, next_lines
 
 __all__ = (
     "ADVICE_BY_ERRNO",
@@ -279,5 +279,5 @@ def _one_line(text: str) -> str:
 
 def _print_error(line: str, step: str | None = None) -> None:
     click.echo(with_priority(for_stderr(line), Priority.ERROR), err=True)
-    if step:  # not wrapped, so that a command in it can be copied
-        click.echo(with_priority(escaped(f"next: {step}"), Priority.ERROR), err=True)
+    for shown in next_lines(step):
+        click.echo(with_priority(escaped(shown), Priority.ERROR), err=True)

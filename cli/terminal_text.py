@@ -8,6 +8,8 @@ import sys
 import textwrap
 from typing import Final
 
+from facechain.consensus.base.steps import step_lines
+
 WIDTH: Final = 100
 """Human-readable output is wrapped at this column."""
 
@@ -52,6 +54,15 @@ def for_stderr(line: str) -> str:
     """Escape a message for stderr. Wrap long lines on a terminal, but keep one line for logs and scripts."""
     is_terminal = sys.stderr is not None and sys.stderr.isatty()
     return "\n".join(wrapped(line)) if is_terminal else escaped(line)
+
+
+def next_lines(advice: str | None) -> list[str]:
+    """Return the lines that show the next steps after an error or an answer.
+
+    Do not wrap them, so that a command in them can be copied.
+    """
+    label = "next: "
+    return [f"{' ' * len(label) if row else label}{line}" for row, line in enumerate(step_lines(advice))]
 
 
 def _escape_sequence(code: int) -> str:

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Final
 
-from .exit_codes import ExitCode, ReportedError
+from .exit_codes import ExitCode, ReportedError, format_error
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -93,13 +93,13 @@ class ConsensusError(ReportedError):
 
     exit_code = ExitCode.FAILED
 
-    def __init__(self, code: str, message: str) -> None:
-        super().__init__(code, message)
+    def __init__(self, code: str, message: str, *, advice: str | None = None) -> None:
+        super().__init__(code, message, advice=advice)
         self.code = code
         self.message = message
 
     def __str__(self) -> str:
-        return " ".join(f"{self.code}: {self.message}".split())
+        return " ".join(format_error(f"{self.code}: {self.message}", None, None, self.advice).split())
 
 
 def _compare(what: str, expected: object, got: object) -> str:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Final, Self
 
+from .steps import Step, steps_of
+
 GOT_CHARACTERS_MAX: Final = 300
 """Maximum length of an error's `got`, the offending value, which may quote an untrusted file."""
 
@@ -46,14 +48,37 @@ class ExitCode(IntEnum):
 
 
 class ReportedError(Exception):
-    """Base class of the errors that are shown to the user as one line instead of a traceback."""
+    """Base class of the errors that are shown to the user as one line instead of a traceback.
+
+    The class of an error, and its `code` if it has one, say what kind of error it is. Its words are only for people.
+    """
 
     exit_code = ExitCode.REFUSED
     """The exit code of a command that ends with this error."""
+    advice: str | None = None
+    """What the user can do about the error. `steps` has the same as values."""
+
+    def __init__(self, *args: object, advice: str | None = None) -> None:
+        super().__init__(*args)
+        if advice is not None:
+            self.advice = advice
+
+    def __str__(self) -> str:
+        return format_error(super().__str__(), None, None, self.advice)
+
+    @property
+    def steps(self) -> tuple[Step, ...]:
+        """The next steps, each with its sentence, its command if it has one, and its kind."""
+        return steps_of(self.advice)
 
     def diagnostics(self) -> str:
-        """Return the line that is shown to the user."""
+        """Return the line that is shown to the user: what went wrong, and then the advice."""
         return str(self)
+
+    def without_advice(self) -> str:
+        """Return only the part of `diagnostics` that says what went wrong."""
+        line, advice = (" ".join(text.split()) for text in (self.diagnostics(), self.advice or ""))
+        return line.removesuffix(f"; {advice}")
 
 
 class CodedError(ReportedError):

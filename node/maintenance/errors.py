@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from itertools import zip_longest
-from typing import ClassVar
 
 from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.base.exit_codes import CodedError, ExitCode
@@ -24,13 +23,16 @@ class StoreDamage(CodedError):
 
     code = "store-damage"
     exit_code = ExitCode.FAILED
-    advice: ClassVar[str] = ADVICE
+    advice = ADVICE
 
     def __init__(self, place: str, *, expected: str, got: str) -> None:
         super().__init__(describe_damage(place, expected, got))
         self.place = place
         self.expected = expected
         self.got = got
+
+    def __str__(self) -> str:
+        return Exception.__str__(self)  # without the advice, because other messages quote it
 
     def diagnostics(self) -> str:
         """Return the code, the message and the advice on one line."""
@@ -41,7 +43,7 @@ class SnapshotDamage(StoreDamage):
     """A snapshot file is damaged or inconsistent, so no store was created from it."""
 
     code = "snapshot-damage"
-    advice: ClassVar[str] = "download or export the file again; no store was created"
+    advice = "download or export the file again; no store was created"
 
 
 class MaintenanceRefused(CodedError):

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.base.steps import Command, Step
 from facechain.media.files.temporary import temporary_folder
 from facechain.node.index.block_index import FORMAT, UPGRADED_FORMATS, IndexIncomplete, position_of
 from facechain.node.index.catalogue import Catalogue
@@ -42,11 +43,11 @@ class CatalogueDamage(StoreDamage):
 
     code = "catalogue-damage"
 
-    def diagnostics(self) -> str:
-        """Return the code, the message, and the command that makes the node rebuild its catalogue."""
-        return (
-            f"{self.code}: {self}; the chain is intact, and the node builds the catalogue again at its next start "
-            f"if you run: rm {shlex.quote(self.place)}*"
+    def __init__(self, place: str, *, expected: str, got: str) -> None:
+        super().__init__(place, expected=expected, got=got)
+        self.advice = Step(
+            "the chain is intact, and the node builds the catalogue again at its next start if you run ",
+            Command(f"rm {shlex.quote(place)}*"),
         )
 
 

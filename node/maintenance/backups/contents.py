@@ -59,12 +59,8 @@ class BackupDamage(StoreDamage):
     def __init__(self, root: Path, faults: str, *, has_store: bool = True) -> None:
         """Describe the `faults` of the backup in `root`. Without an intact store, nothing can be restored from it."""
         super().__init__(f"the backup {root}", expected=INTACT, got=faults)
-        self._has_store = has_store
-
-    def diagnostics(self) -> str:
-        """Return the code, the message and the advice on one line."""
-        rest = ", or restore its intact files with 'facechain db restore --allow-damaged'"
-        return f"{self.code}: {self}; use another backup{rest if self._has_store else ''}"
+        rest = ", or add --allow-damaged to `db restore`, which then restores its intact files"
+        self.advice = f"use another backup{rest if has_store else ''}"
 
 
 @dataclass(slots=True, kw_only=True)
