@@ -75,5 +75,7 @@ def _onnx_runtime() -> DoctorFinding:
     except MissingPackageError as error:
         report = problem if installed_onnx_runtimes() else warning
         return report(
-            "ONNX Runtime", "it cannot be loaded, so portraits cannot be generated or proven", error.advice
+            "ONNX Runtime",
+            "it cannot be loaded, so portraits cannot be generated or proven",
+            error.advice or "",
         )

@@ -67,7 +67,7 @@ def test_damage_is_named_with_a_command_that_mends_it(layout, damage):
             file.write(b"?" * 64)
     with pytest.raises(CatalogueDamage) as raised:
         rows_checked(layout)
-    subprocess.run(["sh", "-c", raised.value.diagnostics().partition("run: ")[2]], check=True)
+    subprocess.run(["sh", "-c", raised.value.steps[0].command], check=True)
     assert rows_checked(layout) == 0
 
 
