@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from facechain.node.client.batch.batch_reader import BatchFolder
     from facechain.node.client.detecting import Detected
     from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
-    from facechain.node.client.submitting.outbox import Outbox, OutboxBatch
+    from facechain.node.client.submitting.outbox.store import Outbox, OutboxBatch
     from facechain.node.settings.data_dir import DataDir
 
 checkpoint_option = path_option(
@@ -62,7 +62,7 @@ def images_of_batch(found: Audit, *, api: str, data_dir: DataDir) -> tuple[str, 
     """
     from facechain.node.client.auditing.image.published_seed import pixel_hashes
     from facechain.node.client.base.api_tokens import ask_node
-    from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.outbox.store import Outbox
 
     if found.image is not None:
         return ()

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from facechain.node.client.administering.revoking import Revocation
     from facechain.node.client.administering.stolen_key import SuspectStatement, Theft
     from facechain.node.client.base.responses import RoleHolding
-    from facechain.node.client.submitting.withdrawal_targets import WithdrawalTarget
+    from facechain.node.client.submitting.removals.withdrawal_targets import WithdrawalTarget
     from facechain.node.settings.data_dir import DataDir
 
 _IMAGE_OF_BATCH: Final = re.compile(r"([0-9a-fA-F]{64}):([0-9]{1,7})")

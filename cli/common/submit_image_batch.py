@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from facechain.media.marks.generator_model import Model
     from facechain.node.client.batch.batch_reader import BatchFolder
     from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
-    from facechain.node.client.submitting.likely_mistakes import LikelyMistake
+    from facechain.node.client.submitting.checks.likely_mistakes import LikelyMistake
     from facechain.node.client.submitting.planning import DraftOptions
     from facechain.node.client.submitting.submitter import DeliveryOptions
     from facechain.node.settings.data_dir import DataDir
@@ -132,8 +132,8 @@ def find_mistakes(
 ) -> list[LikelyMistake]:
     """Return the mistakes that `author` has probably made in preparing this batch."""
     from facechain.node.client.base.api_tokens import ask_node
-    from facechain.node.client.submitting.likely_mistakes import likely_mistakes
-    from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.checks.likely_mistakes import likely_mistakes
+    from facechain.node.client.submitting.outbox.store import Outbox
     from facechain.node.settings.data_dir import known_network
 
     options = options | {"author": author or b"", "network": known_network(target.data_dir)}
@@ -225,7 +225,7 @@ def _despite(
     mistakes: Sequence[LikelyMistake], accepted: Sequence[LikelyMistake], folder: BatchFolder, **asking: bool
 ) -> BatchFolder:
     """Return `folder` with the warnings of `mistakes`. Those not in `accepted` first go to `warn_and_ask`."""
-    from facechain.node.client.submitting.likely_mistakes import with_warnings
+    from facechain.node.client.submitting.checks.likely_mistakes import with_warnings
 
     known = {mistake.warning for mistake in accepted}
     warn_and_ask([mistake for mistake in mistakes if mistake.warning not in known], folder=folder, **asking)
@@ -243,7 +243,7 @@ def _submit(
     folder: BatchFolder, key: str, target: SubmissionTarget, delivery: DeliveryOptions, options: DraftOptions
 ) -> SubmissionReceipt:
     from facechain.node.client.base.api_tokens import ask_node
-    from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.outbox.store import Outbox
     from facechain.node.client.submitting.submitter import submit_batch
     from facechain.node.settings.data_dir import known_network
 
@@ -265,7 +265,7 @@ def read_predecessor(text: str | None, target: SubmissionTarget) -> bytes | None
     If the node is reachable, a wrong id is rejected here, before any other work is done.
     """
     from facechain.node.client.base.api_tokens import ask_node
-    from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.outbox.store import Outbox
     from facechain.node.client.submitting.predecessor import replaced_id
 
     if text is None:
@@ -367,7 +367,7 @@ class SubmissionReporter:
         self._on_receipt(receipt)
         upload = receipt.upload
         if upload.failed:
-            from facechain.node.client.submitting.file_upload import SUBMIT_LIST_AGAIN
+            from facechain.node.client.submitting.uploads.file_upload import SUBMIT_LIST_AGAIN
 
             has_advice = SUBMIT_LIST_AGAIN in (upload.skipped or "")
             retry = "" if has_advice else ". To try again, run `facechain submit --resume`"

@@ -30,8 +30,8 @@ if TYPE_CHECKING:
     from facechain.node.client.base.admin_approval_counts import Approvals
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.base.responses import StatementStatus
-    from facechain.node.client.submitting.shared_images import LossGuard
-    from facechain.node.client.submitting.withdrawal_targets import WithdrawalTarget
+    from facechain.node.client.submitting.removals.shared_images import LossGuard
+    from facechain.node.client.submitting.removals.withdrawal_targets import WithdrawalTarget
     from facechain.node.settings.data_dir import DataDir
 
 T = TypeVar("T")
@@ -92,7 +92,7 @@ class Signing:
 
 
 def _author(key: LedgerKey, data_dir: DataDir) -> Author:
-    from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.outbox.store import Outbox
 
     return Author(key=key, network_id=known_network(data_dir), outbox=Outbox.of(data_dir).root)
 
@@ -115,7 +115,7 @@ def loss_guard(question: str, *, instead: Sequence[str], force: bool, is_waived:
     `instead` lists commands that the user could run instead. They are printed only if the user named a whole
     batch, and `force` is false.
     """
-    from facechain.node.client.submitting.shared_images import LossGuard
+    from facechain.node.client.submitting.removals.shared_images import LossGuard
 
     def before_loss(is_image: bool) -> None:  # noqa: FBT001 - a callback
         for line in () if is_image or force else instead:

@@ -8,7 +8,7 @@ from facechain.cli.common.output import columns, facts
 from facechain.media.system.command_lines import quote_url
 from facechain.media.verdict.sentence_formatting import sentence
 from facechain.node.client.base.links import is_local_link
-from facechain.node.client.submitting.upload_result import ONLY_LIST_HELD, UploadState
+from facechain.node.client.submitting.uploads.upload_result import ONLY_LIST_HELD, UploadState
 
 from .short_texts import author_text, images_text
 

@@ -72,7 +72,7 @@ if TYPE_CHECKING:
     from facechain.media.marks.marker import Marker
     from facechain.media.watermark.interface import Watermarks
     from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
-    from facechain.node.client.submitting.likely_mistakes import LikelyMistake
+    from facechain.node.client.submitting.checks.likely_mistakes import LikelyMistake
     from facechain.node.client.submitting.planning import DraftOptions
     from facechain.node.settings.data_dir import DataDir
 
@@ -557,9 +557,9 @@ def _open_producer(
     from facechain.gan.batch.imagestore import ImageStore
     from facechain.gan.producer_setup import ProducerSetup
     from facechain.media.dataset.seed_store import SeedStore
-    from facechain.node.client.submitting.folder_draft import draft_of_folder
-    from facechain.node.client.submitting.outbox import Outbox
-    from facechain.node.client.submitting.seed_uses import uses_before_producing
+    from facechain.node.client.submitting.outbox.folder_draft import draft_of_folder
+    from facechain.node.client.submitting.outbox.seed_uses import uses_before_producing
+    from facechain.node.client.submitting.outbox.store import Outbox
 
     asked, choice, cluster = making.asked, making.origin.choice, making.cluster
     watermarks = making.watermark.open()

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from facechain.gan.batch.producer import BatchProducer
     from facechain.gan.batch.rounds import Round
     from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
-    from facechain.node.client.submitting.likely_mistakes import LikelyMistake
+    from facechain.node.client.submitting.checks.likely_mistakes import LikelyMistake
     from facechain.node.client.submitting.planning import DraftOptions
     from facechain.node.client.submitting.unattended import UnattendedSubmitter
 
@@ -147,8 +147,8 @@ def check_model(producer: BatchProducer, target: SubmissionTarget, author: bytes
     from facechain.gan.provenance_records import find_label
     from facechain.node.client.base.api_tokens import ask_node
     from facechain.node.client.batch.provenance_stages import read_stage_list
-    from facechain.node.client.submitting.outbox import Outbox
-    from facechain.node.client.submitting.withdrawn_models import check_planned_model
+    from facechain.node.client.submitting.checks.withdrawn_models import check_planned_model
+    from facechain.node.client.submitting.outbox.store import Outbox
 
     records, statement = producer.source.stages, producer.description.options.model_statement
     stages = () if statement else read_stage_list([record.to_json() for record in records], "the model")
@@ -171,8 +171,8 @@ def find_version_mistakes(
     runs before any face is generated.
     """
     from facechain.node.client.base.api_tokens import ask_node
-    from facechain.node.client.submitting.likely_mistakes import planned_version_mistakes
-    from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.checks.likely_mistakes import planned_version_mistakes
+    from facechain.node.client.submitting.outbox.store import Outbox
 
     if predecessor is None:
         return []
@@ -190,7 +190,7 @@ def find_version_mistakes(
 
 def open_delivery(target: SubmissionTarget, key: str, options: DraftOptions, *, wait: int) -> RoundDelivery:
     """Return the function that registers a round's folder. The key's passphrase is asked for now, and only once."""
-    from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.outbox.store import Outbox
     from facechain.node.client.submitting.unattended import UnattendedSubmitter
     from facechain.node.settings.data_dir import known_network
 
@@ -218,8 +218,8 @@ def run_rounds(
     from facechain.gan.batch.only_copy import read_contents
     from facechain.gan.batch.rounds import ProducerNode, RoundsFolder
     from facechain.node.client.base.api_tokens import ask_node
-    from facechain.node.client.submitting.deletion import FolderGuard
-    from facechain.node.client.submitting.outbox_pruning import OutboxPruner
+    from facechain.node.client.submitting.outbox.deletion import FolderGuard
+    from facechain.node.client.submitting.outbox.pruning import OutboxPruner
 
     fit_once = cache(producer.fit_clusters)  # it prints a note
     node = ProducerNode(

@@ -14,7 +14,7 @@ from facechain.node.client.base.hash_parsing import parse_hash
 
 if TYPE_CHECKING:
     from facechain.node.client.marking.manage_queued_images import Backlog
-    from facechain.node.client.submitting.outbox import OutboxBatch
+    from facechain.node.client.submitting.outbox.store import OutboxBatch
     from facechain.node.settings.data_dir import DataDir
 
 _DIGITS_SHOWN = 12
@@ -36,7 +36,7 @@ def list_command(*, data_dir: DataDir, as_json: bool) -> None:
     `fetch`, `audit` and `retract` accept the ID of a batch that is in a block.
     """
     from facechain.node.client.marking.manage_queued_images import backlogs
-    from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.outbox.store import Outbox
 
     content = [_summary(group) for group in Outbox.of(data_dir).groups()]
     content += [row for backlog in backlogs(data_dir.root) for row in _marking_rows(backlog)]
@@ -81,8 +81,8 @@ def drop(*, batch: str, data_dir: DataDir) -> None:
     lost. Drop its ID if it should not be repeated.
     """
     from facechain.node.client.marking.manage_queued_images import forget_stage
-    from facechain.node.client.submitting.outbox import Outbox
-    from facechain.node.client.submitting.sent_decisions import dismiss_decision
+    from facechain.node.client.submitting.outbox.sent_decisions import dismiss_decision
+    from facechain.node.client.submitting.outbox.store import Outbox
 
     if (stage := parse_hash(batch)) is not None and forget_stage(Outbox.of(data_dir), stage):
         say(f"dropped stage {stage.hex()}; the next batch that needs it registers it anew")
@@ -161,7 +161,7 @@ def _find(data_dir: DataDir, batch: str) -> OutboxBatch:
     from facechain.media.dataset.link import is_web_address
     from facechain.node.client.base.links import read_link
     from facechain.node.client.marking.queue import keys_with_backlog
-    from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.outbox.store import Outbox
 
     groups, start = tuple(Outbox.of(data_dir).groups()), batch.lower().removeprefix(_UNSENT)
     if is_web_address(batch):

@@ -36,7 +36,7 @@ def resume_all(
     """
     from facechain.node.client.base.api_tokens import ask_node
     from facechain.node.client.marking.manage_queued_images import backlogs
-    from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.outbox.store import Outbox
     from facechain.node.client.submitting.submitter import resume_batches
     from facechain.node.keys.keystore import Keystore
 
@@ -112,7 +112,7 @@ def _report(
 
 async def _lost_decisions(client: NodeApi, target: SubmissionTarget) -> list[LostDecision]:
     from facechain.node.client.administering.lost_decisions import find_lost_decisions
-    from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.outbox.store import Outbox
 
     if not Outbox.of(target.data_dir).root.exists():
         return []

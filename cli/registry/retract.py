@@ -31,9 +31,9 @@ from facechain.cli.errors import UsageError
 from facechain.node.client.base.hash_parsing import parse_hash, parse_short_id
 
 if TYPE_CHECKING:
-    from facechain.node.client.submitting.retraction import RetractionPlan
-    from facechain.node.client.submitting.shared_images import LossGuard
-    from facechain.node.client.submitting.withdrawal_targets import WithdrawalTarget
+    from facechain.node.client.submitting.removals.retraction import RetractionPlan
+    from facechain.node.client.submitting.removals.shared_images import LossGuard
+    from facechain.node.client.submitting.removals.withdrawal_targets import WithdrawalTarget
 
 _KEEP_BOTH: Final = (
     "To keep their images, leave this batch as it is, and publish the right folder with: "
@@ -90,8 +90,8 @@ def retract(
     Later batches with these images lose them too. The command lists those by the same author and, at a
     terminal, asks you first. The exit code is 5 if an image that you named stays valid through an older batch.
     """
-    from facechain.node.client.submitting.outbox import Outbox
-    from facechain.node.client.submitting.retraction import send_retractions
+    from facechain.node.client.submitting.outbox.store import Outbox
+    from facechain.node.client.submitting.removals.retraction import send_retractions
 
     guard = loss_guard(
         "Withdraw it all the same?", instead=[_KEEP_BOTH], force=force, is_waived=yes or signing.as_json
@@ -128,10 +128,10 @@ def _plan(
 ) -> RetractionPlan:
     """Plan the withdrawals of the targets in the arguments, and print any warnings."""
     from facechain.media.dataset.shards import shard_around
-    from facechain.node.client.submitting.attachment_erasure import attachment_warnings
-    from facechain.node.client.submitting.outbox import Outbox
-    from facechain.node.client.submitting.retraction import plan_image_retractions, plan_retractions
-    from facechain.node.client.submitting.withdrawal_targets import WithdrawalTarget
+    from facechain.node.client.submitting.outbox.store import Outbox
+    from facechain.node.client.submitting.removals.attachment_erasure import attachment_warnings
+    from facechain.node.client.submitting.removals.retraction import plan_image_retractions, plan_retractions
+    from facechain.node.client.submitting.removals.withdrawal_targets import WithdrawalTarget
 
     outbox = Outbox.of(signing.data_dir)
     if more or (parse_hash(target) is None and (Path(target).is_dir() or shard_around(Path(target)))):

@@ -353,11 +353,11 @@ def _check_mode(
 def _plan(
     batch: Path, key: str | None, target: SubmissionTarget, options: DraftOptions, reading: _Reading
 ) -> tuple[BatchPlan, BatchFolder]:
-    from facechain.node.client.submitting.daily_quota import dry_run_warnings
-    from facechain.node.client.submitting.likely_mistakes import with_warnings
-    from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.checks.daily_quota import dry_run_warnings
+    from facechain.node.client.submitting.checks.likely_mistakes import with_warnings
+    from facechain.node.client.submitting.checks.produced_batch_checks import check_planned_batch
+    from facechain.node.client.submitting.outbox.store import Outbox
     from facechain.node.client.submitting.planning import draft_batch, plan_batch
-    from facechain.node.client.submitting.produced_batch_checks import check_planned_batch
 
     with bars() as progress:
         folder = read_folder(batch, progress, upload=options["upload"], data_dir=target.data_dir, **reading)

@@ -14,7 +14,7 @@ from facechain.cli.errors import ExitCode, RefusedError
 if TYPE_CHECKING:
     from facechain.cli.common.submit_image_batch import SubmissionTarget
     from facechain.node.client.base.low_level_client import NodeApi
-    from facechain.node.client.submitting.copy_upload import UploadedBatch, UploadedCopy
+    from facechain.node.client.submitting.uploads.copy_upload import UploadedBatch, UploadedCopy
 
 
 def upload_files(
@@ -31,8 +31,8 @@ def upload_files(
     """Upload the files of the copy at `path`, print what the node has of each batch, and return the exit code."""
     from facechain.node.client.base.api_tokens import ask_node
     from facechain.node.client.base.node_requests import persistent_for
-    from facechain.node.client.submitting.copy_upload import upload_copy
-    from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.outbox.store import Outbox
+    from facechain.node.client.submitting.uploads.copy_upload import upload_copy
 
     shown: list[str] = []
 

@@ -22,7 +22,7 @@ from facechain.media.dataset.file_list import FileList, ListedFile, encode_list
 from facechain.node.client.base.api_tokens import ask_node
 from facechain.node.client.base.attachment_download import download_list
 from facechain.node.client.keys import read_key
-from facechain.node.client.submitting.outbox import Outbox
+from facechain.node.client.submitting.outbox.store import Outbox
 from facechain.node.client.submitting.planning import load_batch
 from facechain.node.client.submitting.submitter import submit_batch
 from facechain.node.settings.config import publishing_key

@@ -37,7 +37,7 @@ from facechain.node.client.base.responses import (
 from facechain.node.client.batch.batch_reader import read_batch
 from facechain.node.client.batch.batch_rejection import BatchRejected
 from facechain.node.client.batch.provenance_stages import StageDraft, read_stage_list
-from facechain.node.client.submitting.outbox import Draft, OutboxBatch
+from facechain.node.client.submitting.outbox.store import Draft, OutboxBatch
 from facechain.node.keys.keystore import KeystoreError, read_key_file, write_key_file
 from facechain.node.keys.owner_only_files import FILE_MODE
 from facechain.node.maintenance.errors import MaintenanceRefused, StoreDamage

@@ -14,7 +14,7 @@ from facechain.media.dataset.given_up import given_up_marker
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError, NotFoundError, UnreachableError, UsageError
 from facechain.node.client.submitting.batch_parts import all_parts
-from facechain.node.client.submitting.shared_images import BATCHES_NAMED_MAX, registered_files
+from facechain.node.client.submitting.removals.shared_images import BATCHES_NAMED_MAX, registered_files
 from facechain.node.client.submitting.statement_signing import status_if_held
 
 if TYPE_CHECKING:

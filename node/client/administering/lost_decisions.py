@@ -24,8 +24,8 @@ from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import NotFoundError
 from facechain.node.client.base.responses import Fields
 from facechain.node.client.submitting.key_rotation_lookup import successors
-from facechain.node.client.submitting.outbox import Outbox
-from facechain.node.client.submitting.sent_decisions import Change, SentDecision, SentDecisions
+from facechain.node.client.submitting.outbox.sent_decisions import Change, SentDecision, SentDecisions
+from facechain.node.client.submitting.outbox.store import Outbox
 from facechain.node.client.submitting.statement_signing import status_if_held
 from facechain.node.keys.keystore import Keystore
 

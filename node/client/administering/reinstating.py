@@ -11,8 +11,8 @@ from facechain.consensus.upgrade import has_v3_rules
 from facechain.node.client.base.errors import RefusedError, UsageError
 from facechain.node.client.base.responses import Fields
 from facechain.node.client.submitting.batch_parts import is_split_version, whole_batch_parts
-from facechain.node.client.submitting.deciding_claims import image_claims
-from facechain.node.client.submitting.withdrawal_targets import WithdrawalTarget, claims_of
+from facechain.node.client.submitting.removals.deciding_claims import image_claims
+from facechain.node.client.submitting.removals.withdrawal_targets import WithdrawalTarget, claims_of
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi

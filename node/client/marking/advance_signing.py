@@ -18,15 +18,15 @@ from facechain.consensus.enums_and_permissions import Kind
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.batch.provenance_stages import MODEL_LABEL
 from facechain.node.client.submitting.batch_splitting_and_receipts import part_header, split
-from facechain.node.client.submitting.outbox import Draft, Outbox
-from facechain.node.client.submitting.sequence_numbers import next_sequence
-from facechain.node.client.submitting.statement_signing import sign_now, status_if_held
-from facechain.node.client.submitting.withdrawn_models import (
+from facechain.node.client.submitting.checks.withdrawn_models import (
     ModelWithdrawnError,
     check_models,
     known_stages,
     named_stages,
 )
+from facechain.node.client.submitting.outbox.sequence_numbers import next_sequence
+from facechain.node.client.submitting.outbox.store import Draft, Outbox
+from facechain.node.client.submitting.statement_signing import sign_now, status_if_held
 
 from .batch_drafts import draft_of, keep_in_outbox
 from .queue import RUN_NUMBERS, BatchKey, ImageQueue, PendingBatch

@@ -13,7 +13,7 @@ from facechain.node.client.batch.provenance_stages import (
     mark_unpublished,
     model_stage,
 )
-from facechain.node.client.submitting.outbox import Draft, Outbox, OutboxBatch
+from facechain.node.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
 
 if TYPE_CHECKING:
     from facechain.consensus.image_records import Record, Records

@@ -18,7 +18,7 @@ from typing import Final
 from facechain.media.files.atomic_write import sync_folder
 from facechain.media.system.file_access import open_descriptor, sync_descriptor
 from facechain.media.watermark.registration_code import CODE_BYTES, watermark_code
-from facechain.node.client.submitting.outbox import PRIVATE_MODE
+from facechain.node.client.submitting.outbox.store import PRIVATE_MODE
 
 FILE: Final = "watermarks"
 COMPOSITES_FILE: Final = "composites"

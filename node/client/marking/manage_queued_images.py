@@ -20,8 +20,8 @@ from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.checkpoint_status import MARGIN_BLOCKS
 from facechain.node.client.base.errors import CheckFailedError
 from facechain.node.client.base.low_level_client import POLL_SECONDS
-from facechain.node.client.submitting.outbox import Outbox
-from facechain.node.client.submitting.pending_erasures import PendingErasures, WaitingImage
+from facechain.node.client.submitting.outbox.store import Outbox
+from facechain.node.client.submitting.removals.pending_erasures import PendingErasures, WaitingImage
 from facechain.node.client.submitting.statement_signing import status_if_held
 
 from .queue import ImageQueue, open_queues, queue_folder, queue_folders
@@ -29,7 +29,7 @@ from .queue_delivery import QueueKey, QueueSender
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
-    from facechain.node.client.submitting.withdrawal_targets import WithdrawalTarget
+    from facechain.node.client.submitting.removals.withdrawal_targets import WithdrawalTarget
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -31,7 +31,7 @@ from facechain.media.files.atomic_write import sync_folder
 from facechain.media.files.locks import file_lock
 from facechain.media.marks.generator_model import Model
 from facechain.node.client.base.errors import RefusedError
-from facechain.node.client.submitting.outbox import FOLDER, PRIVATE_MODE
+from facechain.node.client.submitting.outbox.store import FOLDER, PRIVATE_MODE
 
 from .idempotency_cache import forget_old_results
 from .queue_schema import VERSION as VERSION  # noqa: PLC0414 - exported

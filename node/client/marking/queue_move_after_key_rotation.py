@@ -18,9 +18,9 @@ from facechain.media.files.atomic_write import write_durably
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import CheckFailedError
 from facechain.node.client.submitting.key_rotation_lookup import predecessors
-from facechain.node.client.submitting.outbox import HASH_BYTES, Outbox
-from facechain.node.client.submitting.outbox_archive import archive_marked
-from facechain.node.client.submitting.pending_erasures import PendingErasures
+from facechain.node.client.submitting.outbox.archive import archive_marked
+from facechain.node.client.submitting.outbox.store import HASH_BYTES, Outbox
+from facechain.node.client.submitting.removals.pending_erasures import PendingErasures
 
 from .queue import DATABASE, ImageQueue, delivery_lock, keys_with_backlog
 

@@ -11,13 +11,11 @@ from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import NotFoundError, RefusedError
 from facechain.node.client.base.responses import Fields
 from facechain.node.client.base.versions import versions_of
-
-from .withdrawal_targets import WithdrawalTarget
+from facechain.node.client.submitting.removals.withdrawal_targets import WithdrawalTarget
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
-
-    from .outbox import Outbox
+    from facechain.node.client.submitting.outbox.store import Outbox
 
 
 async def all_parts(client: NodeApi, batch: bytes) -> tuple[bytes, ...]:

@@ -13,8 +13,7 @@ from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.node.client.base.responses import Receipt
-
-from .upload_result import UploadResult
+from facechain.node.client.submitting.uploads.upload_result import UploadResult
 
 if TYPE_CHECKING:
     from facechain.consensus.image_records import Records
@@ -23,8 +22,7 @@ if TYPE_CHECKING:
     from facechain.consensus.statement import BatchHeader
     from facechain.media.dataset.file_list import FolderSummary
     from facechain.node.client.batch.batch_reader import BatchFolder
-
-    from .outbox import Draft
+    from facechain.node.client.submitting.outbox.store import Draft
 
 STATEMENT_OVERHEAD_BYTES: Final = 704
 """Upper bound on the bytes that a statement which registers images needs besides the images' hashes.
@@ -61,8 +59,7 @@ def make_draft(
     from facechain.consensus.statement import seed_commitment
     from facechain.media.dataset.label_digest import without_digest
     from facechain.node.client.batch.provenance_stages import mark_composite, mark_unpublished
-
-    from .outbox import Draft
+    from facechain.node.client.submitting.outbox.store import Draft
 
     public = folder.public and not private and not sealed
     stages, model = folder.stages, folder.model

@@ -34,8 +34,43 @@ from facechain.node.client.base.failures import is_line_failure
 from facechain.node.client.base.links import batch_link
 from facechain.node.client.base.node_requests import NodeRefused, persistent_for, retries_of
 from facechain.node.client.base.responses import Receipt
+from facechain.node.client.submitting.checks.batch_titles import (
+    TitleFixedError,
+    author_name,
+    check_registered_title,
+)
+from facechain.node.client.submitting.checks.daily_quota import quota_warnings
+from facechain.node.client.submitting.checks.withdrawn_models import (
+    ModelWithdrawnError,
+    check_models,
+    known_stages,
+    named_stages,
+)
+from facechain.node.client.submitting.outbox.lost_batches import (
+    BatchWithdrawn,
+    check_not_withdrawn,
+    note_stale_withdrawals,
+    statement_slots,
+)
+from facechain.node.client.submitting.outbox.sequence_numbers import (
+    is_superseded,
+    next_sequence,
+    signing_lock,
+)
+from facechain.node.client.submitting.removals.attachment_erasure import erasure_name
+from facechain.node.client.submitting.removals.pending_erasures import PendingErasures
+from facechain.node.client.submitting.removals.shared_images import RemovedImages, removed_images
+from facechain.node.client.submitting.uploads.batch_upload import BatchUpload
+from facechain.node.client.submitting.uploads.pieces import statement_in_pieces
+from facechain.node.client.submitting.uploads.thumbnails_and_privacy_warnings import (
+    ALREADY_PUBLIC,
+    OLD_NODE_PUBLISHES,
+    already_public_warnings,
+    predates_erasure,
+    publication_of,
+)
+from facechain.node.client.submitting.uploads.upload_result import UploadResult
 
-from .attachment_erasure import erasure_name
 from .batch_parts import clustering_details, registered_parts
 from .batch_splitting_and_receipts import (
     MISSING,
@@ -45,26 +80,9 @@ from .batch_splitting_and_receipts import (
     part_header,
     split,
 )
-from .batch_titles import TitleFixedError, author_name, check_registered_title
-from .batch_upload import BatchUpload
-from .daily_quota import quota_warnings
 from .key_rotation_lookup import NO_ROLE, advice_without_role
-from .lost_batches import BatchWithdrawn, check_not_withdrawn, note_stale_withdrawals, statement_slots
-from .pending_erasures import PendingErasures
-from .pieces import statement_in_pieces
 from .predecessor import UnknownPredecessorError, with_predecessor
-from .sequence_numbers import is_superseded, next_sequence, signing_lock
-from .shared_images import RemovedImages, removed_images
 from .statement_signing import sign_now
-from .thumbnails_and_privacy_warnings import (
-    ALREADY_PUBLIC,
-    OLD_NODE_PUBLISHES,
-    already_public_warnings,
-    predates_erasure,
-    publication_of,
-)
-from .upload_result import UploadResult
-from .withdrawn_models import ModelWithdrawnError, check_models, known_stages, named_stages
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -78,8 +96,7 @@ if TYPE_CHECKING:
     from facechain.node.client.base.responses import StatementStatus
     from facechain.node.client.batch.batch_reader import BatchFolder
     from facechain.node.client.batch.provenance_stages import StageDraft
-
-    from .outbox import Draft, Outbox, OutboxBatch
+    from facechain.node.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
 
 POLL_SECONDS: Final = 0.25
 SIGNINGS_MAX: Final = 8
@@ -647,7 +664,7 @@ class BatchDelivery:
         If `header` is given, the statement registers images. If it is None, the statement records a step in
         how they were made.
         """
-        from .sent_decisions import SentDecisions
+        from facechain.node.client.submitting.outbox.sent_decisions import SentDecisions
 
         key, kind = self._author(), Kind.STAGE if header is None else Kind.IMAGE_BATCH
         sequence = await next_sequence(self._client, key.public)

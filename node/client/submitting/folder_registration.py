@@ -21,8 +21,9 @@ from facechain.media.dataset.registration_file import (
 from facechain.media.errors import FileRejected
 
 if TYPE_CHECKING:
+    from facechain.node.client.submitting.outbox.store import OutboxBatch
+
     from .batch_splitting_and_receipts import SubmissionReceipt
-    from .outbox import OutboxBatch
 
 
 def note_registration(

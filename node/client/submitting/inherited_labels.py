@@ -16,18 +16,17 @@ from facechain.media.dataset.attachments import recorded_files
 from facechain.media.dataset.title import title_in
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError
+from facechain.node.client.submitting.uploads.label_upload import labels_at_node, state_of
+from facechain.node.client.submitting.uploads.upload_result import UploadState
 
 from .batch_parts import all_parts
 from .batch_splitting_and_receipts import split
 from .key_rotation_lookup import predecessors, stolen_since
-from .label_upload import labels_at_node, state_of
-from .upload_result import UploadState
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.batch.batch_reader import BatchFolder
-
-    from .outbox import Draft
+    from facechain.node.client.submitting.outbox.store import Draft
 
 
 async def keys_back_to_author(client: NodeApi, folder: BatchFolder, draft: Draft) -> tuple[bytes, ...]:

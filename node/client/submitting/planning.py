@@ -17,10 +17,10 @@ if TYPE_CHECKING:
     from facechain.media.dataset.file_list import FolderSummary
     from facechain.media.marks.generator_model import Model
     from facechain.node.client.batch.batch_reader import BatchFolder
+    from facechain.node.client.submitting.outbox.store import Draft
     from facechain.node.settings.data_dir import DataDir
 
     from .delivery import Progress
-    from .outbox import Draft
 
 
 class DraftOptions(TypedDict, total=False):
@@ -126,8 +126,7 @@ def load_batch(
         )
     if publish_folder:
         from facechain.node.client.batch.published_folder import read_published_folder
-
-        from .seed_uses import own_secrets
+        from facechain.node.client.submitting.outbox.seed_uses import own_secrets
 
         if not isinstance(images, Path):
             raise UsageError("only the `Path` of a folder or a zip archive can be published as a folder")

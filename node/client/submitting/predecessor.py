@@ -24,8 +24,7 @@ from .key_rotation_lookup import predecessors
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
-
-    from .outbox import Draft, Outbox
+    from facechain.node.client.submitting.outbox.store import Draft, Outbox
 
 
 class UnknownPredecessorError(UsageError):

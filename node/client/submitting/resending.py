@@ -17,10 +17,10 @@ from typing import TYPE_CHECKING, Final
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.node.client.base.node_requests import NodeRefused
+from facechain.node.client.submitting.outbox.sequence_numbers import next_sequence, status_if_held
 
 from .delivery import SEQUENCE_REFUSALS, BatchDelivery
 from .key_rotation_lookup import NO_ROLE, advice_without_role
-from .sequence_numbers import next_sequence, status_if_held
 
 if TYPE_CHECKING:
     from facechain.consensus.statement import Statement

@@ -14,9 +14,8 @@ from typing import TYPE_CHECKING
 
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import RefusedError
-
-from .sequence_numbers import next_sequence, signing_lock
-from .sequence_numbers import status_if_held as status_if_held  # noqa: PLC0414 - exported
+from facechain.node.client.submitting.outbox.sequence_numbers import next_sequence, signing_lock
+from facechain.node.client.submitting.outbox.sequence_numbers import status_if_held as status_if_held  # noqa: PLC0414 - exported
 
 if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
@@ -48,8 +47,9 @@ class Author:
 
         If `wait` is above 0, first wait until the statement has that many confirmations.
         """
+        from facechain.node.client.submitting.outbox.sent_decisions import SentDecisions
+
         from .key_rotation_lookup import NO_ROLE, advice_for_kind
-        from .sent_decisions import SentDecisions
 
         status = await self.greet(client)
         async with signing_lock(self.outbox, self.key.public):

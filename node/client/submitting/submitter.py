@@ -20,28 +20,34 @@ from facechain.media.dataset.title import TITLE_STAGE_NAME
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError, UnreachableError, UsageError
 from facechain.node.client.base.node_requests import persistent_for
+from facechain.node.client.submitting.checks.batch_terms import has_other_terms, terms_are_fixed
+from facechain.node.client.submitting.checks.batch_titles import TitleFixedError, check_same_title
+from facechain.node.client.submitting.checks.produced_batch_checks import check_produced_batch
+from facechain.node.client.submitting.checks.withdrawn_models import ModelWithdrawnError
+from facechain.node.client.submitting.outbox.lost_batches import (
+    in_signed_order,
+    is_final,
+    is_lost,
+    lost_batches,
+    reopen_lost,
+)
+from facechain.node.client.submitting.uploads.file_upload import max_file_bytes
+from facechain.node.client.submitting.uploads.upload_result import UploadResult
 
-from .batch_terms import has_other_terms, terms_are_fixed
-from .batch_titles import TitleFixedError, check_same_title
 from .delivery import BatchDelivery, Progress
-from .file_upload import max_file_bytes
 from .key_rotation_lookup import predecessors
-from .lost_batches import in_signed_order, is_final, is_lost, lost_batches, reopen_lost
 from .planning import DraftOptions, draft_batch
 from .predecessor import UnknownPredecessorError
-from .produced_batch_checks import check_produced_batch
 from .resending import resend_in_order
-from .upload_result import UploadResult
-from .withdrawn_models import ModelWithdrawnError
 
 if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
     from facechain.consensus.image_records import Records
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.batch.batch_reader import BatchFolder
+    from facechain.node.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
 
     from .batch_splitting_and_receipts import SubmissionReceipt
-    from .outbox import Draft, Outbox, OutboxBatch
 
 _log = logging.getLogger(__name__)
 

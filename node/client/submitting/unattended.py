@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import CheckFailedError, RefusedError, UnreachableError
+from facechain.node.client.submitting.checks.withdrawn_models import ModelWithdrawnError
+from facechain.node.client.submitting.outbox.lost_batches import is_lost, published, reopen_lost
+from facechain.node.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
 
 from .key_rotation_lookup import predecessors
-from .lost_batches import is_lost, published, reopen_lost
-from .outbox import Draft, Outbox, OutboxBatch
 from .planning import DraftOptions, load_batch
 from .submitter import DeliveryOptions, Submitter, resume_batches
-from .withdrawn_models import ModelWithdrawnError
 
 if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey

@@ -29,8 +29,12 @@ from facechain.node.client.base.checkpoint_status import MARGIN_BLOCKS
 from facechain.node.client.base.errors import RefusedError, UsageError
 from facechain.node.client.base.node_requests import NodeRefused
 from facechain.node.client.submitting.delivery import SEQUENCE_REFUSALS, SIGNINGS_MAX
-from facechain.node.client.submitting.outbox import Outbox
-from facechain.node.client.submitting.sequence_numbers import is_superseded, next_sequence, signing_lock
+from facechain.node.client.submitting.outbox.sequence_numbers import (
+    is_superseded,
+    next_sequence,
+    signing_lock,
+)
+from facechain.node.client.submitting.outbox.store import Outbox
 
 from .lost_votes import describe_lost_vote
 from .vote_file import UNKNOWN_SEQUENCE, Vote, VoteFile

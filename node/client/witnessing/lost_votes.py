@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Protocol
 from facechain.media.files.synced import sync_files
 from facechain.node.client.auditing.trust.trust_store import TrustStore
 from facechain.node.client.base.errors import CheckFailedError
-from facechain.node.client.submitting.lost_batches import forget_finality
-from facechain.node.client.submitting.outbox import Outbox
+from facechain.node.client.submitting.outbox.lost_batches import forget_finality
+from facechain.node.client.submitting.outbox.store import Outbox
 from facechain.node.repair_advice import LOST_VOTES
 
 from .vote_file import VoteFile

@@ -24,7 +24,7 @@ from facechain.node.client.base.checkpoint_status import BLOCKS_BETWEEN
 from facechain.node.client.base.errors import UsageError
 from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.client.submitting.confusable_key_names import note_with_key_name
-from facechain.node.client.submitting.outbox import Outbox
+from facechain.node.client.submitting.outbox.store import Outbox
 
 from .witness import Witness, WitnessReport
 

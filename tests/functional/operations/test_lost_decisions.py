@@ -13,7 +13,7 @@ from facechain.cli.main import run
 from facechain.cli.operate.doctor import _examine_outbox, _examine_stored_votes
 from facechain.node.client import MarkingClient
 from facechain.node.client.base.api_tokens import ask_node
-from facechain.node.client.submitting import outbox_archive
+from facechain.node.client.submitting.outbox import archive as outbox_archive
 from facechain.node.keys.keystore import Keystore
 from support.chain import ADMIN, PRODUCER, STRANGER, keys, make_genesis
 from support.lab import GENESIS, Lab, follow

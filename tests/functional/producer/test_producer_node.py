@@ -22,9 +22,10 @@ from facechain.node.client import NodeClient
 from facechain.node.client.base.api_tokens import ask_node
 from facechain.node.client.base.errors import UnreachableError
 from facechain.node.client.base.low_level_client import NodeApi
-from facechain.node.client.submitting import outbox_archive, outbox_pruning
-from facechain.node.client.submitting.lost_batches import describe_lost
-from facechain.node.client.submitting.outbox import Outbox
+from facechain.node.client.submitting.outbox import archive as outbox_archive
+from facechain.node.client.submitting.outbox import pruning as outbox_pruning
+from facechain.node.client.submitting.outbox.lost_batches import describe_lost
+from facechain.node.client.submitting.outbox.store import Outbox
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.data_dir import DataDir
 from support.chain import ADMIN, STRANGER, SUBMITTER

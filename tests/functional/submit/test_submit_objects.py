@@ -7,7 +7,7 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.node import http_server
-from facechain.node.client.submitting import file_upload
+from facechain.node.client.submitting.uploads import file_upload
 from support.commands import Capture, failure, output
 from support.submitting import images, serve, submit
 

@@ -34,7 +34,7 @@ from facechain.node.client.base.errors import (
     UsageError,
 )
 from facechain.node.client.batch.batch_rejection import BatchRejected
-from facechain.node.client.submitting.outbox import Outbox
+from facechain.node.client.submitting.outbox.store import Outbox
 
 from .audit_options import AuditListener, AuditOptions
 from .batch_check import check_batch

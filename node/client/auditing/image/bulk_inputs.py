@@ -15,7 +15,7 @@ from facechain.media.files.image_finder import FoundImage, LeftOut, each_image, 
 from facechain.node.client.base.errors import UsageError
 from facechain.node.client.base.hash_parsing import HASH_DIGITS, read_digest
 from facechain.node.client.batch.batch_rejection import BatchRejected
-from facechain.node.client.submitting.withdrawal_targets import WithdrawalTarget
+from facechain.node.client.submitting.removals.withdrawal_targets import WithdrawalTarget
 
 from .image_reading import AuditedImage, read_image, read_image_file
 

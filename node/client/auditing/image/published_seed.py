@@ -11,7 +11,7 @@ from facechain.node.client.base.errors import NotFoundError
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
-    from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.outbox.store import Outbox
 
 
 async def pixel_hashes(client: NodeApi, outbox: Outbox, digest: bytes) -> tuple[bytes, ...]:

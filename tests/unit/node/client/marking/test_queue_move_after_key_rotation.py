@@ -11,7 +11,7 @@ from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.marks import Model
 from facechain.node.client.marking import queue_move_after_key_rotation as moving
 from facechain.node.client.marking.queue import BacklogLimits, BatchKey, ImageQueue, QueuedImage, queue_folder
-from facechain.node.client.submitting.pending_erasures import PendingErasures
+from facechain.node.client.submitting.removals.pending_erasures import PendingErasures
 
 NEW, OLD, OLDEST, UNRELATED = (bytes([number]) * 32 for number in range(4))
 LIMITS = BacklogLimits(images=1_000, file_bytes=1_000)

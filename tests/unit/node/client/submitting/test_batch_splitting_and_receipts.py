@@ -21,7 +21,7 @@ from facechain.node.client.submitting.batch_splitting_and_receipts import (
     records_per_part,
     split,
 )
-from facechain.node.client.submitting.outbox import Draft
+from facechain.node.client.submitting.outbox.store import Draft
 from support.chain import SUBMITTER, easy_params, make_records, seed
 from support.registry import make_png
 

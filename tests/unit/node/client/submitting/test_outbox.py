@@ -10,7 +10,7 @@ from facechain.cli.errors import CheckFailedError, RefusedError
 from facechain.media.files.atomic_write import write_durably
 from facechain.node.client.batch.batch_reader import read_batch
 from facechain.node.client.submitting.batch_splitting_and_receipts import make_draft
-from facechain.node.client.submitting.outbox import Draft, Outbox
+from facechain.node.client.submitting.outbox.store import Draft, Outbox
 from support.chain import SUBMITTER, ChainBuilder
 from support.registry import make_png
 

@@ -9,8 +9,7 @@ from facechain.node.client.base.errors import UsageError
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
-
-    from .outbox import Draft
+    from facechain.node.client.submitting.outbox.store import Draft
 
 
 def terms_are_fixed(draft: Draft) -> UsageError:

@@ -19,19 +19,23 @@ from facechain.media.dataset.seed_store import SeedStore, SeedUse
 from facechain.media.errors import ExplainedError
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError, NotFoundError, UsageError
+from facechain.node.client.submitting.outbox.seed_uses import (
+    generation_of,
+    last_index,
+    uses_at_node,
+    uses_in_outbox,
+)
+from facechain.node.client.submitting.outbox.store import shared_outbox
 from facechain.node.settings.data_dir import DataDir
 
 from .daily_quota import ASK_SECONDS
-from .outbox import shared_outbox
-from .seed_uses import generation_of, last_index, uses_at_node, uses_in_outbox
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from facechain.consensus.image_records import Records
     from facechain.node.client.base.low_level_client import NodeApi
-
-    from .outbox import Draft, Outbox
+    from facechain.node.client.submitting.outbox.store import Draft, Outbox
 
 
 async def check_produced_batch(client: NodeApi, outbox: Outbox, draft: Draft, records: Records) -> None:

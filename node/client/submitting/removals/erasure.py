@@ -26,16 +26,16 @@ from facechain.node.client.base.errors import (
     UnreachableError,
     UsageError,
 )
+from facechain.node.client.submitting.batch_parts import author_of_pruned, target_parts
+from facechain.node.client.submitting.key_rotation_lookup import predecessors
+from facechain.node.client.submitting.outbox.archive import with_archived
+from facechain.node.client.submitting.statement_signing import status_if_held
+from facechain.node.client.submitting.uploads.thumbnails_and_privacy_warnings import predates_erasure
 
 from .attachment_erasure import attachment_warnings
-from .batch_parts import author_of_pruned, target_parts
-from .key_rotation_lookup import predecessors
-from .outbox_archive import with_archived
 from .pending_erasures import PendingErasures, WaitingImage
 from .retraction import send_patiently
 from .shared_images import DEFAULT_GUARD, LossGuard
-from .statement_signing import status_if_held
-from .thumbnails_and_privacy_warnings import predates_erasure
 from .withdrawal_targets import (
     RegistrationRecord,
     WithdrawalTarget,
@@ -48,9 +48,8 @@ if TYPE_CHECKING:
     from facechain.node.client.base.listing_responses import ImageStatus
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.base.responses import StatementStatus
-
-    from .outbox import Outbox, OutboxBatch
-    from .statement_signing import Author
+    from facechain.node.client.submitting.outbox.store import Outbox, OutboxBatch
+    from facechain.node.client.submitting.statement_signing import Author
 
 OLD_NODE: Final = (
     "the node that was asked runs a release without erasure, and keeps its files until it is upgraded"

@@ -13,8 +13,8 @@ from facechain.consensus.audit.combine_registrations import Result, oldest_undis
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.node.client.base.errors import NotFoundError, RefusedError
+from facechain.node.client.submitting.key_rotation_lookup import predecessors
 
-from .key_rotation_lookup import predecessors
 from .withdrawal_targets import RegistrationRecord, WithdrawalTarget, claims_of
 
 if TYPE_CHECKING:

@@ -28,18 +28,17 @@ from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.attachment_download import download_list
 from facechain.node.client.base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
 from facechain.node.client.base.low_level_client import LOOK_UPS_PER_REQUEST
+from facechain.node.client.submitting.batch_parts import all_parts, clustering_details
+from facechain.node.client.submitting.outbox.archive import with_archived
 
-from .batch_parts import all_parts, clustering_details
 from .label_upload import state_of
-from .outbox_archive import with_archived
 from .thumbnails_and_privacy_warnings import publication_of
 from .upload_result import UploadState
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.batch.hashed_copy import HashedCopy
-
-    from .outbox import Outbox, OutboxBatch
+    from facechain.node.client.submitting.outbox.store import Outbox, OutboxBatch
 
 
 @dataclass(kw_only=True, eq=False)

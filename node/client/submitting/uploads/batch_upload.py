@@ -16,8 +16,8 @@ from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError
 from facechain.node.client.base.failures import FileChanged
+from facechain.node.client.submitting.removals.attachment_erasure import erasure_name
 
-from .attachment_erasure import erasure_name
 from .attachment_upload import PublishedFiles, send_folder, send_list
 from .file_upload import Progress, send_objects
 from .model_upload import send_model
@@ -28,9 +28,8 @@ if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.batch.batch_reader import BatchFolder
-
-    from .batch_splitting_and_receipts import Part, StatementProgress
-    from .outbox import Draft, OutboxBatch
+    from facechain.node.client.submitting.batch_splitting_and_receipts import Part, StatementProgress
+    from facechain.node.client.submitting.outbox.store import Draft, OutboxBatch
 
 _INTERRUPTED: Final = "the upload was interrupted"
 

@@ -17,7 +17,7 @@ from facechain.media.files.locks import file_lock
 from facechain.node.client.base.errors import NotFoundError
 from facechain.node.client.base.responses import Receipt
 
-from .outbox import shared_outbox
+from .store import shared_outbox
 
 if TYPE_CHECKING:
     from facechain.consensus.statement import Statement

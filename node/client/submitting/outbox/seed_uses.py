@@ -19,14 +19,14 @@ from facechain.node.client.base.api_tokens import ask_node
 from facechain.node.client.base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
 from facechain.node.client.base.responses import Fields
 
-from .outbox import Outbox
+from .store import Outbox
 
 if TYPE_CHECKING:
     from facechain.consensus.image_records import Records
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.settings.data_dir import DataDir
 
-    from .outbox import Draft
+    from .store import Draft
 
 PROBED_INDICES: Final = 8
 """How many generator indices are looked up on each side of a batch's end. A batch lacks those that its filter rejected."""

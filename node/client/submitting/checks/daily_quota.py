@@ -15,18 +15,16 @@ from facechain.consensus.upgrade import blocks_of_days
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError
 from facechain.node.client.base.responses import DailyQuota
-
-from .batch_parts import clustering_details
-from .batch_splitting_and_receipts import STATEMENT_OVERHEAD_BYTES, split
-from .thumbnails_and_privacy_warnings import publication_of
+from facechain.node.client.submitting.batch_parts import clustering_details
+from facechain.node.client.submitting.batch_splitting_and_receipts import STATEMENT_OVERHEAD_BYTES, split
+from facechain.node.client.submitting.uploads.thumbnails_and_privacy_warnings import publication_of
 
 if TYPE_CHECKING:
     from facechain.consensus.params import Params
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.batch.batch_reader import BatchFolder
-
-    from .batch_splitting_and_receipts import Part
-    from .outbox import Draft
+    from facechain.node.client.submitting.batch_splitting_and_receipts import Part
+    from facechain.node.client.submitting.outbox.store import Draft
 
 ASK_SECONDS: Final = 5.0
 """How long to wait for the node's answer about the quota.

@@ -16,14 +16,12 @@ from facechain.consensus.enums_and_permissions import Kind, StageType
 from facechain.node.client.base.errors import ClientError, NotFoundError
 from facechain.node.client.base.responses import Fields
 from facechain.node.client.batch.provenance_stages import is_statement_id
-
-from .lost_batches import BatchWithdrawn
+from facechain.node.client.submitting.outbox.lost_batches import BatchWithdrawn
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.batch.provenance_stages import StageDraft
-
-    from .outbox import Draft, Outbox
+    from facechain.node.client.submitting.outbox.store import Draft, Outbox
 
 _CAUSES: Final = frozenset({Cause.MODEL_WITHDRAWN, Cause.DATA_WITHDRAWN})
 _NAMES: Final = {StageType.TRAINING.label: "the model", StageType.DATASET.label: "the training data"}

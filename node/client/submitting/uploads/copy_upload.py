@@ -26,9 +26,9 @@ from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ExitCode, NotFoundError, RefusedError, UsageError
 from facechain.node.client.base.links import batch_link
 from facechain.node.client.batch.hashed_copy import HashedCopy, open_copy
+from facechain.node.client.submitting.batch_parts import registered_parts
 
 from .attachment_upload import CHECKED_BYTES, send_attachments
-from .batch_parts import registered_parts
 from .copied_batches import BatchSearch, CopiedBatch
 from .file_upload import ImageUpload, Progress, unserved_files
 from .upload_result import UploadResult, UploadState
@@ -36,8 +36,7 @@ from .upload_result import UploadResult, UploadState
 if TYPE_CHECKING:
     from facechain.media.dataset.file_list import ListedFile
     from facechain.node.client.base.low_level_client import NodeApi
-
-    from .outbox import Outbox
+    from facechain.node.client.submitting.outbox.store import Outbox
 
 SAMPLE_IMAGES: Final = 256
 """Most images of a batch that are looked up, to find one that the node can only have got with that batch."""

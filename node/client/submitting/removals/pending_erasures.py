@@ -20,9 +20,8 @@ from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.media.files.atomic_write import write_durably
 from facechain.node.client.base.asyncio_bridge import in_thread
-
-from .outbox import HASH_BYTES
-from .statement_signing import Author, status_if_held
+from facechain.node.client.submitting.outbox.store import HASH_BYTES
+from facechain.node.client.submitting.statement_signing import Author, status_if_held
 
 if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey

@@ -20,7 +20,7 @@ from facechain.media.files.atomic_write import sync_folder
 from facechain.media.files.synced import make_folders
 from facechain.node.client.base.errors import RefusedError
 
-from .outbox import PRIVATE_MODE, Outbox, OutboxBatch, shared_outbox
+from .store import PRIVATE_MODE, Outbox, OutboxBatch, shared_outbox
 
 FOLDER: Final = "archive/v1"
 ARCHIVE_BYTES_MAX: Final = 256 * 2**20

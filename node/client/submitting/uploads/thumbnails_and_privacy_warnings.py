@@ -24,8 +24,7 @@ if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.base.responses import NodeStatus
     from facechain.node.client.batch.batch_reader import BatchFolder
-
-    from .outbox import Draft
+    from facechain.node.client.submitting.outbox.store import Draft
 
 REFERENCES_AT_ONCE: Final = 64
 

@@ -22,15 +22,13 @@ from facechain.media.system.command_lines import join_words
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.responses import Fields
 from facechain.node.client.batch.published_folder import open_tree
-
-from .batch_parts import all_parts
-from .shared_images import registered_files
+from facechain.node.client.submitting.batch_parts import all_parts
+from facechain.node.client.submitting.removals.shared_images import registered_files
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.batch.batch_reader import BatchFolder
-
-    from .outbox import Draft
+    from facechain.node.client.submitting.outbox.store import Draft
 
 PATHS_MAX: Final = 50
 """The maximum number of paths in a suggested command, besides a few for each shard. More are replaced by a placeholder."""

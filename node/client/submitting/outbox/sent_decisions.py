@@ -28,8 +28,8 @@ from facechain.media.files.atomic_write import write_durably
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import CheckFailedError, ClientError
 
-from .outbox import Outbox, shared_outbox
-from .outbox_archive import with_archived
+from .archive import with_archived
+from .store import Outbox, shared_outbox
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi

@@ -29,18 +29,18 @@ from facechain.node.client.base.attachment_download import download_list
 from facechain.node.client.base.errors import ClientError, NotFoundError, RefusedError, UsageError
 from facechain.node.client.base.links import batch_link
 from facechain.node.client.base.versions import versions_of
+from facechain.node.client.submitting.batch_parts import all_parts, author_of_pruned
+from facechain.node.client.submitting.outbox.archive import with_archived
 
-from .batch_parts import all_parts, author_of_pruned
-from .outbox_archive import with_archived
 from .pending_erasures import PendingErasures
 from .withdrawal_targets import claims_of, is_administrator
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.base.responses import StatementStatus
+    from facechain.node.client.submitting.outbox.store import Outbox, OutboxBatch
+    from facechain.node.client.submitting.statement_signing import Author
 
-    from .outbox import Outbox, OutboxBatch
-    from .statement_signing import Author
     from .withdrawal_targets import WithdrawalTarget
 
 _log = logging.getLogger(__name__)

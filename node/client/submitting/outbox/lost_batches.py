@@ -27,17 +27,17 @@ from facechain.media.system.command_lines import join_words
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
 from facechain.node.client.base.responses import Fields
+from facechain.node.client.submitting.removals.withdrawal_targets import is_administrator
+from facechain.node.client.submitting.statement_signing import status_if_held
+from facechain.node.client.submitting.uploads.file_upload import files_at_node
+from facechain.node.client.submitting.uploads.upload_result import ATTACHMENTS_HELD, UploadResult, UploadState
 
-from .file_upload import files_at_node
-from .outbox_archive import OutboxArchive, with_archived
-from .statement_signing import status_if_held
-from .upload_result import ATTACHMENTS_HELD, UploadResult, UploadState
-from .withdrawal_targets import is_administrator
+from .archive import OutboxArchive, with_archived
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
 
-    from .outbox import Draft, Outbox, OutboxBatch
+    from .store import Draft, Outbox, OutboxBatch
 
 FINAL_FILE: Final = "final"
 """An empty file in the folder of a batch that a checkpoint covers."""
@@ -335,9 +335,9 @@ async def batch_height(client: NodeApi, parts: Iterable[bytes]) -> int | None:
 
 async def _lacks_files(client: NodeApi, group: OutboxBatch, receipt: dict[str, Any]) -> bool:
     """Return whether the node has lost files of a complete upload, or lacks labels that it would now accept."""
-    from .attachment_upload import PublishedFiles, lacks_attachments
-    from .label_upload import labels_at_node
-    from .model_upload import model_at_node
+    from facechain.node.client.submitting.uploads.attachment_upload import PublishedFiles, lacks_attachments
+    from facechain.node.client.submitting.uploads.label_upload import labels_at_node
+    from facechain.node.client.submitting.uploads.model_upload import model_at_node
 
     upload = UploadResult.from_json(receipt["objects"])
     if upload.files_state is UploadState.HELD:

@@ -33,9 +33,9 @@ if TYPE_CHECKING:
     from facechain.consensus.image_records import Records
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.batch.batch_reader import BatchFolder
+    from facechain.node.client.submitting.outbox.store import Draft
 
     from .attachment_upload import PublishedFiles
-    from .outbox import Draft
 
 UPLOADS_AT_ONCE: Final = 8
 """How many images are uploaded in parallel to a node of an older release, which takes one image per request."""

@@ -25,18 +25,18 @@ from facechain.media.dataset.registration_file import read_registration
 from facechain.media.errors import FileRejected
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import CheckFailedError, ClientError
+from facechain.node.client.submitting.uploads.file_upload import files_at_node
+from facechain.node.client.submitting.uploads.label_upload import labels_at_node
+from facechain.node.client.submitting.uploads.model_upload import model_at_node
+from facechain.node.client.submitting.uploads.thumbnails_and_privacy_warnings import publication_of
+from facechain.node.client.submitting.uploads.upload_result import UploadResult, UploadState
 
-from .file_upload import files_at_node
-from .label_upload import labels_at_node
 from .lost_batches import batch_height
-from .model_upload import model_at_node
-from .thumbnails_and_privacy_warnings import publication_of
-from .upload_result import UploadResult, UploadState
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
 
-    from .outbox import Outbox, OutboxBatch
+    from .store import Outbox, OutboxBatch
 
 DAMAGE: Final = (CheckFailedError, DecodeError, FileRejected, OSError, KeyError, TypeError, ValueError)
 """What reading a damaged folder or entry of the outbox can raise."""

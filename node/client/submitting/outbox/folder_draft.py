@@ -11,7 +11,7 @@ from facechain.media.dataset.registration_file import read_registration
 from facechain.media.files.image_finder import join_names
 
 from .deletion import DAMAGE
-from .outbox import Draft, Outbox
+from .store import Draft, Outbox
 
 SEARCHED_WHOLE: Final = 20
 """The number of newest folders in which the size of every image is checked.

@@ -10,8 +10,7 @@ from facechain.node.client.base.errors import ClientError, UsageError
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
-
-    from .outbox import Draft
+    from facechain.node.client.submitting.outbox.store import Draft
 
 
 class TitleFixedError(UsageError):

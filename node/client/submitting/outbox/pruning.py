@@ -20,14 +20,14 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError, RefusedError
 
+from .archive import OutboxArchive
 from .deletion import DAMAGE, Delivered, reason_to_keep
 from .lost_batches import batch_height
-from .outbox_archive import OutboxArchive
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
 
-    from .outbox import Outbox, OutboxBatch
+    from .store import Outbox, OutboxBatch
 
 SETTLED_BLOCKS: Final = 10_000
 """A week of a standard network's blocks."""

@@ -24,20 +24,19 @@ from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError, NotFoundError, RefusedError, UsageError
 from facechain.node.client.base.node_requests import NodeRefused
 from facechain.node.client.batch.batch_rejection import BatchRejected
+from facechain.node.client.submitting.batch_parts import target_parts
+from facechain.node.client.submitting.key_rotation_lookup import NO_ROLE
+from facechain.node.client.submitting.outbox.lost_batches import note_withdrawal
 
-from .batch_parts import target_parts
 from .deciding_claims import image_claims, valid_elsewhere
-from .key_rotation_lookup import NO_ROLE
-from .lost_batches import note_withdrawal
 from .shared_images import DEFAULT_GUARD, LossGuard
 from .withdrawal_targets import RegistrationRecord, WithdrawalTarget, is_administrator
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.base.responses import StatementStatus
-
-    from .outbox import Outbox
-    from .statement_signing import Author
+    from facechain.node.client.submitting.outbox.store import Outbox
+    from facechain.node.client.submitting.statement_signing import Author
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,0 +1,1 @@
+"""Checks a batch before it is signed, because a registration cannot be undone."""

@@ -1,0 +1,1 @@
+"""Withdraws registrations (`retract`), and asks nodes to delete files (`erase`)."""

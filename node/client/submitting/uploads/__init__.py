@@ -1,0 +1,1 @@
+"""Uploads what a batch has besides its statements: file list, images, labels, attachments and model."""
