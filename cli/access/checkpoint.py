@@ -75,6 +75,7 @@ def create(*, height: int | None, signing: Signing) -> None:
         data_dir=data_dir,
         as_json=signing.as_json,
     )
+    signing.await_final(height=signed_height)
 
 
 @checkpoint.command(

@@ -49,6 +49,7 @@ def submit_all(signing: Signing, steps: Sequence[tuple[str, RoleProposal | RoleA
     code = report_decisions(signing, [(what, item) for (what, _), item in zip(steps, decisions, strict=True)])
     if waiting := lacking_approvals(decisions):
         say(f"Other administrators now run: facechain role approve {' '.join(waiting)}")
+    signing.await_final(item.statement for item in decisions)
     return code
 
 

@@ -20,6 +20,7 @@ from facechain.cli.common.options import (
     passphrase_file_option,
 )
 from facechain.cli.common.output import emit, facts, say
+from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.submit_statement import Signing, statement_options
 from facechain.cli.errors import UsageError
 from facechain.media.dataset.link import is_web_address
@@ -95,7 +96,7 @@ def key(*, out: Path, no_passphrase: bool, passphrase_file: Path | None, as_json
     )
 )
 @click.argument("batch")
-@click.argument("viewer")
+@click.argument("viewer", type=PATH_OR_TEXT)
 @file_option(
     "--content-key",
     exists=True,
@@ -201,7 +202,7 @@ def open_grant(
         "facechain view show 9d3e…01 --key alice --out faces/",
     )
 )
-@click.argument("subject", metavar="IMAGE|BATCH")
+@click.argument("subject", metavar="IMAGE|BATCH", type=PATH_OR_TEXT)
 @file_option(
     "--view-key", exists=True, cls=LongNameOption, metavar="FILE", help="The viewer's key, from `view key`."
 )
@@ -212,7 +213,9 @@ def open_grant(
     metavar="FILE",
     help="Decrypt with the batch's content key, from `view open`.",
 )
-@click.option("--key", metavar="NAME", help="Decrypt with the key that registered the batch.")
+@click.option(
+    "--key", metavar="NAME", type=PATH_OR_TEXT, help="Decrypt with the key that registered the batch."
+)
 @folder_option(
     "--out",
     cls=LongNameOption,

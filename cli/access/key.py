@@ -18,6 +18,7 @@ from facechain.cli.common.options import (
     path_option,
 )
 from facechain.cli.common.output import columns, emit, facts, say
+from facechain.cli.common.path_types import PATH_OR_TEXT, PathType
 from facechain.cli.common.submit_statement import Signing, statement_options
 from facechain.cli.errors import RefusedError, UsageError
 
@@ -200,7 +201,7 @@ def _check_passphrase(keystore: Keystore, name: str, passphrases: Passphrases, *
 
 @key.command("import", epilog=examples("facechain key import alice /media/safe/alice.pem"))
 @NAME_ARGUMENT
-@click.argument("file", type=click.Path(path_type=Path, exists=True, dir_okay=False))
+@click.argument("file", type=PathType(exists=True, dir_okay=False))
 @passphrase_file_option
 @click.option("--no-passphrase", is_flag=True, help="If the key is unencrypted, store it unencrypted.")
 @data_dir_option
@@ -230,7 +231,7 @@ def import_key(
 
 @key.command(epilog=examples("facechain key link alice alice.pub --sign-command /usr/local/bin/sign-alice"))
 @NAME_ARGUMENT
-@click.argument("public_key", type=click.Path(path_type=Path, exists=True, dir_okay=False))
+@click.argument("public_key", type=PathType(exists=True, dir_okay=False))
 @click.option(
     "--sign-command",
     metavar="COMMAND",
@@ -251,7 +252,7 @@ def link(name: str, public_key: Path, *, sign_command: str, data_dir: DataDir, a
 
 
 @key.command(epilog=examples("facechain key rotate alice-2 --key alice --wait 1"))
-@click.argument("new_key", metavar="NEW")
+@click.argument("new_key", metavar="NEW", type=PATH_OR_TEXT)
 @click.option(
     "--force",
     is_flag=True,

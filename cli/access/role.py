@@ -22,6 +22,7 @@ from facechain.cli.common.options import (
     network_option,
 )
 from facechain.cli.common.output import columns, emit, say
+from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.submit_statement import Signing, statement_options
 from facechain.cli.common.trusted_network import trusted_network
 from facechain.cli.errors import CommandError, ExitCode, UsageError
@@ -70,7 +71,7 @@ role.add_command(trace)
     ),
 )
 @click.argument("role_name", metavar="ROLE", type=click.Choice(ROLE_NAMES))
-@click.argument("subject")
+@click.argument("subject", type=PATH_OR_TEXT)
 @click.option("--grant", is_flag=True, help="Give the role to SUBJECT.")
 @click.option("--revoke", is_flag=True, help="Take the role from SUBJECT.")
 @click.option(
@@ -229,7 +230,7 @@ def list_roles(*, at: int | None, api: str, data_dir: DataDir, as_json: bool) ->
         "facechain role prove alice producer --height 1200 --out key.fcrole --network genesis.json",
     )
 )
-@click.argument("key")
+@click.argument("key", type=PATH_OR_TEXT)
 @click.argument("role_name", metavar="ROLE", type=click.Choice(ROLE_NAMES))
 @click.option(
     "--height",

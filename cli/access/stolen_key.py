@@ -10,6 +10,7 @@ import click
 from facechain.cli.common.key_files_and_passphrases import public_key
 from facechain.cli.common.options import LongNameOption, api_option, data_dir_option, examples, json_option
 from facechain.cli.common.output import columns, emit, say
+from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.submit_statement import Signing, statement_options
 from facechain.cli.errors import ExitCode, UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
@@ -42,7 +43,7 @@ _note_option = click.option("--note", default="", help="Reason for the change. I
     "revoke-stolen",
     epilog=examples("facechain role revoke-stolen 6f1c…9a --suspect-since 1200 --key alice --wait 1"),
 )
-@click.argument("subject")
+@click.argument("subject", type=PATH_OR_TEXT)
 @_suspect_since_option
 @_note_option
 @statement_options
@@ -74,12 +75,15 @@ def revoke_stolen(*, subject: str, suspect_since: int, note: str, signing: Signi
     held = [{"key": entry.key.hex(), "role": entry.role} for entry in done.theft.roles if entry.held]
     results = [(f"revoke {item.role.label} {item.subject.hex()[:16]}", step) for item, step in done.steps]
     if done.is_complete:
+        signing.await_final(step.statement for _, step in done.steps)
         return _report_revoked(signing, done.theft, results)
     code = report_decisions(
         signing, results, revoked=False, still_held=held, final=False, checkpoint_needed=None
     )
     for line in _what_remains(done):
         say(line)
+    if not done.is_outrun:
+        signing.await_final(step.statement for _, step in done.steps)
     return code or (ExitCode.FAILED if done.is_outrun else ExitCode.OK)
 
 
@@ -124,7 +128,7 @@ def _what_remains(done: Revocation) -> list[str]:
 
 
 @click.command(epilog=examples("facechain role trace 6f1c…9a --suspect-since 1200"))
-@click.argument("subject")
+@click.argument("subject", type=PATH_OR_TEXT)
 @_suspect_since_option
 @api_option
 @data_dir_option
@@ -193,10 +197,11 @@ def trace(*, subject: str, suspect_since: int, api: str, data_dir: DataDir, as_j
         "facechain reinstate --withdrawn-by 6f1c…9a --suspect-since 1200 --key alice --wait 1",
     ),
 )
-@click.argument("targets", metavar="[TARGET]...", nargs=-1)
+@click.argument("targets", metavar="[TARGET]...", type=PATH_OR_TEXT, nargs=-1)
 @click.option(
     "--withdrawn-by",
     metavar="KEY",
+    type=PATH_OR_TEXT,
     help="Everything that only this stolen key and its successors have withdrawn.",
 )
 @click.option(

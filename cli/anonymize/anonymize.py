@@ -13,6 +13,7 @@ from facechain.cli.common.certificate_options import mark_signer_options, open_m
 from facechain.cli.common.generator_options import folders_are_people_option
 from facechain.cli.common.options import data_dir_option, examples, json_option
 from facechain.cli.common.output import emit, say
+from facechain.cli.common.path_types import PathType
 from facechain.cli.common.ray_options import EngineOptions, engine_options
 from facechain.cli.common.submit_image_batch import bars
 from facechain.cli.errors import UsageError
@@ -34,8 +35,8 @@ if TYPE_CHECKING:
     from facechain.node.settings.data_dir import DataDir
 
 
-class _PathOrUrl(click.Path):
-    """A click parameter that is either a local path, as for `click.Path`, or an `s3://` URL, which stays a string."""
+class _PathOrUrl(PathType):
+    """A click parameter that is either a local path, as for `PathType`, or an `s3://` URL, which stays a string."""
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         return value if str(value).startswith("s3://") else super().convert(value, param, ctx)
@@ -64,11 +65,11 @@ class _PathOrUrl(click.Path):
     metavar="PHOTO|FOLDER|ZIP...",
     nargs=-1,
     required=True,
-    type=_PathOrUrl(path_type=Path, exists=True),
+    type=_PathOrUrl(exists=True),
 )
 @click.option(
     "--out",
-    type=_PathOrUrl(path_type=Path, file_okay=False),
+    type=_PathOrUrl(file_okay=False),
     required=True,
     help="Folder or s3:// URL for the results.",
 )
@@ -87,12 +88,12 @@ class _PathOrUrl(click.Path):
 @folders_are_people_option
 @click.option(
     "--weights",
-    type=click.Path(path_type=Path, exists=True, file_okay=False),
+    type=PathType(exists=True, file_okay=False),
     help="Folder of a painting model that you trained.  [default: the one that comes with facechain]",
 )
 @click.option(
     "--stand-ins",
-    type=click.Path(path_type=Path, exists=True),
+    type=PathType(exists=True),
     metavar="FOLDER|ZIP",
     help="20 to 1,000 generated portraits; each large face is taken from a random one that fits. "
     "You declare that they show no real person.",

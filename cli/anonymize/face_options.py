@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import click
 
 from facechain.cli.common.options import add_options, bundle_options, file_option
+from facechain.cli.common.path_types import PathType
 from facechain.cli.errors import UsageError
 
 if TYPE_CHECKING:
@@ -58,7 +59,7 @@ def face_options(command: Callable[..., object]) -> Callable[..., object]:
         bundle_options("faces", FaceOptions)(command),
         click.option(
             "--detector",
-            type=click.Path(path_type=Path, exists=True, dir_okay=False),
+            type=PathType(exists=True, dir_okay=False),
             help="The file of the face detector YuNet.  [default: downloaded once from huggingface.co]",
         ),
         file_option(

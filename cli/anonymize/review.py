@@ -14,6 +14,7 @@ import click
 
 from facechain.cli.common.options import Command, file_option
 from facechain.cli.common.output import say, say_left_out
+from facechain.cli.common.path_types import PathType
 from facechain.cli.common.submit_image_batch import bars
 from facechain.media.system.platforms import HAS_BUILT_IN_DESKTOP
 from facechain.media.system.signals import INTERRUPTS, call_on_signals
@@ -47,7 +48,7 @@ def _existing_unless_reviewed(
     context: click.Context, option: click.Parameter, path: Path | None
 ) -> Path | None:
     if path is not None and not context.params.get("review") and not context.resilient_parsing:
-        click.Path(exists=True).convert(path, option, context)
+        PathType(exists=True).convert(path, option, context)
     return path
 
 

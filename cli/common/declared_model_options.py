@@ -12,6 +12,7 @@ from facechain.cli.errors import UsageError
 from facechain.node.client.base.hash_parsing import hash_unless_file
 
 from .options import add_options, bundle_options
+from .path_types import PATH_OR_TEXT
 
 if TYPE_CHECKING:
     from facechain.media.marks.generator_model import Model
@@ -24,7 +25,10 @@ def model_options(command: Callable[..., object]) -> Callable[..., object]:
         click.option("--model", metavar="NAME", help="Name of the model that generated the images."),
         click.option("--model-version", metavar="TEXT", help="The model's version."),
         click.option(
-            "--model-weights", metavar="FILE|HASH", help="The model's weights: their file, or its SHA-256."
+            "--model-weights",
+            metavar="FILE|HASH",
+            type=PATH_OR_TEXT,
+            help="The model's weights: their file, or its SHA-256.",
         ),
     )
 

@@ -15,6 +15,7 @@ from facechain.cli.errors import UsageError
 from .generator_options import device_option, micro_batch_option, warn_if_unfinished
 from .options import LongNameOption, add_options, bundle_options, path_option
 from .output import say, say_detail
+from .path_types import PATH_OR_TEXT
 
 if TYPE_CHECKING:
     from facechain.gan.faces.generation import AnyGenerator
@@ -131,6 +132,7 @@ def generator_name_options(default: str) -> tuple[Callable[..., object], ...]:
         click.option(
             "--generator",
             metavar="NAME|PATH",
+            type=PATH_OR_TEXT,
             help="The generator: portraits, celeba-32, an ONNX or safetensors file, or the folder of a training "
             f"run. [default: {default}]",
         ),

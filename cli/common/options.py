@@ -8,6 +8,7 @@ import inspect
 import os
 from collections import Counter
 from collections.abc import Callable, Sequence
+from enum import IntEnum
 from functools import wraps
 from pathlib import Path
 from typing import Any, Final, TypeVar, cast
@@ -17,7 +18,11 @@ import click
 from facechain.node.client.base.node_url import DEFAULT_API
 from facechain.node.settings.data_dir import DataDir, default_data_dir
 
+from .path_types import PATH_OR_TEXT, PathType
+
 DEFAULT_WAIT_SECONDS: Final = 300.0
+FINAL_WAIT_SECONDS: Final = 1_200.0
+"""The default of `--timeout` with `--wait final`. Under load, a standard network needs up to 15 minutes."""
 _WRITTEN_PATHS: Final = ("--out", "--data-dir", "--dir")
 _OWN_API: Final = "facechain.own_api"
 
@@ -132,21 +137,21 @@ def examples(*lines: str) -> str:
 
 def path_option(*names: str, exists: bool = False, **settings: Any) -> Callable[[Command], Command]:
     """Return a `click.option` whose value is the `Path` of a file or folder. With `exists`, it must exist."""
-    return click.option(*names, type=click.Path(path_type=Path, exists=exists), **settings)
+    return click.option(*names, type=PathType(exists=exists), **settings)
 
 
 def file_option(*names: str, exists: bool = False, **settings: Any) -> Callable[[Command], Command]:
     """Return a `click.option` whose value is the `Path` of a file. With `exists`, the file must exist."""
-    return click.option(*names, type=click.Path(path_type=Path, exists=exists, dir_okay=False), **settings)
+    return click.option(*names, type=PathType(exists=exists, dir_okay=False), **settings)
 
 
 def folder_option(*names: str, exists: bool = False, **settings: Any) -> Callable[[Command], Command]:
     """Return a `click.option` whose value is the `Path` of a folder. With `exists`, the folder must exist."""
-    return click.option(*names, type=click.Path(path_type=Path, exists=exists, file_okay=False), **settings)
+    return click.option(*names, type=PathType(exists=exists, file_okay=False), **settings)
 
 
 def _to_data_dir(_context: click.Context, _parameter: click.Parameter, value: Path | None) -> DataDir:
-    return DataDir(root=default_data_dir() if value is None else value.expanduser())
+    return DataDir(root=default_data_dir() if value is None else value)
 
 
 def data_dir_option(command: Command) -> Command:
@@ -212,6 +217,7 @@ def key_option(command: Command) -> Command:
         "--key",
         required=True,
         metavar="NAME",
+        type=PATH_OR_TEXT,
         envvar="FACECHAIN_KEY",
         show_envvar=True,
         help="Key to sign with: its name, or the path of a key file.",
@@ -255,25 +261,49 @@ def unnamed_api() -> str:
     return own or DEFAULT_API
 
 
-def wait_options(command: Command) -> Command:
-    """Add `--wait`, the number of block confirmations to wait for, and `--timeout`, the limit in seconds.
+class Wait(IntEnum):
+    """The value of `--wait final`. It counts as one confirmation, and the module `final_wait` waits for the rest."""
 
-    The command receives them as `wait: int` and `timeout: float`.
-    """
-    with_timeout = click.option(
-        "--timeout",
-        type=click.FloatRange(min=0, min_open=True),
-        default=DEFAULT_WAIT_SECONDS,
-        metavar="SECONDS",
-        help="Give up --wait after this long.",
-    )(command)
-    return click.option(
-        "--wait",
-        type=click.IntRange(min=0),
-        default=0,
-        metavar="N",
-        help="Wait for N confirmations. With 0, return as soon as the node has accepted it.",
-    )(with_timeout)
+    FINAL = 1
+
+
+class _ConfirmationsOrFinal(click.IntRange):
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        if value is Wait.FINAL or str(value).strip().lower() == "final":
+            return Wait.FINAL
+        try:
+            return super().convert(value, param, ctx)
+        except click.BadParameter:
+            self.fail(f"{value!r} is neither a number of confirmations nor 'final'", param, ctx)
+
+
+def _timeout(context: click.Context, _: click.Parameter, seconds: float) -> float:
+    is_unset = context.get_parameter_source("timeout") is click.core.ParameterSource.DEFAULT
+    return FINAL_WAIT_SECONDS if is_unset and context.params.get("wait") is Wait.FINAL else seconds
+
+
+def wait_options(command: Command) -> Command:
+    """Add `--wait` and `--timeout`. The command receives `wait: int`, which may be `Wait.FINAL`, and `timeout: float`."""
+    return add_options(
+        command,
+        click.option(
+            "--wait",
+            type=_ConfirmationsOrFinal(min=0),
+            default=0,
+            is_eager=True,  # the default of --timeout depends on it
+            metavar="N|final",
+            help="Wait for N confirmations, or with `final` until proofs verify on other machines. With 0, return as "
+            "soon as the node has accepted it.",
+        ),
+        click.option(
+            "--timeout",
+            type=click.FloatRange(min=0, min_open=True),
+            default=DEFAULT_WAIT_SECONDS,
+            callback=_timeout,
+            metavar="SECONDS",
+            help=f"Give up --wait after this long. With `--wait final`, the default is {FINAL_WAIT_SECONDS:g}.",
+        ),
+    )
 
 
 def network_option(*names: str, **settings: Any) -> Callable[[Command], Command]:
@@ -281,6 +311,7 @@ def network_option(*names: str, **settings: Any) -> Callable[[Command], Command]
     return click.option(
         *names,
         metavar="ID|FILE",
+        type=PATH_OR_TEXT,
         help="The network that you trust: its genesis file, its id, or a link that names it.  [default: genesis.json "
         "in the data directory]",
         **settings,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
@@ -16,9 +16,10 @@ from facechain.node.client.base.hash_parsing import hash_unless_file
 from facechain.node.client.submitting.statement_signing import Author
 from facechain.node.settings.data_dir import known_network
 
+from .final_wait import await_checkpoint
 from .hexadecimal import batch_id_of
 from .key_files_and_passphrases import Passphrases, open_key
-from .options import bundle_options, signing_options
+from .options import Wait, bundle_options, signing_options
 from .output import emit, facts, say, say_command
 from .progress import bars
 from .questions import confirm_signing
@@ -76,7 +77,7 @@ class Signing:
 
         If the signing key is already decrypted, pass it as `author`.
         """
-        submit_statement_and_report(
+        status = submit_statement_and_report(
             what,
             kind,
             payload,
@@ -89,6 +90,13 @@ class Signing:
             as_json=self.as_json,
             author=author,
         )
+        self.await_final([status.id])
+
+    def await_final(self, statements: Iterable[bytes | None] = (), *, height: int = 0) -> None:
+        """With `--wait final`, wait until the statements with these ids are final, and the block at `height` too."""
+        ids = [statement for statement in statements if statement is not None]
+        if self.wait is Wait.FINAL and (ids or height):
+            await_checkpoint(self, ids, height=height)
 
 
 def _author(key: LedgerKey, data_dir: DataDir) -> Author:
@@ -195,8 +203,8 @@ def submit_statement_and_report(
     timeout: float,
     as_json: bool,
     author: LedgerKey | None = None,
-) -> None:
-    """Sign a statement, submit it to a node, and print its id and status.
+) -> StatementStatus:
+    """Sign a statement, submit it to a node, and print and return its status.
 
     `what` is the label that is printed before the id. `key` is the signing key's name or path. If that key is
     already decrypted, pass it as `author`.
@@ -220,3 +228,4 @@ def submit_statement_and_report(
         data_dir=data_dir,
         as_json=as_json,
     )
+    return status

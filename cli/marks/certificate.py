@@ -10,6 +10,7 @@ import click
 from facechain.cli.common.certificate_options import write_trial_certificate
 from facechain.cli.common.options import data_dir_option, examples, json_option
 from facechain.cli.common.output import emit, facts, say
+from facechain.cli.common.path_types import PathType
 from facechain.media.marks.marker_from_certificate import read_pem
 from facechain.node.settings.data_dir import CHAIN_FILE, ROOT_FILE
 
@@ -57,7 +58,7 @@ def new(*, name: str, days: int, data_dir: DataDir, as_json: bool) -> None:
 
 
 @certificate.command(epilog=examples("facechain certificate check chain.pem"))
-@click.argument("file", type=click.Path(path_type=Path, exists=True, dir_okay=False))
+@click.argument("file", type=PathType(exists=True, dir_okay=False))
 @json_option
 def check(*, file: Path, as_json: bool) -> None:
     """Check whether the certificates in FILE can sign manifests, and list what is missing."""

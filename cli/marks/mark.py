@@ -14,6 +14,7 @@ from facechain.cli.common.failed_files import raise_failures, with_file_name
 from facechain.cli.common.key_files_and_passphrases import public_key
 from facechain.cli.common.options import api_option, data_dir_option, examples, folder_option, json_option
 from facechain.cli.common.output import emit, say, say_left_out
+from facechain.cli.common.path_types import PATH_OR_TEXT, PathType
 from facechain.cli.common.progress import bars
 from facechain.cli.common.trusted_network import trusted_network
 from facechain.cli.common.watermark_options import OWN, WatermarkCommand, watermark_options
@@ -54,22 +55,29 @@ if TYPE_CHECKING:
     metavar="IMAGE|FOLDER|ZIP...",
     nargs=-1,
     required=True,
-    type=click.Path(path_type=Path, exists=True),
+    type=PathType(exists=True),
 )
 @folder_option("--out", required=True, help="Folder for the marked copies.")
 @click.option(
     "--author",
     metavar="KEY",
+    type=PATH_OR_TEXT,
     help="The key that will register the images: its name, or the public key in hex.",
 )
 @click.option(
     "--network",
     metavar="ID|FILE",
+    type=PATH_OR_TEXT,
     help="The network on which they will be registered: its genesis file or its id.  [default: genesis.json "
     "in the data directory]",
 )
 @model_options
-@click.option("--generator", metavar="FILE|HASH", help="As --model-weights, for a model without a name.")
+@click.option(
+    "--generator",
+    metavar="FILE|HASH",
+    type=PATH_OR_TEXT,
+    help="As --model-weights, for a model without a name.",
+)
 @watermark_options(
     "Also add an invisible watermark, which leads to the registration when the manifest is gone. It is facechain's own, "
     "or Adobe's with 'trustmark'."

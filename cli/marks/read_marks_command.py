@@ -10,6 +10,7 @@ import click
 
 from facechain.cli.common.options import data_dir_option, examples, json_option
 from facechain.cli.common.output import emit_report, notes_at_end
+from facechain.cli.common.path_types import PathType
 from facechain.cli.common.trusted_certificate_options import trust_lists_option
 from facechain.cli.common.watermark_options import trustmark_models_option
 from facechain.cli.errors import ExitCode, NotFoundError
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
         "facechain read face.png --trust root.pem --json",
     ),
 )
-@click.argument("image", type=click.Path(path_type=Path, exists=True))
+@click.argument("image", type=PathType(exists=True))
 @trust_lists_option
 @trustmark_models_option
 @data_dir_option

@@ -22,6 +22,7 @@ from facechain.cli.common.options import (
     maintained_data_dir_option,
 )
 from facechain.cli.common.output import columns, emit, facts, say
+from facechain.cli.common.path_types import PathType
 from facechain.cli.common.progress import bars
 from facechain.cli.common.questions import confirm_loss, yes_option
 from facechain.cli.errors import CheckFailedError, UsageError
@@ -232,7 +233,7 @@ def _emit_copy(content: dict[str, object], done: Backup, *, others: str, as_json
         "facechain db restore /backup/today --abandon-final-blocks",
     )
 )
-@click.argument("backup", type=click.Path(path_type=Path, exists=True, file_okay=False))
+@click.argument("backup", type=PathType(exists=True, file_okay=False))
 @click.option(
     "--replace",
     is_flag=True,
@@ -515,7 +516,7 @@ def export_command(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
         "facechain db snapshot import chain.snapshot --expect 00ab…  # hash from a node you trust"
     ),
 )
-@click.argument("file", type=click.Path(path_type=Path, exists=True, dir_okay=False))
+@click.argument("file", type=PathType(exists=True, dir_okay=False))
 @click.option(
     "--expect",
     required=True,

@@ -24,6 +24,7 @@ from facechain.cli.common.options import (
     passphrase_file_option,
 )
 from facechain.cli.common.output import emit, facts, say
+from facechain.cli.common.path_types import PATH_OR_TEXT, PathType
 from facechain.cli.errors import CheckFailedError, RefusedError, UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
 
@@ -35,7 +36,7 @@ if TYPE_CHECKING:
     from facechain.node.settings.data_dir import DataDir
     from facechain.node.settings.genesis_file import GenesisDocument
 
-GENESIS_ARGUMENT = click.argument("file", type=click.Path(path_type=Path, dir_okay=False))
+GENESIS_ARGUMENT = click.argument("file", type=PathType(dir_okay=False))
 
 PRESET_NAMES = ("standard", "paper", "test")
 """The choices of `--preset`: named sets of parameters for a new network.
@@ -109,6 +110,7 @@ network.add_command(upgrade)
     cls=LongNameOption,
     multiple=True,
     metavar="KEY",
+    type=PATH_OR_TEXT,
     help="An initial administrator: the name of one of your keys, which signs now, or somebody else's public"
     " key. Repeatable.",
 )
@@ -118,6 +120,7 @@ network.add_command(upgrade)
     cls=LongNameOption,
     multiple=True,
     metavar="KEY",
+    type=PATH_OR_TEXT,
     help="An initial producer. At least one is needed. Repeatable.",
 )
 @click.option(
@@ -125,6 +128,7 @@ network.add_command(upgrade)
     "reserve",
     cls=LongNameOption,
     metavar="KEY",
+    type=PATH_OR_TEXT,
     help="An extra producer whose key you keep offline, in case all other producer keys are lost.",
 )
 @click.option(
@@ -133,6 +137,7 @@ network.add_command(upgrade)
     cls=LongNameOption,
     multiple=True,
     metavar="KEY",
+    type=PATH_OR_TEXT,
     help="An initial submitter. Repeatable.",
 )
 @click.option(

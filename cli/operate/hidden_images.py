@@ -9,6 +9,7 @@ import click
 
 from facechain.cli.common.options import api_option, data_dir_option, examples, json_option
 from facechain.cli.common.output import emit, say
+from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.questions import confirm_loss, yes_option
 from facechain.cli.errors import CommandError, NotFoundError, UsageError
 
@@ -26,7 +27,7 @@ def picture() -> None:
     name="hide",
     epilog=examples("facechain node picture hide 9d3e…01", "facechain node picture hide face.png"),
 )
-@click.argument("image", metavar="IMAGE|HASH|BATCH")
+@click.argument("image", metavar="IMAGE|HASH|BATCH", type=PATH_OR_TEXT)
 @click.option(
     "--delete",
     is_flag=True,
@@ -77,7 +78,7 @@ def _warn_of_other_sets(target: HidingTarget, api: str, data_dir: DataDir) -> No
 
 
 @picture.command(name="show", epilog=examples("facechain node picture show 9d3e…01"))
-@click.argument("image", metavar="IMAGE|HASH|BATCH")
+@click.argument("image", metavar="IMAGE|HASH|BATCH", type=PATH_OR_TEXT)
 @api_option
 @data_dir_option
 def show_command(*, image: str, api: str, data_dir: DataDir) -> None:

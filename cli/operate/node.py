@@ -14,6 +14,7 @@ import click
 from facechain.cli.common.key_files_and_passphrases import Passphrases, ledger_key_info, open_key
 from facechain.cli.common.options import examples, list_option, node_settings_options, passphrase_file_option
 from facechain.cli.common.output import say, say_command
+from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.questions import can_ask, confirm
 from facechain.cli.errors import RefusedError, UsageError, changed_command
 from facechain.cli.help_pages import USUAL, SectionedCommand
@@ -60,7 +61,7 @@ node.add_command(picture)
 @node_settings_options
 @click.option(
     "--genesis",
-    type=click.Path(dir_okay=False),
+    type=PATH_OR_TEXT,
     metavar="FILE|URL",
     help="The network's genesis file, or the URL of one of its nodes. The first start copies the genesis into the data directory.  "
     "[default: the genesis of --peers]",
@@ -97,6 +98,7 @@ node.add_command(picture)
 @click.option(
     "--mining-key",
     metavar="NAME",
+    type=PATH_OR_TEXT,
     help="Producer key that signs the mined blocks: its name, or the absolute path of a key file.",
 )
 @click.option(

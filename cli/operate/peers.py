@@ -5,7 +5,6 @@ The commands call the node's HTTP API. Those that change something need the node
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -14,6 +13,7 @@ from facechain.cli.common.durations import duration_seconds
 from facechain.cli.common.options import LongNameOption, api_option, data_dir_option, examples, json_option
 from facechain.cli.common.output import columns, emit, say
 from facechain.cli.errors import RefusedError
+from facechain.consensus.base.display import time_text
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -122,7 +122,7 @@ def ban(*, peer: str, duration: str, reason: str | None, api: str, data_dir: Dat
     if reason is not None:
         content["reason"] = reason
     answer = _call_api(api, data_dir, "POST", "/v1/bans", content=content)
-    emit(answer, as_json=as_json, lines=[f"{answer['peer']} is banned until {_time(answer['until_ms'])}"])
+    emit(answer, as_json=as_json, lines=[f"{answer['peer']} is banned until {time_text(answer['until_ms'])}"])
 
 
 @peers.command(epilog=examples("facechain peers unban 192.0.2.7"))
@@ -145,7 +145,7 @@ def bans(*, api: str, data_dir: DataDir, as_json: bool) -> None:
     """List the bans, with their reasons and when they end."""
     answer = _call_api(api, data_dir, "GET", "/v1/bans")
     rows = [
-        (ban["peer"], _time(ban["until_ms"]), "operator" if ban["by_operator"] else "node", ban["reason"])
+        (ban["peer"], time_text(ban["until_ms"]), "operator" if ban["by_operator"] else "node", ban["reason"])
         for ban in answer["bans"]
     ]
     if not rows and not as_json:
@@ -171,7 +171,7 @@ def equivocations(*, api: str, data_dir: DataDir, as_json: bool) -> None:
             f"block {item['height']}" if item["kind"] == "block" else f"statement {item['sequence']}",
             item["first"][:_KEY_DIGITS_SHOWN],
             item["second"][:_KEY_DIGITS_SHOWN],
-            _time(item["at_ms"]),
+            time_text(item["at_ms"]),
         )
         for entry in answer["keys"]
         for item in entry["found"]
@@ -213,7 +213,3 @@ def _call_api(
         as_admin=method != "GET",
     )
     return answer
-
-
-def _time(milliseconds: int) -> str:
-    return datetime.fromtimestamp(milliseconds / 1_000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")

@@ -30,14 +30,14 @@ from facechain.consensus.audit.model_terms import (
 )
 from facechain.consensus.audit.privacy_claims import epsilon_warning
 from facechain.consensus.audit.revocation import Cause, Reason
+from facechain.consensus.base.display import SHORT_ID_DIGITS, date_text
 from facechain.media.dataset.title import title_of
 from facechain.media.verdict.sentence_formatting import sentence, short, short_hashes
 from facechain.node.client.auditing.image.audit import Audit, AuditedRegistration, Result
-from facechain.node.client.base.hash_parsing import SHORT_ID_DIGITS
 
 from .evidence_checks import verdict_lines
 from .model_privacy_summary import privacy_line
-from .short_texts import author_text, date_text
+from .short_texts import author_text
 
 if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import RegisteredBatch

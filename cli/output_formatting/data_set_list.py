@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Final
 from facechain.cli.common.output import columns
 from facechain.cli.terminal_text import wrapped
 from facechain.consensus.audit.not_found_reliability import format_iso_time
+from facechain.consensus.base.display import SHORT_ID_DIGITS, date_text
 from facechain.media.dataset.download_size import rounded_size
-from facechain.node.client.base.hash_parsing import SHORT_ID_DIGITS
 
-from .short_texts import author_text, date_text, images_text
+from .short_texts import author_text, images_text
 
 if TYPE_CHECKING:
     from facechain.node.client.base.data_set_listing import ListedDataSet

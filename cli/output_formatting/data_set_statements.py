@@ -6,6 +6,7 @@ import posixpath
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
+from facechain.consensus.base.display import date_text
 from facechain.media.dataset.layout import FETCHED_FILES, HASHES_FILE, PRODUCED_FILES, PUBLISHED_LABELS_FILE
 from facechain.media.files.file_names import SYSTEM_FOLDER_NAMES, is_litter
 from facechain.media.files.image_finder import SHOWN_MAX, join_names
@@ -14,7 +15,7 @@ from facechain.node.client.auditing.image.regenerator import NOT_SAMPLED
 
 from .audit import ONLY_A_CLAIM, offline_line
 from .bulk_audit_lines import printable_name
-from .short_texts import date_text, images_text
+from .short_texts import images_text
 
 if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import RegisteredBatch

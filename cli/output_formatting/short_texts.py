@@ -1,7 +1,6 @@
 """Words the authors, dates and counts that the short answers of several commands have."""
 
-from facechain.consensus.audit.not_found_reliability import format_iso_time
-from facechain.node.client.base.hash_parsing import SHORT_ID_DIGITS
+from facechain.consensus.base.display import SHORT_ID_DIGITS
 from facechain.node.client.base.versions import NewerVersion
 
 
@@ -9,11 +8,6 @@ def author_text(key: bytes, name: str | None) -> str:
     """Return an author's name, if administrators have given one, and the start of the author's key."""
     start = f"key {key.hex()[:SHORT_ID_DIGITS]}…"
     return f"{name} ({start})" if name else start
-
-
-def date_text(time_ms: int) -> str:
-    """Return the date of a Unix time, in UTC."""
-    return format_iso_time(time_ms).partition("T")[0]
 
 
 def images_text(count: int) -> str:

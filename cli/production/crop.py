@@ -8,6 +8,7 @@ import click
 from facechain.cli.common.failed_files import raise_failures
 from facechain.cli.common.options import examples, file_option, folder_option, json_option
 from facechain.cli.common.output import emit, facts, say
+from facechain.cli.common.path_types import PathType
 from facechain.cli.common.progress import bars
 from facechain.cli.errors import UsageError
 
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
         "facechain crop people.zip --out faces/ --folders-are-people --detector yunet.onnx",
     )
 )
-@click.argument("photos", type=click.Path(exists=True, path_type=Path))
+@click.argument("photos", type=PathType(exists=True))
 @folder_option("--out", required=True, help="Folder for the crops.")
 @click.option(
     "--size", type=click.IntRange(32, 1024), default=64, help="Width and height of a crop, in pixels."

@@ -15,6 +15,7 @@ from facechain.cli.common.generator_options import (
 )
 from facechain.cli.common.options import LongNameOption, examples, file_option, json_option, path_option
 from facechain.cli.common.output import emit, say, show_json
+from facechain.cli.common.path_types import PathType
 from facechain.cli.common.progress import progress_bar
 from facechain.cli.common.stop_signals import exit_code_of, stop_on_signals
 from facechain.cli.errors import ExitCode, UsageError
@@ -187,7 +188,7 @@ def _run(run: "ExpressionRun", checkpoint_images: int) -> dict[str, Any]:
 
 
 @expression.command(epilog=examples("facechain expression join wide/ resnet/ --out both.safetensors"))
-@click.argument("classifiers", nargs=-1, required=True, type=click.Path(path_type=Path, exists=True))
+@click.argument("classifiers", nargs=-1, required=True, type=PathType(exists=True))
 @file_option("--out", required=True, help="File to write.")
 @click.option(
     "--small", is_flag=True, help="Round the weights to 8 bits instead of 16, which halves the file."
@@ -317,7 +318,7 @@ def _counts(counts: dict[str, int]) -> str:
         "facechain expression predict batch/ --annotate --json",
     )
 )
-@click.argument("images", nargs=-1, required=True, type=click.Path(path_type=Path, exists=True))
+@click.argument("images", nargs=-1, required=True, type=PathType(exists=True))
 @file_option("--out", default=None, help="Write a JSON line per image.")
 @click.option("--annotate", is_flag=True, help="Write expressions.jsonl into the batch folder IMAGES.")
 @classifier_option
@@ -360,7 +361,7 @@ def predict(
 @expression.command(
     "show", epilog=examples("facechain expression show batch/", "facechain expression show e.jsonl --json")
 )
-@click.argument("table", metavar="PATH", type=click.Path(path_type=Path, exists=True))
+@click.argument("table", metavar="PATH", type=PathType(exists=True))
 @json_option
 def show_table(*, table: Path, as_json: bool) -> None:
     """Check a file of predictions and summarise it.

@@ -11,6 +11,7 @@ import click
 
 from facechain.cli.common.generator_options import load_faces, show
 from facechain.cli.common.options import examples, file_option, folder_option, json_option, path_option
+from facechain.cli.common.path_types import PathType
 from facechain.cli.errors import UsageError
 
 if TYPE_CHECKING:
@@ -34,7 +35,7 @@ SEARCHER = "facechain.node.mining.hashlib_nonce_search on one core"
         "facechain report run/ --faces faces.zip --ablation ablation/ --mining-blocks 256 --out report.html",
     )
 )
-@click.argument("run", type=click.Path(path_type=Path, file_okay=False))
+@click.argument("run", type=PathType(file_okay=False))
 @file_option("--out", help="HTML file to write. [default: report.html, unless that exists]")
 @folder_option(
     "--evaluation", exists=True, help="Output folder of 'evaluate --out'. [default: the run folder]"

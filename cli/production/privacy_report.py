@@ -18,6 +18,7 @@ from facechain.cli.common.options import (
     path_option,
 )
 from facechain.cli.common.output import columns, emit, facts, say
+from facechain.cli.common.path_types import PathType
 from facechain.cli.errors import UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
 
@@ -118,7 +119,7 @@ def made_private(config: "TrainingConfig") -> "TrainingConfig":
         "facechain privacy-report batch --data faces.zip --recognizer arcface.onnx",
     ),
 )
-@click.argument("run", metavar="RUN|SET", type=click.Path(path_type=Path, exists=True))
+@click.argument("run", metavar="RUN|SET", type=PathType(exists=True))
 @path_option(
     "--data",
     exists=True,

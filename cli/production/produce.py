@@ -11,12 +11,13 @@ import click
 from facechain.cli.common.certificate_options import mark_signer_options, open_marker
 from facechain.cli.common.clustering_options import clustering_options, fit_default_clusters
 from facechain.cli.common.declared_model_options import model_options
-from facechain.cli.common.final_wait import Wait, await_final, final_wait_options
+from facechain.cli.common.final_wait import await_final
 from facechain.cli.common.generator_choice import GeneratorChoice, generator_choice_options, is_given
 from facechain.cli.common.generator_options import batch_seed, seed_option
 from facechain.cli.common.key_files_and_passphrases import default_key, ledger_key_info
 from facechain.cli.common.options import (
     LongNameOption,
+    Wait,
     api_option,
     bundle_options,
     data_dir_option,
@@ -25,8 +26,10 @@ from facechain.cli.common.options import (
     json_option,
     passphrase_file_option,
     path_option,
+    wait_options,
 )
 from facechain.cli.common.output import emit, facts, plain, say, say_detail
+from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.progress import bars
 from facechain.cli.common.questions import yes_option
 from facechain.cli.common.ray_options import EngineOptions, engine_options
@@ -356,6 +359,7 @@ class _ProducerOptions:
     "--store",
     "store_url",
     metavar="FOLDER|URL",
+    type=PATH_OR_TEXT,
     cls=LongNameOption,
     default=None,
     help="Folder or URL in which to store the images. [default: the folder 'images' in the data directory]",
@@ -420,12 +424,13 @@ class _ProducerOptions:
     "--key",
     default=None,
     metavar="NAME",
+    type=PATH_OR_TEXT,
     envvar="FACECHAIN_KEY",
     help="Key to sign with: its name, or the path of a key file. [default: the only key, or the one that publishes]",
 )
 @passphrase_file_option
 @api_option
-@final_wait_options
+@wait_options
 @data_dir_option
 @seed_option
 @verbose_receipt_option

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from facechain.cli.common.durations import duration_seconds
-from facechain.cli.common.final_wait import Wait, await_final
-from facechain.cli.common.options import add_options, bundle_options
+from facechain.cli.common.final_wait import await_final
+from facechain.cli.common.options import Wait, add_options, bundle_options
 from facechain.cli.common.output import emit, say
 from facechain.cli.common.submit_image_batch import SubmissionTarget, open_author
 from facechain.cli.errors import (

@@ -30,6 +30,7 @@ from facechain.cli.common.options import (
     path_option,
 )
 from facechain.cli.common.output import say, say_command
+from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.progress import progress_bar
 from facechain.cli.common.stop_signals import exit_code_of, stop_on_signals
 from facechain.cli.errors import ExitCode
@@ -152,6 +153,7 @@ class _RecipeOptions:
     "start",
     cls=LongNameOption,
     metavar="GENERATOR",
+    type=PATH_OR_TEXT,
     multiple=True,
     help="Begin with trained weights: a generator file, a run folder, or a built-in generator: portraits, or "
     "celeba-32, which is also called 'embedded'. If you give several, their weights are averaged. [default: random weights]",

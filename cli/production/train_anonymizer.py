@@ -8,6 +8,7 @@ import click
 from facechain.cli.common.generator_options import show
 from facechain.cli.common.options import examples, file_option, folder_option, json_option
 from facechain.cli.common.output import say
+from facechain.cli.common.path_types import PathType
 from facechain.cli.common.stop_signals import stop_on_signals
 
 from .training_advice import advising_to_resume
@@ -21,7 +22,7 @@ from .training_advice import advising_to_resume
         "facechain train-anonymizer faces/ --out trial --steps 1000 --probe-steps 500 --detector yunet.onnx",
     ),
 )
-@click.argument("data", type=click.Path(exists=True, path_type=Path))
+@click.argument("data", type=PathType(exists=True))
 @folder_option("--out", required=True, help="Folder for the model and checkpoints.")
 @click.option(
     "--steps", type=click.IntRange(1), default=14_000, help="Steps of the network that paints faces."

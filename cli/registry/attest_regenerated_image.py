@@ -9,6 +9,7 @@ import click
 
 from facechain.cli.common.audit_one_image import run_audit
 from facechain.cli.common.options import LongNameOption, examples
+from facechain.cli.common.path_types import PathType
 from facechain.cli.common.regeneration import (
     describe_regeneration,
     explain_difference,
@@ -41,7 +42,7 @@ if TYPE_CHECKING:
         "facechain attest face.png --generator run/ --note 'torch 2.5, cpu' --key alice",
     ),
 )
-@click.argument("image", type=click.Path(path_type=Path, dir_okay=False, exists=True))
+@click.argument("image", type=PathType(dir_okay=False, exists=True))
 @click.option(
     "--claim",
     cls=LongNameOption,

@@ -19,6 +19,7 @@ from facechain.cli.common.options import (
     network_option,
     verbose_option,
 )
+from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.regeneration import (
     regenerate_choice,
     regenerate_flags,
@@ -63,8 +64,8 @@ if TYPE_CHECKING:
         "facechain audit faces/ more.zip --out answers.csv",
     ),
 )
-@click.argument("subject")
-@click.argument("more", nargs=-1)
+@click.argument("subject", type=PATH_OR_TEXT)
+@click.argument("more", nargs=-1, type=PATH_OR_TEXT)
 @file_option(
     "--proof",
     metavar="FILE",

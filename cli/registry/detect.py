@@ -16,6 +16,7 @@ from facechain.cli.common.options import (
     trust_network_option,
 )
 from facechain.cli.common.output import emit_report, notes_at_end, say, say_left_out, show
+from facechain.cli.common.path_types import PathType
 from facechain.cli.common.progress import bars
 from facechain.cli.common.regeneration import regenerate_choice, regenerate_flags
 from facechain.cli.common.trusted_certificate_options import trust_lists_option
@@ -47,7 +48,7 @@ if TYPE_CHECKING:
     metavar="FILE|FOLDER...",
     nargs=-1,
     required=True,
-    type=click.Path(path_type=Path, exists=True),
+    type=PathType(exists=True),
 )
 @click.option(
     "--upload",

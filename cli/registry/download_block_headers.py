@@ -16,6 +16,7 @@ from facechain.cli.common.options import (
     json_option,
 )
 from facechain.cli.common.output import emit, facts, say
+from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.trusted_network import trusted_network
 from facechain.node.client.auditing.trust.header_chain import HeaderChain
 from facechain.node.client.auditing.trust.headers_file_sync import sync_headers
@@ -49,6 +50,7 @@ def headers() -> None:
 @click.option(
     "--network",
     metavar="ID|FILE",
+    type=PATH_OR_TEXT,
     help="The network that you trust: its genesis file or its id.  [default: that of the headers file, or "
     "genesis.json in the data directory]",
 )

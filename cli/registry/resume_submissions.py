@@ -7,9 +7,9 @@ from dataclasses import asdict
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any
 
-from facechain.cli.common.final_wait import Wait, await_final
+from facechain.cli.common.final_wait import await_final
 from facechain.cli.common.key_files_and_passphrases import ledger_key_info
-from facechain.cli.common.options import is_default
+from facechain.cli.common.options import Wait, is_default
 from facechain.cli.common.output import emit, say, say_command, say_detail
 from facechain.cli.common.progress import bars
 from facechain.cli.common.submit_image_batch import SubmissionReporter, SubmissionTarget, open_author

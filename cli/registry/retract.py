@@ -16,6 +16,7 @@ import click
 from facechain.cli.common.key_files_and_passphrases import ledger_key_info
 from facechain.cli.common.options import LongNameOption, examples
 from facechain.cli.common.output import emit, say
+from facechain.cli.common.path_types import PATH_OR_TEXT, PathType
 from facechain.cli.common.progress import bars
 from facechain.cli.common.questions import yes_option
 from facechain.cli.common.submit_statement import (
@@ -48,8 +49,8 @@ _KEEP_BOTH: Final = (
         "facechain retract 9d3e…01 --reason 'the model leaked its training data' --key alice",
     ),
 )
-@click.argument("target")
-@click.argument("more", nargs=-1, metavar="[IMAGE]...", type=click.Path(path_type=Path))
+@click.argument("target", type=PATH_OR_TEXT)
+@click.argument("more", nargs=-1, metavar="[IMAGE]...", type=PathType())
 @click.option(
     "--record",
     cls=LongNameOption,
@@ -114,6 +115,7 @@ def retract(
     lines = [line for status in sent for line in receipt_lines("withdrawal", status)]
     emit(content, as_json=signing.as_json, lines=lines)
     signing.ask(partial(plan.confirm, is_mined=wait > 0))
+    signing.await_final(status.id for status in sent)
 
 
 def _plan(

@@ -11,11 +11,12 @@ from typing import TYPE_CHECKING, Any, TypedDict, TypeVar
 import click
 
 from facechain.cli.common.declared_model_options import model_options
-from facechain.cli.common.final_wait import Wait, await_final, final_wait_options
+from facechain.cli.common.final_wait import await_final
 from facechain.cli.common.key_files_and_passphrases import default_key, ledger_key_info, usual_key
 from facechain.cli.common.options import (
     ListOption,
     LongNameOption,
+    Wait,
     api_option,
     data_dir_option,
     examples,
@@ -23,8 +24,10 @@ from facechain.cli.common.options import (
     json_option,
     passphrase_file_option,
     path_option,
+    wait_options,
 )
 from facechain.cli.common.output import emit, facts, plain, say
+from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.progress import bars
 from facechain.cli.common.questions import yes_option
 from facechain.cli.common.submit_image_batch import (
@@ -130,6 +133,7 @@ T = TypeVar("T")
 @click.option(
     "--key",
     metavar="NAME",
+    type=PATH_OR_TEXT,
     envvar="FACECHAIN_KEY",
     show_envvar=True,
     help="Key to sign with: its name, or the path of a key file.  [default: the only key, or the one that publishes]",
@@ -167,7 +171,7 @@ T = TypeVar("T")
 @yes_option
 @model_options
 @api_option
-@final_wait_options
+@wait_options
 @passphrase_file_option
 @data_dir_option
 @verbose_receipt_option

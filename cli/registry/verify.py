@@ -21,6 +21,7 @@ from facechain.cli.common.options import (
     verbose_option,
 )
 from facechain.cli.common.output import emit_report
+from facechain.cli.common.path_types import PathType
 from facechain.cli.common.progress import bars
 from facechain.cli.common.regeneration import (
     RegenerationOptions,
@@ -71,11 +72,9 @@ _HEIGHT_OF_ROLES: Final = "--height applies only to a role proof, and this is th
         "facechain verify photo.jpg detection.json --trust root.pem",
     ),
 )
-@click.argument("image", metavar="IMAGE|DATA_SET|ROLE_PROOF", type=click.Path(path_type=Path, exists=True))
-@click.argument("proof", required=False, type=click.Path(path_type=Path, dir_okay=False, exists=True))
-@click.argument(
-    "more", nargs=-1, metavar="[PROOF]...", type=click.Path(path_type=Path, dir_okay=False, exists=True)
-)
+@click.argument("image", metavar="IMAGE|DATA_SET|ROLE_PROOF", type=PathType(exists=True))
+@click.argument("proof", required=False, type=PathType(dir_okay=False, exists=True))
+@click.argument("more", nargs=-1, metavar="[PROOF]...", type=PathType(dir_okay=False, exists=True))
 @file_option(
     "--headers",
     exists=True,

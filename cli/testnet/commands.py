@@ -37,7 +37,7 @@ REDRAW_SECONDS: Final = 1.0
 
 def _root(_context: click.Context, _parameter: click.Parameter, value: Path | None) -> Path:
     if value is not None:
-        return value.expanduser().absolute()
+        return value.absolute()
     from facechain.node.settings.data_dir import default_data_dir
 
     return default_data_dir().with_name(FOLDER)

@@ -28,6 +28,8 @@ class Decision:
     """The id that other administrators approve; None if the node refused the statement."""
     approvals: Approvals | None = None
     failure: str = ""
+    statement: bytes | None = None
+    """The id of the proposal or approval that was waited for; None after a failure."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -93,7 +95,9 @@ async def await_decision(
     except (RefusedError, CheckFailedError) as error:
         return Decision(proposal=proposal, failure=error.diagnostics())
     return Decision(
-        proposal=proposal, approvals=await approvals_of(client, author.key.public, sent.payload, status)
+        proposal=proposal,
+        statement=status.id,
+        approvals=await approvals_of(client, author.key.public, sent.payload, status),
     )
 
 

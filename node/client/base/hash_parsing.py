@@ -6,11 +6,11 @@ import re
 from pathlib import Path
 from typing import Final
 
+from facechain.consensus.base.display import SHORT_ID_DIGITS
+
 from .errors import UsageError
 
 HASH_DIGITS: Final = 64
-SHORT_ID_DIGITS: Final = 12
-"""The fewest digits by which a batch can be named."""
 _PREFIX: Final = re.compile(r"^(0x|sha-?256:)+", re.IGNORECASE)
 _INVISIBLE: Final = re.compile(r"[\s\ufeff\u200b\udcfe\udcff]")
 """Matches whitespace and byte-order marks. The last two are the mark of UTF-16, as `$(cat FILE)` passes it."""

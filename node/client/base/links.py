@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
+from facechain.consensus.base.display import SHORT_ID_DIGITS
 from facechain.media.dataset.link import (
     BatchLink,
     is_public_address,
@@ -15,7 +16,7 @@ from facechain.media.dataset.link import (
 from facechain.media.system.command_lines import join_words
 
 from .errors import NotFoundError, UsageError
-from .hash_parsing import HASH_DIGITS, SHORT_ID_DIGITS, hash_fault, parse_hash, parse_short_id
+from .hash_parsing import HASH_DIGITS, hash_fault, parse_hash, parse_short_id
 from .node_url import is_local_link as is_local_link  # noqa: PLC0414 - exported
 from .node_url import without_credentials
 from .responses import Fields

@@ -9,10 +9,10 @@ from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from facechain.consensus.base.display import SHORT_ID_DIGITS
 from facechain.media.dataset.fetched_texts import registration_of
 from facechain.media.dataset.title import title_of
 from facechain.media.errors import FileRejected
-from facechain.node.client.base.hash_parsing import SHORT_ID_DIGITS
 from facechain.node.client.base.title_folders import folder_of_title, words_of_title
 
 from .authors_folder import holds_tree

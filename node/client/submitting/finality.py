@@ -1,4 +1,4 @@
-"""Waits until registrations are final, so that their proof files verify for anybody who has the genesis file."""
+"""Waits until statements are final, so that their proof files verify for anybody who has the genesis file."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
+from facechain.consensus.base.steps import Command, Plan, Step, StepKind
+from facechain.node.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS
 from facechain.node.client.base.errors import CheckFailedError
 from facechain.node.client.base.node_requests import persistent_for
 
@@ -18,7 +20,7 @@ if TYPE_CHECKING:
 POLL_SECONDS: Final = 1.0
 REPORTED_BLOCKS: Final = 256
 """A node reports which of this many newest blocks have registrations."""
-_RESUME: Final = "`facechain submit --resume --wait final`"
+_SHOW_VOTES: Final = Step("to see which votes are missing, run ", Command("facechain checkpoint show"))
 
 
 async def wait_until_final(
@@ -26,13 +28,20 @@ async def wait_until_final(
     statements: Sequence[bytes],
     *,
     timeout_seconds: float,
+    height: int = 0,
     all_blocks: bool = False,
+    resume: Step | None = None,
     on_overdue: Callable[[Checkpoints, Overdue], Awaitable[None]] | None = None,
+    on_delay: Callable[[int, int], None] | None = None,
 ) -> int:
-    """Wait until a checkpoint that auditors can follow covers the statements, and return its height.
+    """Wait until a checkpoint that auditors can follow covers the statements and `height`, and return its height.
 
-    With `all_blocks`, it must also cover every registration that is on the chain now. `on_overdue` is called
-    when the node begins to report a registration as overdue. The wait goes on, because a witness may still start.
+    With `all_blocks`, it must also cover every registration that is on the chain now. `resume` says how the user can
+    take up the wait again, if there is a way.
+
+    `on_overdue` is called when the node begins to report a registration as overdue. The wait goes on, because a
+    witness may still start. `on_delay` is called at the start if witnesses will not vote early. It gets the height
+    of the last statement's block, and the number of blocks until the regular vote.
 
     Raises:
         CheckFailedError: the timeout expired, or a reorganisation made the node drop one of the statements.
@@ -40,13 +49,16 @@ async def wait_until_final(
     clock = asyncio.get_running_loop().time
     client = persistent_for(client, timeout_seconds)
     deadline, waiting = clock() + timeout_seconds, list(statements)
-    height = _last_registration(await client.checkpoints()) if all_blocks else 0
+    if all_blocks:
+        height = max(height, _last_registration(await client.checkpoints()))
+    if on_delay is not None and waiting:
+        await _report_delay(client, waiting[-1], on_delay)
     was_overdue = False
     while True:
         # The checkpoint is read first, because a statement at or below it can no longer move.
         checkpoints = await client.checkpoints()
         final = checkpoints.final_height if checkpoints.links is None else checkpoints.links.height
-        while waiting and await _is_covered(client, waiting[-1], final):
+        while waiting and await _is_covered(client, waiting[-1], final, resume):
             waiting.pop()
         if not waiting and final >= height:
             return final
@@ -60,11 +72,20 @@ async def wait_until_final(
                 else "there is no checkpoint yet"
             )
             raise CheckFailedError(
-                f"the images are registered, but not final after {timeout_seconds:g} s: {reach}"
-                " (`facechain checkpoint show` lists the missing votes)",
-                advice=f"to keep waiting, run {_RESUME}",
+                f"what you sent is on the chain, but not final after {timeout_seconds:g} s: {reach}",
+                advice=Plan(resume and Step("to keep waiting, ", resume), _SHOW_VOTES),
             ).with_values(expected=f"a checkpoint within {timeout_seconds:g} s", got=f"one at height {final}")
         await asyncio.sleep(POLL_SECONDS)
+
+
+async def _report_delay(client: NodeApi, statement: bytes, on_delay: Callable[[int, int], None]) -> None:
+    status, checkpoints = await status_if_held(client, statement), await client.checkpoints()
+    if status is None or status.height is None:
+        return
+    early = (*checkpoints.registrations, *checkpoints.removals, *checkpoints.changes)
+    if status.height > max((checkpoints.final_height, *early)):
+        regular = status.height + -status.height % BLOCKS_BETWEEN
+        on_delay(status.height, max(regular + MARGIN_BLOCKS - checkpoints.height, 1))
 
 
 def _last_registration(checkpoints: Checkpoints) -> int:
@@ -74,11 +95,11 @@ def _last_registration(checkpoints: Checkpoints) -> int:
     return max(checkpoints.registrations, default=checkpoints.height - REPORTED_BLOCKS)
 
 
-async def _is_covered(client: NodeApi, statement: bytes, final: int) -> bool:
+async def _is_covered(client: NodeApi, statement: bytes, final: int, resume: Step | None) -> bool:
     status = await status_if_held(client, statement)
     if status is None:
         raise CheckFailedError(
             f"the node has lost the statement {statement.hex()} before it was final",
-            advice=f"to send it again, run {_RESUME}",
+            advice=Step("to send it again, ", resume or Step("repeat the command", kind=StepKind.REPEATS)),
         )
     return status.height is not None and status.height <= final

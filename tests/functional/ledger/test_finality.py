@@ -7,7 +7,7 @@ from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
 
-from facechain.cli.common.final_wait import FINAL_WAIT_SECONDS
+from facechain.cli.common.options import FINAL_WAIT_SECONDS
 from facechain.cli.registry.submit import submit
 from facechain.node.client.base.api_tokens import api_token
 from facechain.node.client.base.low_level_client import NodeApi

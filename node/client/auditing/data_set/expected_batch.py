@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from facechain.consensus.audit.batch_versions import predecessor_in, version_number
+from facechain.consensus.base.display import SHORT_ID_DIGITS
 from facechain.consensus.statement import group_id
 from facechain.node.client.base.errors import CheckFailedError
-from facechain.node.client.base.hash_parsing import SHORT_ID_DIGITS
 
 if TYPE_CHECKING:
     from pathlib import Path
