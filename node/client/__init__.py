@@ -78,11 +78,11 @@ if TYPE_CHECKING:
     from .marking.results import ImageReceipt, MarkedImage
     from .marking.synchronous import MarkingClient
     from .submitting.batch_splitting_and_receipts import SubmissionReceipt
-    from .submitting.copy_upload import UploadedBatch, UploadedCopy
-    from .submitting.erasure import ErasureReceipt
     from .submitting.planning import BatchPlan
+    from .submitting.removals.erasure import ErasureReceipt
     from .submitting.submitter import ResumedBatch
-    from .submitting.upload_result import UploadResult, UploadState
+    from .submitting.uploads.copy_upload import UploadedBatch, UploadedCopy
+    from .submitting.uploads.upload_result import UploadResult, UploadState
     from .synchronous import NodeClient
 
 __all__ = [
@@ -204,12 +204,12 @@ _MODULES = {
     ".marking.queue": "BacklogFullError",
     ".marking.results": "ImageReceipt MarkedImage",
     ".marking.synchronous": "MarkingClient",
-    ".submitting.copy_upload": "UploadedBatch UploadedCopy",
-    ".submitting.erasure": "ErasureReceipt",
+    ".submitting.uploads.copy_upload": "UploadedBatch UploadedCopy",
+    ".submitting.removals.erasure": "ErasureReceipt",
     ".submitting.batch_splitting_and_receipts": "SubmissionReceipt",
     ".submitting.planning": "BatchPlan",
     ".submitting.submitter": "ResumedBatch",
-    ".submitting.upload_result": "UploadResult UploadState",
+    ".submitting.uploads.upload_result": "UploadResult UploadState",
     ".synchronous": "NodeClient",
 }
 """The exported names, by the module that defines them. Imports are lazy, since every command loads this package."""

@@ -33,10 +33,10 @@ from .base.hash_parsing import read_digest
 from .base.low_level_client import NodeApi
 from .compliance import SAMPLE_IMAGES
 from .detecting import Detected, MarkDetector
-from .submitting.daily_quota import dry_run_warnings
-from .submitting.outbox import Outbox
+from .submitting.checks.daily_quota import dry_run_warnings
+from .submitting.outbox.store import Outbox
 from .submitting.planning import BatchPlan, draft_batch, load_batch, plan_batch
-from .submitting.shared_images import LossGuard
+from .submitting.removals.shared_images import LossGuard
 from .submitting.statement_signing import Author
 
 if TYPE_CHECKING:
@@ -63,11 +63,11 @@ if TYPE_CHECKING:
     from .decrypting import DecryptionKey, SavedImages
     from .fetching.results import FetchedBatch
     from .submitting.batch_splitting_and_receipts import SubmissionReceipt
-    from .submitting.copy_upload import UploadedCopy
     from .submitting.delivery import Progress
-    from .submitting.erasure import ErasureReceipt
     from .submitting.planning import DraftOptions
+    from .submitting.removals.erasure import ErasureReceipt
     from .submitting.submitter import DeliveryOptions, ResumedBatch
+    from .submitting.uploads.copy_upload import UploadedCopy
 
 PATIENCE_SECONDS: Final = 60.0
 WAIT_SECONDS: Final = 300.0
@@ -562,7 +562,7 @@ class AsyncNodeClient:
         `author` to include what that key has used today. If neither `author` nor `replaces` is given, the
         node is only asked for the genesis file, and about a produced batch's seed commitment.
         """
-        from .submitting.produced_batch_checks import check_planned_batch
+        from .submitting.checks.produced_batch_checks import check_planned_batch
 
         folder = await in_thread(
             load_batch,
@@ -621,7 +621,7 @@ class AsyncNodeClient:
             NotFoundError: no batch on the node's chain has these images.
             RefusedError: their batch does not publish its files.
         """
-        from .submitting.copy_upload import upload_copy
+        from .submitting.uploads.copy_upload import upload_copy
 
         client, outbox = self.api.persistent(), self._outbox()
         return await upload_copy(
@@ -638,7 +638,7 @@ class AsyncNodeClient:
         self, folder: BatchFolder, options: DraftOptions, attach: Sequence[str], register: Sequence[str]
     ) -> BatchFolder:
         """Return the batch with the warnings that the command `submit` would ask the user to confirm."""
-        from .submitting.likely_mistakes import likely_mistakes, with_warnings
+        from .submitting.checks.likely_mistakes import likely_mistakes, with_warnings
 
         return with_warnings(
             folder,
@@ -713,7 +713,7 @@ class AsyncNodeClient:
         With `keep_attached`, only the claim that the image is AI-generated is withdrawn. The author's batches
         that have the file as an attachment keep it.
         """
-        from .submitting.retraction import plan_retractions, send_retractions
+        from .submitting.removals.retraction import plan_retractions, send_retractions
 
         wanted, outbox = await in_thread(read_target, target), self._outbox()
         plan = await plan_retractions(
@@ -751,7 +751,7 @@ class AsyncNodeClient:
         newer version, this raises `RefusedError`, unless `force` is set.
         """
         from .marking.manage_queued_images import queued_images
-        from .submitting.erasure import erase
+        from .submitting.removals.erasure import erase
 
         author, wanted = (
             Author(key=key, network_id=self._trusted, outbox=self._outbox().root),
@@ -776,7 +776,7 @@ class AsyncNodeClient:
 
         `key` must be the key that registered the batch, or an administrator's.
         """
-        from .submitting.attachment_erasure import erase_attachments
+        from .submitting.removals.attachment_erasure import erase_attachments
 
         author = Author(key=key, network_id=self._trusted, outbox=self._outbox().root)
         return await erase_attachments(

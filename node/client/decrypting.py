@@ -24,7 +24,7 @@ from .base.asyncio_bridge import in_thread
 from .base.errors import CheckFailedError, NotFoundError, RefusedError, UsageError
 from .base.responses import Fields
 from .submitting.batch_parts import all_parts, is_split_version, registered_parts, whole_batch_parts
-from .submitting.file_upload import removed_files
+from .submitting.uploads.file_upload import removed_files
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
