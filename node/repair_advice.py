@@ -9,24 +9,40 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
+from facechain.consensus.base.steps import Command, Plan, Step
 from facechain.media.system.command_lines import join_words
 
-FROM_A_PEER: Final = (
+
+def command_in(data_dir: Path | None, *words: str) -> Command:
+    """Return the facechain command with these `words`. It names the data directory if that is known."""
+    options = [] if data_dir is None else ["--data-dir", str(data_dir.absolute())]
+    return Command(join_words(["facechain", *words, *options]))
+
+
+DOCTOR: Final = Command("facechain doctor")
+ADD_PEER: Final = Command("facechain peers add HOST:PORT")
+FROM_A_PEER: Final = Step(
     "if another node has the whole chain, rename the folder store/ and start this node with --peers HOST:PORT"
 )
-UNUSABLE_STORE: Final = (
-    f"stop the node; {FROM_A_PEER}; otherwise run `facechain db restore BACKUP --replace`, "
-    "which keeps the present store"
+UNUSABLE_STORE: Final = Plan(
+    "stop the node",
+    FROM_A_PEER,
+    Step(
+        "otherwise run ", Command("facechain db restore BACKUP --replace"), ", which keeps the present store"
+    ),
 )
 """For a store that cannot be rebuilt from its own blocks."""
-DAMAGED_STORE: Final = (
-    "stop the node and run `facechain db reindex`, which rebuilds the store or names the next step"
+DAMAGED_STORE: Final = Step(
+    "stop the node and run ",
+    Command("facechain db reindex"),
+    ", which rebuilds the store or names the next step",
 )
-FULL_STORE: Final = (
-    "check that another node has the whole chain, and only then run `facechain db prune --keep N --compact`"
+FULL_STORE: Final = Step(
+    "check that another node has the whole chain, and only then run ",
+    Command("facechain db prune --keep N --compact"),
 )
-PRUNED_SETS: Final = (
-    f"send readers to a node that was never pruned; to hand them out here again, stop the node; {FROM_A_PEER}"
+PRUNED_SETS: Final = Plan(
+    "send readers to a node that was never pruned", "to hand them out here again, stop the node", FROM_A_PEER
 )
 LOST_FINAL_BLOCKS: Final = (
     "if another node has them, run `facechain peers add HOST:PORT`; if a backup has them, stop the node and run "
@@ -38,58 +54,63 @@ LOST_VOTES: Final = (
     "`facechain db backup --out NEW_FOLDER` and `facechain db restore NEW_FOLDER --abandon-final-blocks`, "
     "which keep the chain as it is"
 )
-COPIED_NODE: Final = (
-    "stop the copy, and remove `mine` and `witness_key` from its settings, because no key may mine or vote in two "
-    "places; then remove its node-key.pem, and start it again"
+COPIED_NODE: Final = Plan(
+    "stop the copy, and remove `mine` and `witness_key` from its settings, because no key may mine or vote in two places",
+    "then remove its node-key.pem, and start it again",
 )
-PUT_BACK: Final = "put a copy back with `facechain submit --batch COPY --upload-only`"
+PUT_BACK: Final = Step("put a copy back with ", Command("facechain submit --batch COPY --upload-only"))
 """For files that were uploaded once. It must not be advised for others, because it would publish them."""
-PUT_LIST_BACK: Final = (
-    "put the file list back with `facechain submit --batch COPY --upload-only --no-objects`, "
-    "which publishes nothing else"
+PUT_LIST_BACK: Final = Step(
+    "put the file list back with ",
+    Command("facechain submit --batch COPY --upload-only --no-objects"),
+    ", which publishes nothing else",
 )
 
 
-def restore_uploads(backup: str = "BACKUP", data_dir: Path | None = None) -> str:
+def restore_uploads(backup: str = "BACKUP", data_dir: Path | None = None) -> Step:
     """Return the step that takes lost files from a backup, and leaves the chain as it is."""
-    options = [] if data_dir is None else ["--data-dir", str(data_dir.absolute())]
-    command = join_words(["facechain", "db", "restore", backup, "--uploads-only", *options])
-    return f"stop the node, run `{command}`, and start it again"
+    command = command_in(data_dir, "db", "restore", backup, "--uploads-only")
+    return Step("stop the node, run ", command, ", and start it again")
 
 
-def restore_store(backup: str, data_dir: Path) -> str:
+def restore_store(backup: str, data_dir: Path) -> Step:
     """Return the step for a backup that is known to have blocks which the store has lost."""
-    command = ["facechain", "db", "restore", backup, "--replace", "--data-dir", str(data_dir.absolute())]
-    return f"stop the node and run `{join_words(command)}`, unless a peer brings the blocks"
+    command = command_in(data_dir, "db", "restore", backup, "--replace")
+    return Step("stop the node and run ", command, ", unless a peer brings the blocks")
 
 
-def lost_files(data_dir: Path | None = None, *, put_back: str = PUT_BACK) -> str:
+def lost_files(data_dir: Path | None = None, *, put_back: Step = PUT_BACK) -> Plan:
     """Return the advice for uploaded images, lists and attachments that are lost or damaged."""
-    return (
-        f"a running node asks its peers; if none has the files, {restore_uploads(data_dir=data_dir)}; "
-        f"if no backup has them, {put_back}"
+    return Plan(
+        "a running node asks its peers",
+        Step("if none has the files, ", restore_uploads(data_dir=data_dir)),
+        Step("if no backup has them, ", put_back),
     )
 
 
-LOST_FILES: Final = lost_files(put_back="`facechain doctor` says how to put a copy back")
+LOST_FILES: Final = lost_files(put_back=Step(DOCTOR, " says how to put a copy back"))
 """For logs and alerts, which do not know whether the set's files are meant to be public."""
 
 
-def copy_from_backup(path: Path, saved_as: str) -> str:
+def copy_from_backup(path: Path, saved_as: str) -> Step:
     """Return the advice for one damaged or lost file, whose path within a backup is `saved_as`."""
-    return f"copy that one file from a backup: `{join_words(['cp', f'BACKUP/{saved_as}', str(path)])}`"
+    return Step(
+        "copy that one file from a backup: ", Command(join_words(["cp", f"BACKUP/{saved_as}", str(path)]))
+    )
 
 
-def damaged_key(path: Path) -> str:
+def damaged_key(path: Path) -> Step:
     """Return the advice for a key file. Only the node's own key can be made anew."""
     if path.name == "node-key.pem":
-        return (
-            f"{copy_from_backup(path, path.name)}; without one, rename it, and the node gets a new identity"
+        return Plan(
+            copy_from_backup(path, path.name), "without one, rename it, and the node gets a new identity"
         )
     return copy_from_backup(path, f"keys/{path.name}")
 
 
-def damaged_vote(path: str, line: int) -> str:
+def damaged_vote(path: str, line: int) -> Step:
     """Return the advice for one line of a vote file. A backup's copy would lack all later votes."""
-    command = join_words(["sed", "-i.damaged", f"{line}d", path])
-    return f"remove only that line, with `{command}`; the witness learns its missing votes from the node"
+    command = Command(join_words(["sed", "-i.damaged", f"{line}d", path]))
+    return Step(
+        "remove only that line, with ", command, "; the witness learns its missing votes from the node"
+    )

@@ -745,7 +745,6 @@ MOVED: Final[dict[str, str]] = {
     "node.maintenance.backup": "node.maintenance.backups.backup",
     "node.maintenance.backups.saved_files": "node.maintenance.backups.non_store_files",
     "node.maintenance.damage": "node.maintenance.errors",
-    "node.maintenance.examination": "node.maintenance.doctor_checks",
     "node.maintenance.offline": "node.maintenance.open_store",
     "node.maintenance.process_id": "node.maintenance.unique_reader_pid",
     "node.maintenance.replace": "node.maintenance.replace_data_file",
@@ -927,6 +926,7 @@ PARTED: Final[dict[str, tuple[str, ...]]] = {
     "gan.batch.data_card": ("media.dataset.card",),
     "gan.faces.metadata_table": ("media.dataset.table", "media.portraits.labels"),
     "node.api.object_handlers": ("node.api.handlers.bulk_uploads", "node.api.handlers.upload_policy"),
+    "node.maintenance.examination": ("node.maintenance.doctor_checks", "node.maintenance.doctor_findings"),
     "consensus.detection": (
         "media.verdict.metadata_signals",
         "media.verdict.old_metadata_check_functions",
@@ -1730,12 +1730,12 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "node.keys.owner_only_files": {"TooOpen": "UnsafePermissions"},
     "node.keys.view_keys": {"Grant": "KeyWrapContext"},
     "node.maintenance.backups.non_store_files": {"Item": "BackupItem"},
-    "node.maintenance.doctor_checks": {
+    "node.maintenance.errors": {"at": "damage_at", "shown": "short_hex"},
+    "node.maintenance.examination": {
         "Finding": "DoctorFinding",
         "ROOM_BYTES": "FREE_DISK_BYTES_MIN",
         "State": "CheckSeverity",
     },
-    "node.maintenance.errors": {"at": "damage_at", "shown": "short_hex"},
     "node.maintenance.find_and_stop_node": {"user_of": "process_using_store"},
     "node.maintenance.open_store": {"alone": "exclusive_access", "never_begun": "no_chain_error"},
     "node.maintenance.replace_data_file": {"require_room": "require_disk_space"},

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from facechain.node.client.base.low_level_client import NodeApi
-    from facechain.node.maintenance.doctor_checks import DoctorFinding
+    from facechain.node.maintenance.doctor_findings import DoctorFinding
     from facechain.node.settings.config import NodeConfig
     from facechain.node.settings.data_dir import DataDir
 
@@ -36,7 +36,8 @@ def doctor(*, data_dir: Path | None, config: Path | None, as_json: bool) -> int:
     The command says how to fix each. It reads the same settings as `node start`. If the node is running, the command also queries its
     API. Without a node, it checks only the installation and your own files. It changes nothing, and exits with 2 if there is a problem.
     """
-    from facechain.node.maintenance.doctor_checks import CheckSeverity, examine_user_files
+    from facechain.node.maintenance.doctor_checks import examine_user_files
+    from facechain.node.maintenance.doctor_findings import CheckSeverity
     from facechain.node.maintenance.doctor_installation import examine_installation, expects_node
     from facechain.node.settings.config import load_config
     from facechain.node.settings.run_as_data_dir_owner import acting_for_owner
@@ -59,13 +60,13 @@ def _examine(settings: NodeConfig) -> list[DoctorFinding]:
     import time
 
     from facechain.node.maintenance.doctor_checks import (
-        CheckSeverity,
         examine_files,
         examine_onnx_runtime,
         examine_opencv,
         examine_owner,
         examine_start,
     )
+    from facechain.node.maintenance.doctor_findings import CheckSeverity
     from facechain.node.maintenance.doctor_image_checks import examine_image_files
     from facechain.node.maintenance.doctor_start_checks import examine_reading, examine_store
     from facechain.node.maintenance.find_and_stop_node import process_using_store
@@ -113,7 +114,7 @@ def _examine_stored_votes(layout: DataDir, settings: NodeConfig | None = None) -
     from facechain.consensus.base.errors import ConsensusError
     from facechain.node.client.administering.lost_decisions import describe_unstored_decisions
     from facechain.node.client.witnessing.lost_votes import stored_refusals
-    from facechain.node.maintenance.doctor_checks import warning
+    from facechain.node.maintenance.doctor_findings import warning
     from facechain.node.maintenance.errors import MaintenanceRefused
     from facechain.node.maintenance.stored_chain import stored_chain
     from facechain.node.settings.quorum_advice import minority_warning
@@ -140,13 +141,8 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     `user` describes the process that has the store open.
     """
     from facechain.node.client.base.api_tokens import ask_node
-    from facechain.node.maintenance.doctor_checks import (
-        examine_checkpoint,
-        examine_peers,
-        examine_uploads,
-        good,
-        problem,
-    )
+    from facechain.node.maintenance.doctor_checks import examine_checkpoint, examine_peers, examine_uploads
+    from facechain.node.maintenance.doctor_findings import good, problem
     from facechain.node.maintenance.doctor_peer_versions import examine_peer_versions
     from facechain.node.maintenance.doctor_quorum_checks import examine_decisions, examine_splits
     from facechain.node.maintenance.doctor_status_checks import examine_status
@@ -221,7 +217,7 @@ def _examine_producers(
 def _examine_batch_folders(layout: DataDir) -> list[DoctorFinding]:
     from facechain.node.client.submitting.outbox.folder_draft import describe_damaged_folders
     from facechain.node.client.submitting.outbox.store import Outbox
-    from facechain.node.maintenance.doctor_checks import warning
+    from facechain.node.maintenance.doctor_findings import warning
 
     damaged = describe_damaged_folders(Outbox.of(layout))
     return [] if damaged is None else [warning("batch folders", *damaged)]
@@ -232,7 +228,7 @@ async def _examine_outbox(client: NodeApi, layout: DataDir) -> list[DoctorFindin
     from facechain.node.client.marking.manage_queued_images import describe_lost_images
     from facechain.node.client.submitting.outbox.lost_batches import describe_lost
     from facechain.node.client.submitting.outbox.store import Outbox
-    from facechain.node.maintenance.doctor_checks import warning
+    from facechain.node.maintenance.doctor_findings import warning
 
     try:
         lost = await describe_lost(client, Outbox.of(layout))
@@ -255,7 +251,7 @@ async def _examine_finality(client: NodeApi, layout: DataDir) -> list[DoctorFind
     """Check that no registration is overdue, and that no witness of this data directory refuses to vote."""
     from facechain.node.client.witnessing.lost_votes import find_refusals
     from facechain.node.client.witnessing.overdue import FIRST_VOTE_ADVICE, explain_overdue
-    from facechain.node.maintenance.doctor_checks import good, warning
+    from facechain.node.maintenance.doctor_findings import good, warning
 
     status, checkpoints = await client.status(), await client.checkpoints()
     if checkpoints.overdue is not None:
@@ -274,7 +270,7 @@ async def _examine_finality(client: NodeApi, layout: DataDir) -> list[DoctorFind
 
 async def _examine_proofs_and_protocol(client: NodeApi) -> list[DoctorFinding]:
     from facechain.node.client.administering.proof_reach import check_proof_reach
-    from facechain.node.maintenance.doctor_checks import good, warning
+    from facechain.node.maintenance.doctor_findings import good, warning
     from facechain.node.maintenance.doctor_quorum_checks import examine_protocol
 
     upgrades, reach = await client.upgrades(), await check_proof_reach(client, await client.checkpoints())

@@ -341,6 +341,7 @@ is the one to sign with. |
 | 503 | `certificate-expired`, `signing-failed`, `time-stamp-unavailable` | The node cannot sign: its certificate \
 has expired, a signing command failed, or its time-stamp authority gave no time stamp. |
 | 503 | `store-unavailable`, `storage-unavailable` | The node's disk, or the bucket with its images, is failing. |
+| 503 | `final-blocks-lost` | The node has lost final blocks, and takes no new statement until they are back or given up. |
 | 507 | `object-quota`, `object-folder` | The quota for uploads is used up, or the disk is full. |
 
 Responses with status 429 or 503 have a `Retry-After` header. Every error has the following fields."""

@@ -182,8 +182,8 @@ class ActiveChain(ChainReading):
         elif stored != chain.network_id:
             raise ChainMismatch(
                 "wrong-network",
-                f"the data directory belongs to network {stored.hex()}, not {chain.network_id.hex()}; "
-                "use another --data-dir or the genesis file of that network",
+                f"the data directory belongs to network {stored.hex()}, not {chain.network_id.hex()}",
+                advice="use another --data-dir or the genesis file of that network",
             )
         chain._load()
         if len(chain.tree.nodes) > len(chain.tree.active.recent):

@@ -46,7 +46,7 @@ class StoreUnsound(StoreError):
     exit_code = ExitCode.FAILED
 
     def __init__(self, place: str, *, expected: object, got: object) -> None:
-        super().__init__(f"{describe_damage(place, expected, got)}; {DAMAGED_STORE}")
+        super().__init__(describe_damage(place, expected, got), advice=DAMAGED_STORE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -67,7 +67,7 @@ class IndexIncomplete(StoreError):
     code = "indexing"
 
     def __init__(self) -> None:
-        super().__init__("this node is still indexing its chain; try again in a minute")
+        super().__init__("this node is still indexing its chain", advice="try again in a minute")
 
 
 class _OtherFormatError(sqlite3.DatabaseError):

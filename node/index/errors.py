@@ -19,8 +19,8 @@ class StoreDamaged(StoreError):
     def __init__(self, block_hash: bytes, what: str, got: str = "nothing") -> None:
         """`what` names the damaged part of the block, and `got` describes what was read instead."""
         super().__init__(
-            f"cannot read the {what} of block {block_hash.hex()} from the store (found {got}); "
-            f"{DAMAGED_STORE}"
+            f"cannot read the {what} of block {block_hash.hex()} from the store (found {got})",
+            advice=DAMAGED_STORE,
         )
 
 
@@ -32,4 +32,4 @@ class RowDamaged(StoreError):
 
     def __init__(self, what: str, got: str = "nothing") -> None:
         """`what` names the damaged row, and `got` describes what was read instead."""
-        super().__init__(f"{what} is missing or damaged (found {got}); {DAMAGED_STORE}")
+        super().__init__(f"{what} is missing or damaged (found {got})", advice=DAMAGED_STORE)

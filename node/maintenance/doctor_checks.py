@@ -10,9 +10,7 @@ import shlex
 import shutil
 import socket
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from datetime import timedelta
-from enum import StrEnum
 from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
@@ -20,6 +18,7 @@ from typing import Any, Final
 
 from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.base.exit_codes import ReportedError
+from facechain.consensus.base.steps import Command, Plan, Step
 from facechain.media.files.image_finder import join_names
 from facechain.media.files.permissions import how_to_close
 from facechain.media.marks.signatures.certificate_files import CertificateFiles
@@ -35,7 +34,7 @@ from facechain.node.clock_health import future_tip_advice
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.keys.keystore import SUFFIX, Keystore
 from facechain.node.open_file_limit import RESERVED_DESCRIPTORS, raise_limit
-from facechain.node.repair_advice import copy_from_backup, damaged_key
+from facechain.node.repair_advice import ADD_PEER, command_in, copy_from_backup, damaged_key
 from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.exposure import open_port_warning
 from facechain.node.settings.genesis_file import missing_genesis_advice, read_genesis
@@ -53,6 +52,7 @@ from facechain.node.store.errors import StoreError
 from facechain.node.store.instance_lock import LOCK_NAME
 from facechain.node.store.lmdb_file_check import DATA_NAME
 
+from .doctor_findings import DoctorFinding, good, problem, warning
 from .errors import MaintenanceRefused
 from .find_and_stop_node import process_using_store
 from .open_store import ReadOnlyStore
@@ -72,41 +72,6 @@ _NEEDED: Final = frozenset(
     | {"node-key.pem", "p2p-tls.pem", "api-token", "admin-token"}
 )
 """The files and folders of the data directory without which no node can run."""
-
-
-class CheckSeverity(StrEnum):
-    """The severity of a check's result."""
-
-    GOOD = "good"
-    WARNING = "warning"
-    """The node can run, but something is missing or will fail later."""
-    PROBLEM = "problem"
-    """The node cannot run, or cannot run as configured."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class DoctorFinding:
-    """The result of one check of `facechain doctor`: its name, severity, what was found, and a suggested fix."""
-
-    name: str
-    state: CheckSeverity
-    found: str
-    cure: str = ""
-
-
-def good(name: str, found: str) -> DoctorFinding:
-    """Return the result of a check that found nothing wrong."""
-    return DoctorFinding(name=name, state=CheckSeverity.GOOD, found=found)
-
-
-def problem(name: str, found: str, cure: str) -> DoctorFinding:
-    """Return the result of a check that found a fault which stops the node from working."""
-    return DoctorFinding(name=name, state=CheckSeverity.PROBLEM, found=found, cure=cure)
-
-
-def warning(name: str, found: str, cure: str) -> DoctorFinding:
-    """Return the result of a check that found something which will cause a problem later."""
-    return DoctorFinding(name=name, state=CheckSeverity.WARNING, found=found, cure=cure)
 
 
 def examine_files(config: NodeConfig) -> Iterator[DoctorFinding]:
@@ -175,7 +140,7 @@ def examine_owner(config: NodeConfig) -> Iterator[DoctorFinding]:
         yield (problem if is_needed and not runs_as_root else warning)(
             "owner",
             f"user {owner.uid} owns the data directory, but cannot use {join_names(names)}",
-            f"run as root: chown -R {owner.uid}:{owner.gid} {places}",
+            Step("as root, run ", Command(f"chown -R {owner.uid}:{owner.gid} {places}")),
         )
 
 
@@ -194,13 +159,19 @@ def examine_checkpoint(height: int, checkpoint_height: int | None) -> DoctorFind
     This matters for images registered after the last checkpoint. Their proof files can be verified only by
     someone who also has the chain's block headers.
     """
-    cure = "`facechain checkpoint show` lists the administrators whose witnesses do not vote"
+    cure = Step(Command("facechain checkpoint show"), " lists the administrators whose witnesses do not vote")
     if checkpoint_height is None:
         return warning("checkpoint", "none, so proof files do not verify on other machines", cure)
-    found = f"block {checkpoint_height}, {height - checkpoint_height} blocks below the tip"
+    found = describe_checkpoint(height, checkpoint_height)
     if height - checkpoint_height > CHECKPOINT_LAG_BLOCKS:
         return warning("checkpoint", f"{found}; proofs of newer images do not verify on other machines", cure)
     return good("checkpoint", found)
+
+
+def describe_checkpoint(height: int, checkpoint_height: int) -> str:
+    """Say how far the newest checkpoint is below the tip, which is at `height`."""
+    blocks = height - checkpoint_height
+    return f"block {checkpoint_height}, {blocks} {'block' if blocks == 1 else 'blocks'} below the tip"
 
 
 def examine_peers(
@@ -229,18 +200,23 @@ def examine_peers(
     if bans and not connected:
         reasons = join_names(sorted({str(ban["reason"]).partition(":")[0] for ban in bans}))
         found = f"none, and this node has banned {len(bans):,} ({reasons}), so it receives no blocks"
-        cure = "list the bans with 'facechain peers bans', and lift a wrong one with 'facechain peers unban PEER'"
+        cure = Step(
+            "list the bans with ",
+            Command("facechain peers bans"),
+            ", and lift a wrong one with ",
+            Command("facechain peers unban PEER"),
+        )
         if not all(ban.get("by_operator") for ban in bans):
             yield problem("peers", found, cure)
             return
-        yield warning("peers", found, f"{cure}, or add another peer")
+        yield warning("peers", found, Step(cure, ", or add another peer"))
     for peer in named:
         if not peer["connected"]:
             found = f"{peer['peer']}: {peer['failures']} connection attempts failed"
             yield warning("peer", found, "ask its operator, or add another peer")
     if not connected and not bans:
         found = "none, so the node receives no blocks from the network"
-        yield warning("peers", found, "add one with: facechain peers add HOST:PORT")
+        yield warning("peers", found, Step("add one with ", ADD_PEER))
 
 
 def examine_uploads(uploads: Mapping[str, Any]) -> Iterator[DoctorFinding]:
@@ -290,7 +266,7 @@ def _genesis(config: NodeConfig) -> DoctorFinding:
         return problem(
             "genesis",
             f"{path}: {error}",
-            f"{copy_from_backup(path, 'genesis.json')}, or get it from another node",
+            Step(copy_from_backup(path, "genesis.json"), ", or get it from another node"),
         )
     return good("genesis", f"network {genesis.name} {genesis.network_id.hex()[:16]}…")
 
@@ -314,7 +290,11 @@ def _inodes(config: NodeConfig) -> Iterator[DoctorFinding]:
     if not counts:
         return
     free, place = min(counts)
-    cure = f"delete other programs' files on the disk of {place}, or move to a file system with more inodes; `df -i` counts them"
+    cure = Step(
+        f"delete other programs' files on the disk of {place}, or move to a file system with more inodes; ",
+        Command("df -i"),
+        " counts them",
+    )
     if free >= FREE_INODES_MIN:
         yield good("inodes", f"{free:,} free")
     elif free:
@@ -331,7 +311,9 @@ def _descriptors(config: NodeConfig) -> DoctorFinding:
     limit, wanted = raise_limit(), RESERVED_DESCRIPTORS + config.max_inbound + config.max_outbound
     if limit < wanted:
         return warning(
-            "open files", f"at most {limit}", f"allow {wanted} or more, for example: ulimit -n 65536"
+            "open files",
+            f"at most {limit}",
+            Step(f"allow {wanted} or more, for example with ", Command("ulimit -n 65536")),
         )
     return good("open files", f"at most {limit}")
 
@@ -345,7 +327,10 @@ def _mining_key(config: NodeConfig) -> DoctorFinding:
         return problem(
             "mining key",
             f"{path} does not exist",
-            f"if it is lost, {damaged_key(path)}; list the keys with: facechain key list",
+            Plan(
+                Step("list the keys with ", command_in(config.data_dir, "key", "list")),
+                Step("if it is lost, ", damaged_key(path)),
+            ),
         )
     return good("mining key", str(path))
 

@@ -5,20 +5,24 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator
 
+from facechain.consensus.base.steps import Command, Step
 from facechain.media.files.short_files import find_short
 from facechain.node.repair_advice import lost_files
 from facechain.node.settings.data_dir import DataDir
 
-from .doctor_checks import DoctorFinding, warning
+from .doctor_findings import DoctorFinding, warning
 
 
 def examine_image_files(layout: DataDir) -> Iterator[DoctorFinding]:
     """Check the node's uploads, and the copies that `produce` keeps in the data directory."""
     copies = layout.root / "images"
     cures = {
-        layout.objects: lost_files(),
-        copies: "delete them, since each is only a copy of an image in a batch folder; "
-        f"this deletes the empty ones: find {shlex.quote(f'{copies}/')} -type f -empty -delete",
+        layout.objects: lost_files(layout.root),
+        copies: Step(
+            "delete them, since each is only a copy of an image in a batch folder; ",
+            Command(f"find {shlex.quote(f'{copies}/')} -type f -empty -delete"),
+            " deletes the empty ones",
+        ),
     }
     for folder, cure in cures.items():
         files = find_short(folder)

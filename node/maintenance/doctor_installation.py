@@ -16,7 +16,8 @@ from facechain.media.system.platforms import IS_POSIX
 from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.shipped_units import SERVICE_DATA_DIR
 
-from .doctor_checks import DoctorFinding, examine_onnx_runtime, examine_opencv, good, problem, warning
+from .doctor_checks import examine_onnx_runtime, examine_opencv
+from .doctor_findings import DoctorFinding, good, problem, warning
 
 _COMPILED: Final = {
     "aiohttp": "aiohttp",

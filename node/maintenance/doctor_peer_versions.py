@@ -9,10 +9,11 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
+from facechain.consensus.base.steps import Command, Step
 from facechain.media.files.image_finder import join_names
 from facechain.node.settings.network_presets import RECOMMENDED_VERSION
 
-from .doctor_checks import DoctorFinding, warning
+from .doctor_findings import DoctorFinding, warning
 
 FIRST_BUILDS: Final = {2: ((0, 2, 0), "20261219184059"), 3: ((0, 6, 0), "20261229055650")}
 """For each protocol version, the first release that supports it, and the time of the first commit that does.
@@ -40,7 +41,11 @@ def examine_peer_versions(
         yield warning(
             "old peers",
             f"too old for protocol version {version}, and would stop at the switch: {join_names(old)}",
-            f"ask their operators to install a newer release {when}; `facechain peers list` shows their versions",
+            Step(
+                f"ask their operators to install a newer release {when}; ",
+                Command("facechain peers list"),
+                " shows their versions",
+            ),
         )
 
 

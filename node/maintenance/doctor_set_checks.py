@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
+from facechain.consensus.base.steps import Plan, Step
 from facechain.node.repair_advice import PRUNED_SETS, PUT_BACK, PUT_LIST_BACK, lost_files
 
-from .doctor_checks import DoctorFinding, good, warning
+from .doctor_findings import DoctorFinding, good, warning
 
 NAMED_IN_A_LINE: Final = 3
 
@@ -27,11 +28,6 @@ _REASONS: Final = {
 _CURES: Final = {
     "no-room": "raise uploaded_images_mib, or free disk space, of which the node leaves 1 GiB unused; it deletes nothing to make room",
     "oversized": "raise max_image_mib, and restart the node",
-    "lost": lost_files(),
-    "unavailable": (
-        "add a peer that has them; if that peer's API is closed to visitors, it must name this node in mirror_peers; "
-        f"or {PUT_BACK}"
-    ),
     "waiting": "if that lasts, add a peer that has them, or ask the author to name this node in mirror_peers",
     "no-peer": "add a peer that has the files; one of release 0.9.0 or earlier passes on only images of up to 4 MiB",
     "pruned": PRUNED_SETS,
@@ -49,8 +45,7 @@ def examine_sets(sets: Mapping[str, Any]) -> Iterator[DoctorFinding]:
     by_cure: dict[tuple[str, str], list[str]] = {}
     for item in sets["others"]:
         by_state.setdefault(item["state"], []).append(item["id"])
-        if item["state"] in _CURES:
-            cure = without_publishing(_CURES[item["state"]], sets, [item["id"]])
+        if cure := _cure(item["state"], put_back_step(sets, [item["id"]])):
             by_cure.setdefault((item["state"], cure), []).append(item["id"])
     for (state, cure), ids in by_cure.items():
         yield warning("data sets", f"{_summary(sets)}; {_not_whole(state, ids)}", cure)
@@ -58,10 +53,20 @@ def examine_sets(sets: Mapping[str, Any]) -> Iterator[DoctorFinding]:
         yield good("data sets", "; ".join([_summary(sets), *map(_not_whole, by_state, by_state.values())]))
 
 
-def without_publishing(cure: str, sets: Mapping[str, Any], ids: Collection[str]) -> str:
-    """Return the cure for these sets, limited to file lists if the other files of one were never uploaded."""
+def _cure(state: str, put_back: Step) -> str | None:
+    """Return the advice for a set that is not whole, or None if its state is no fault."""
+    if state == "lost":
+        return lost_files(put_back=put_back)
+    if state == "unavailable":
+        from_peer = "add a peer that has them; if that peer's API is closed to visitors, it must name this node in mirror_peers"
+        return Plan(from_peer, Step("otherwise ", put_back))
+    return _CURES.get(state)
+
+
+def put_back_step(sets: Mapping[str, Any], ids: Collection[str]) -> Step:
+    """Return the step that uploads these sets again. It sends only file lists if the files of one were never uploaded."""
     is_kept_back = any(item.get("never_uploaded") and item["id"] in ids for item in sets.get("others", ()))
-    return cure.replace(PUT_BACK, PUT_LIST_BACK) if is_kept_back else cure
+    return PUT_LIST_BACK if is_kept_back else PUT_BACK
 
 
 def set_rows(sets: Mapping[str, Any] | None) -> list[tuple[str, object]]:

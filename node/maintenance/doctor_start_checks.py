@@ -11,6 +11,7 @@ from typing import NoReturn, cast
 from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.base.exit_codes import ReportedError
 from facechain.consensus.base.signing import LedgerKey, NodeKey
+from facechain.consensus.base.steps import Step
 from facechain.consensus.params import Genesis
 from facechain.media.files.image_finder import join_names
 from facechain.media.marks.facts.trust_lists import load_trust_lists
@@ -30,7 +31,7 @@ from facechain.node.store.meta_keys import PRUNED_KEY, stored_number
 from facechain.node.store.schema import OLDEST_SCHEMA, SCHEMA_KEY, SCHEMA_VERSION
 from facechain.node.wire.tls import open_identity, server_context
 
-from .doctor_checks import DoctorFinding, problem, warning
+from .doctor_findings import DoctorFinding, problem, warning
 from .errors import MaintenanceRefused
 from .open_store import ReadOnlyStore, require_store
 from .prune import sets_in
@@ -45,8 +46,10 @@ def examine_reading(name: str, read: Callable[[], object]) -> Iterator[DoctorFin
 
 
 def _problem_of(name: str, error: Exception) -> DoctorFinding:
-    found, _, cure = (error.diagnostics() if isinstance(error, ReportedError) else str(error)).partition("; ")
-    return problem(name, found, cure or "check that file, its owner and its disk")
+    fallback = "check that file, its owner and its disk"
+    if isinstance(error, ReportedError):
+        return problem(name, error.without_advice(), error.advice or fallback)
+    return problem(name, str(error), fallback)
 
 
 def examine_secrets(config: NodeConfig, passphrase: bytes | None) -> Iterator[DoctorFinding]:
@@ -71,7 +74,7 @@ def _key_path(layout: DataDir, key: str) -> Path:
 
 def _key(name: str, path: Path, kind: type[AnyKey], passphrase: bytes | None) -> Iterator[DoctorFinding]:
     if not path.exists():
-        yield problem(name, f"{path} does not exist", f"if it is lost, {damaged_key(path)}")
+        yield problem(name, f"{path} does not exist", Step("if it is lost, ", damaged_key(path)))
         return
     info = None
     try:
@@ -82,7 +85,7 @@ def _key(name: str, path: Path, kind: type[AnyKey], passphrase: bytes | None) ->
         if (
             isinstance(error, KeyRefused) and info and info.encrypted
         ):  # the node may be given another passphrase
-            cure = f"if the passphrase is right, {damaged_key(path)}"
+            cure = Step("if the passphrase is right, ", damaged_key(path))
             yield warning(name, f"FACECHAIN_PASSPHRASE does not open {path}", cure)
         else:
             yield _problem_of(name, error)

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from facechain.consensus.base.steps import Command, Plan, Step
 from facechain.media.dataset.given_up import given_up_marker
 from facechain.node.repair_advice import lost_files
 
-from .doctor_checks import DoctorFinding, good, warning
-from .doctor_set_checks import examine_sets, without_publishing
+from .doctor_findings import DoctorFinding, good, warning
+from .doctor_set_checks import examine_sets, put_back_step
 
 
 def examine_status(status: Mapping[str, Any]) -> Iterator[DoctorFinding]:
@@ -30,14 +31,18 @@ def examine_status(status: Mapping[str, Any]) -> Iterator[DoctorFinding]:
             yield warning(
                 "lost uploads",
                 f"this node has lost {lost:,} of its uploads, and fetches them back while it has 1 GiB of free disk space",
-                f"{lost_files()}; to give them up, stop the node and delete uploads.sqlite",
+                Plan(lost_files(), "to give them up, stop the node and delete uploads.sqlite"),
             )
         if missing["damaged"]:
             found = f"objects/damaged has {missing['damaged']:,} of the uploads, for which no good copy was found yet"
             yield warning(
                 "damaged files",
                 found,
-                f"unless the power was cut, check the disk; {lost_files()}; to give a file up, move it out of that folder",
+                Plan(
+                    "unless the power was cut, check the disk",
+                    lost_files(),
+                    "to give a file up, move it out of that folder",
+                ),
             )
 
 
@@ -66,10 +71,12 @@ def _labels(
             yield good("labels", found)
 
 
-def _labels_cure(batches: list[str], sets: Mapping[str, Any]) -> str:
-    return (
-        f"start the node with --mirror if they were uploaded to a peer; {without_publishing(lost_files(), sets, batches)}; "
-        f"to give up those of the first batch, run: facechain node picture hide {given_up_marker(bytes.fromhex(batches[0])).hex()}"
+def _labels_cure(batches: list[str], sets: Mapping[str, Any]) -> Plan:
+    marker = given_up_marker(bytes.fromhex(batches[0])).hex()
+    return Plan(
+        "start the node with --mirror if they were uploaded to a peer",
+        lost_files(put_back=put_back_step(sets, batches)),
+        Step("to give up those of the first batch, run ", Command(f"facechain node picture hide {marker}")),
     )
 
 
@@ -82,7 +89,7 @@ def _published_files(missing: Mapping[str, Any], sets: Mapping[str, Any]) -> Doc
         return warning(
             name,
             f"{found}, and no peer had {missing['unavailable']:,} of them, such as {missing['examples'][0]}",
-            f"{lost_files()}; a node without --mirror fetches no files over 4 MiB",
+            Plan("to fetch files over 4 MiB too, start the node with --mirror", lost_files()),
         )
     if missing["cache"] == "off":
         return good(name, f"{found}, because fetched_images_mib is 0")

@@ -23,7 +23,7 @@ class StoreDamage(CodedError):
 
     code = "store-damage"
     exit_code = ExitCode.FAILED
-    advice = ADVICE
+    advice: str = ADVICE
 
     def __init__(self, place: str, *, expected: str, got: str) -> None:
         super().__init__(describe_damage(place, expected, got))
@@ -43,7 +43,7 @@ class SnapshotDamage(StoreDamage):
     """A snapshot file is damaged or inconsistent, so no store was created from it."""
 
     code = "snapshot-damage"
-    advice = "download or export the file again; no store was created"
+    advice = "download or export the file again, because no store was created from it"
 
 
 class MaintenanceRefused(CodedError):

@@ -65,8 +65,8 @@ def stop_node(store: Path, *, seconds: float) -> bool | None:
         process = None if descriptor is None else _holder(number, descriptor)
     if process is None:
         raise MaintenanceRefused(
-            f"{store} is used by {user} on another machine or in another container; stop it where it "
-            "was started"
+            f"{store} is used by {user} on another machine or in another container",
+            advice="stop it where it was started",
         )
     if NODE_WORDS not in pairwise(map(os.fsencode, process.arguments())):
         raise MaintenanceRefused(f"{store} is used by {user}, which is not a node")

@@ -128,7 +128,7 @@ def require_store(folder: Path) -> Path:
     """Return the path of the store's data file, or raise MaintenanceRefused if there is no store."""
     path = folder / DATA_NAME
     if not path.is_file() or path.stat().st_size == 0:
-        raise MaintenanceRefused(f"there is no store at {path}; check --data-dir")
+        raise MaintenanceRefused(f"there is no store at {path}", advice="check --data-dir")
     return path
 
 
@@ -164,4 +164,4 @@ def _databases(folder: Path, environment: lmdb.Environment, oldest: int) -> dict
 
 def no_chain_error(folder: Path | str) -> MaintenanceRefused:
     """Return the error for a store that has no chain, because the node's first start was interrupted."""
-    return MaintenanceRefused(f"the store in {folder} has no chain yet; start the node once")
+    return MaintenanceRefused(f"the store in {folder} has no chain yet", advice="start the node once")

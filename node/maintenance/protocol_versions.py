@@ -22,8 +22,9 @@ class NewerReleaseNeeded(CodedError):
 
     def __init__(self, source: object, *, version: int, height: int) -> None:
         super().__init__(
-            f"{source} has protocol version {version} from block {height} on, but this release supports only "
-            f"{', '.join(map(str, sorted(SUPPORTED_VERSIONS)))}; install a newer release. Nothing was changed"
+            f"nothing was changed, because {source} has protocol version {version} from block {height} on, but this release supports only "
+            f"{', '.join(map(str, sorted(SUPPORTED_VERSIONS)))}",
+            advice="install a newer release",
         )
 
 

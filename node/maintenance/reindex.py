@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.base.steps import Plan
 from facechain.consensus.block import Block, Body, SealedHeader
 from facechain.consensus.params import Genesis
 from facechain.consensus.state_transition import genesis_block
@@ -112,8 +113,11 @@ def reindex_node(
     def check(dropped: DroppedBlocks) -> None:
         if not force and not has_peers():
             raise MaintenanceRefused(
-                f"nothing was changed, because this node has no configured peer, and a reindex would drop {dropped}; "
-                f"{UNUSABLE_STORE}; only if no backup reaches block {dropped.heights[0]}, add --force to give the blocks up"
+                f"nothing was changed, because this node has no configured peer, and a reindex would drop {dropped}",
+                advice=Plan(
+                    UNUSABLE_STORE,
+                    f"only if no backup reaches block {dropped.heights[0]}, add --force to give the blocks up",
+                ),
             )
         before_drop(dropped)
         with suppress(*UNREADABLE), reading_store(layout.store) as old:
@@ -153,7 +157,7 @@ def reindex(
 def _rebuild(folder: Path, reader: Reader, target: LmdbStore, progress: Progress) -> Reindexed:
     if reader.get(Table.META, PRUNED_KEY):
         raise MaintenanceRefused(
-            f"a pruned store cannot be reindexed, because block bodies are missing; {UNUSABLE_STORE}"
+            "a pruned store cannot be reindexed, because block bodies are missing", advice=UNUSABLE_STORE
         )
     try:
         genesis = Genesis.decode(reader.get(Table.META, GENESIS_KEY) or b"")

@@ -66,7 +66,8 @@ def require_disk_space(folder: Path, size_bytes: int) -> None:
     free = free_bytes(folder)
     if free is not None and free < size_bytes:
         raise MaintenanceRefused(
-            f"{folder} has {free:,} bytes free, but the new file needs {size_bytes:,}; free some space"
+            f"{folder} has {free:,} bytes free, but the new file needs {size_bytes:,}",
+            advice="free some space",
         )
 
 

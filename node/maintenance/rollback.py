@@ -195,13 +195,13 @@ def _check_height(reader: Reader, height: int, checkpoint: int, *, force: bool) 
     lowest = max(stored_number(reader, PRUNED_KEY) - 1, stored_number(reader, BASE_KEY))
     if height < lowest:
         raise MaintenanceRefused(
-            f"cannot roll back to {height}: this store has no undo data below height {lowest}; "
-            f"{UNUSABLE_STORE if stored_number(reader, PRUNED_KEY) else DAMAGED_STORE}"
+            f"cannot roll back to {height}: this store has no undo data below height {lowest}",
+            advice=UNUSABLE_STORE if stored_number(reader, PRUNED_KEY) else DAMAGED_STORE,
         )
     if height < checkpoint and not force:
         raise MaintenanceRefused(
-            f"--to {height} is below the accepted checkpoint at height {checkpoint}; add --force to roll "
-            "back anyway"
+            f"--to {height} is below the accepted checkpoint at height {checkpoint}",
+            advice="add --force to roll back anyway",
         )
 
 

@@ -48,7 +48,9 @@ def take_free_id(folder: Path) -> None:
         status = _wait(child)
         if status != _TAKEN:
             os._exit(status)
-    raise StoreBusy(f"cannot read {folder}: other readers use all {TRIES_MAX} process ids tried; try again")
+    raise StoreBusy(
+        f"cannot read {folder}: other readers use all {TRIES_MAX} process ids tried", advice="try again"
+    )
 
 
 def is_taken(folder: Path, process_id: int) -> bool:

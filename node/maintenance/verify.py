@@ -184,7 +184,8 @@ def _check_tip(name: str, reader: Reader, report: VerifyReport, progress: Progre
     if report.level >= Level.STATE and report.pruned_below:
         raise MaintenanceRefused(
             f"level {int(Level.STATE)} needs all block bodies, but this store was pruned below height "
-            f"{report.pruned_below}; use --level {int(Level.INDEXES)}"
+            f"{report.pruned_below}",
+            advice=f"use --level {int(Level.INDEXES)}",
         )
     return VerifyContext(reader=reader, genesis=genesis, report=report, progress=progress)
 

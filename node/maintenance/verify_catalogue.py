@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.base.exit_codes import ReportedError
 from facechain.consensus.base.steps import Command, Step
 from facechain.media.files.temporary import temporary_folder
 from facechain.node.index.block_index import FORMAT, UPGRADED_FORMATS, IndexIncomplete, position_of
@@ -82,7 +83,8 @@ def _check_copy(layout: DataDir, report: VerifyReport, progress: Progress) -> No
             if getattr(error.__cause__, "sqlite_errorname", "").startswith(("SQLITE_FULL", "SQLITE_IOERR")):
                 raise
             # The store has just been read without an error, so the copy is at fault.
-            cause = str(error.__cause__ or error).partition(";")[0]
+            origin = error.__cause__ or error
+            cause = origin.without_advice() if isinstance(origin, ReportedError) else str(origin)
             raise CatalogueDamage(str(path), expected="the store's batches and stages", got=cause) from error
     report.note(Level.INDEXES, "catalogue: rows of batches and stages", rows)
 

@@ -40,16 +40,17 @@ def check_images(layout: DataDir, report: VerifyReport, progress: Progress) -> N
     bad_uploads = _find_damaged(uploads, "uploaded images", report, progress)
     bad_copies = _find_damaged(cache, "fetched images", report, progress)
     if damaged := [digest.hex() for digest in (*bad_uploads, *bad_copies)]:
-        advice = "they could not be taken out, so check the disk and its permissions"
+        moved, advice = "", "check the disk and its permissions, because the files could not be set aside"
         with suppress(OSError):
             for digest in bad_uploads:
                 aside.add(digest, Path(uploads.path(digest)))
             for digest in bad_copies:
                 Path(cache.path(digest)).unlink()
-            moved = f"damaged uploads are now in {aside.folder}; " if bad_uploads else ""
-            advice = f"{moved}{LOST_FILES}"
+            moved = f"; damaged uploads are now in {aside.folder}" if bad_uploads else ""
+            advice = LOST_FILES
         raise ImageDamage(
-            f"the chain is intact, but damage was found in {len(damaged):,} of the image files: {join_names(damaged)}; {advice}"
+            f"the chain is intact, but damage was found in {len(damaged):,} of the image files: {join_names(damaged)}{moved}",
+            advice=advice,
         )
     _check_attached(layout.objects / ATTACHED_FOLDER, report, progress)
     aside.load()
@@ -67,8 +68,8 @@ def _check_attached(folder: Path, report: VerifyReport, progress: Progress) -> N
     if damaged:
         raise ImageDamage(
             f"the chain is intact, but attachments or published labels of these batches are damaged: "
-            f"{join_names(damaged)}; "
-            f"{LOST_FILES}"
+            f"{join_names(damaged)}",
+            advice=LOST_FILES,
         )
     if paths:
         report.note(

@@ -57,8 +57,8 @@ def read_marker(store: Path) -> BackupMarker | None:
         fields = json.loads(path.read_bytes())
         if fields["format"] != FORMAT:
             raise BackupUnusable(
-                f"{path} has the format {str(fields['format'])[:40]!r}, but this release reads {FORMAT}; "
-                "use the release that made the backup"
+                f"{path} has the format {str(fields['format'])[:40]!r}, but this release reads {FORMAT}",
+                advice="use the release that made the backup",
             )
         return BackupMarker(
             state=BackupState(fields["state"]),
@@ -69,7 +69,8 @@ def read_marker(store: Path) -> BackupMarker | None:
         return None
     except (ValueError, KeyError, TypeError) as error:
         raise BackupUnusable(
-            f"{path} is damaged; use another backup, or delete this file and restore with --allow-damaged"
+            f"{path} is damaged",
+            advice="use another backup, or delete this file and restore with --allow-damaged",
         ) from error
 
 
@@ -93,5 +94,7 @@ def check_finished(store: Path) -> BackupMarker | None:
     """Return the marker of a store. Raises BackupUnusable if the store belongs to an unfinished backup."""
     marker = read_marker(store)
     if marker is not None and marker.state is BackupState.UNFINISHED:
-        raise BackupUnusable(f"{store.parent} is a backup that was never finished; use another backup")
+        raise BackupUnusable(
+            f"{store.parent} is a backup that was never finished", advice="use another backup"
+        )
     return marker

@@ -1,4 +1,4 @@
-"""Defines the store's exceptions. Each has a stable code and a one-line message that says what to do."""
+"""Defines the store's exceptions. Each has a stable code and a one-line message, and most have advice."""
 
 from __future__ import annotations
 
@@ -6,7 +6,8 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.exit_codes import CodedError, ExitCode
-from facechain.node.repair_advice import UNUSABLE_STORE
+from facechain.consensus.base.steps import Plan, Step
+from facechain.node.repair_advice import DOCTOR, UNUSABLE_STORE
 
 INTACT: Final = "intact data"
 """The value to pass as `expected` to an error about damaged data, if no particular content was expected.
@@ -58,7 +59,10 @@ class StoreCorrupt(StoreError):
     exit_code = ExitCode.FAILED
 
     def __init__(self, path: Path, *, expected: str, got: str) -> None:
-        super().__init__(f"{describe_damage(str(path), expected, got)}; {UNUSABLE_STORE}")
+        without_backup = Step("if there is no backup either, rename the folder store/, and run ", DOCTOR)
+        super().__init__(
+            describe_damage(str(path), expected, got), advice=Plan(UNUSABLE_STORE, without_backup)
+        )
 
 
 class StoreLocked(StoreError):
@@ -67,7 +71,9 @@ class StoreLocked(StoreError):
     code = "store-locked"
 
     def __init__(self, path: Path, *, holder: str) -> None:
-        super().__init__(f"{path} is in use by {holder}; stop that node first, or choose another --data-dir")
+        super().__init__(
+            f"{path} is in use by {holder}", advice="stop that node first, or choose another --data-dir"
+        )
 
 
 class StoreSchema(StoreError):
@@ -83,5 +89,6 @@ class StoreSchema(StoreError):
         else:
             remedy = UNUSABLE_STORE
         super().__init__(
-            f"{path} has store schema {'none' if got is None else got}, but {expected} is needed; {remedy}"
+            f"{path} has store schema {'none' if got is None else got}, but {expected} is needed",
+            advice=remedy,
         )

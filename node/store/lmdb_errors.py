@@ -12,8 +12,9 @@ from typing import Final
 
 import lmdb
 
+from facechain.consensus.base.steps import Step
 from facechain.media.system.resources import file_bytes_max
-from facechain.node.repair_advice import FULL_STORE
+from facechain.node.repair_advice import DOCTOR, FULL_STORE
 
 from .errors import INTACT, StoreBusy, StoreCorrupt, StoreError, StoreFull
 from .lmdb_file_check import DATA_NAME
@@ -25,11 +26,11 @@ LMDB reports a write that ran out of space as a general I/O error (EIO).
 """
 
 _FULL: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
-_ADVICE: Final = {
-    errno.EACCES: "the store's files may belong to another user, which `facechain doctor` checks",
+_ADVICE: Final[dict[int, str]] = {
+    errno.EACCES: Step("run ", DOCTOR, ", which checks whether the store's files belong to another user"),
     **dict.fromkeys(
         (errno.ENODEV, errno.ENOLCK, errno.ENOTSUP, errno.ENOSYS),
-        "this file system cannot map or lock files, like many network shares; put the data directory on a local disk",
+        "put the data directory on a local disk, because this file system cannot map or lock files",
     ),
 }
 _DAMAGE: Final = (
@@ -46,22 +47,25 @@ def store_error(error: lmdb.Error, folder: Path) -> StoreError:
     if isinstance(error, _DAMAGE):
         return StoreCorrupt(folder / DATA_NAME, expected=INTACT, got=_text(error))
     if isinstance(error, lmdb.ReadersFullError):
-        return StoreBusy("too many reads are open at once; keep reads short and try again")
+        return StoreBusy("too many reads are open at once", advice="keep reads short and try again")
     if error.code == errno.EAGAIN:
         return StoreBusy(
-            f"{folder}: another process reads this store under the same process id, as two containers may; "
-            "try again when it has ended"
+            f"{folder}: another process reads this store under the same process id, as two containers may",
+            advice="try again when it has ended",
         )
     if isinstance(error, lmdb.MapFullError):
-        return StoreFull(f"{folder}: the store has reached its largest size; {FULL_STORE}")
+        return StoreFull(f"{folder}: the store has reached its largest size", advice=FULL_STORE)
     if isinstance(error, lmdb.PanicError):
-        return StoreError(f"{folder}: an earlier write failed half way ({_text(error)}); restart the node")
+        return StoreError(
+            f"{folder}: an earlier write failed half way ({_text(error)})", advice="restart the node"
+        )
     if error.code in _FULL or (error.code == errno.EIO and not _has_room(folder)):
         return StoreFull(
-            f"cannot write to {folder}: {_text(error)}; free disk space (or raise the quota) and try again"
+            f"cannot write to {folder}: {_text(error)}",
+            advice="free disk space (or raise the quota) and try again",
         )
     advice = _ADVICE.get(error.code, "check the disk and the folder's permissions")
-    return StoreError(f"{folder}: {_text(error)}; {advice}")
+    return StoreError(f"{folder}: {_text(error)}", advice=advice)
 
 
 @contextmanager

@@ -177,7 +177,9 @@ class LmdbStore(Store):
         """Enlarge the memory map, after waiting for this process's open reads to end."""
         now = self.map_bytes
         if now >= MAP_BYTES_MAX:
-            raise StoreFull(f"{self._folder} has reached its limit of {MAP_BYTES_MAX} bytes; {FULL_STORE}")
+            raise StoreFull(
+                f"{self._folder} has reached its limit of {MAP_BYTES_MAX} bytes", advice=FULL_STORE
+            )
         step = max(min(now, MAP_STEP_BYTES_MAX), written_bytes)
         with self._gate.alone(), translated_errors(self._folder):
             self._environment.set_mapsize(min(_round_up(now + step), MAP_BYTES_MAX))

@@ -137,7 +137,9 @@ class LmdbReader:
 
     def _database(self, bucket: str) -> lmdb._Database:
         if self._ended:
-            raise StoreClosed("a reader was used after its transaction ended; read inside the transaction")
+            raise StoreClosed(
+                "a reader was used after its transaction ended", advice="read inside the transaction"
+            )
         check_bucket(bucket)
         return self._databases[bucket]
 

@@ -146,7 +146,9 @@ class _MemoryReader:
 
     def _check_live(self) -> None:
         if self._ended:
-            raise StoreClosed("a reader was used after its transaction ended; read inside the transaction")
+            raise StoreClosed(
+                "a reader was used after its transaction ended", advice="read inside the transaction"
+            )
 
 
 class _MemoryWriter(_MemoryReader):

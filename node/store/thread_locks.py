@@ -93,7 +93,7 @@ class StoreLocks:
             self._refuse_own_read("close")
             if not self._condition.wait_for(lambda: self._writer is None, self._drain_seconds):
                 raise StoreBusy(
-                    f"a transaction ran for over {self._drain_seconds:g} s; let it end, then close"
+                    f"a transaction ran for over {self._drain_seconds:g} s", advice="let it end, then close"
                 )
             self._drain()
             self._closed = True
@@ -102,13 +102,16 @@ class StoreLocks:
     def _drain(self) -> None:
         if not self._condition.wait_for(lambda: not self._readers, self._drain_seconds):
             raise StoreBusy(
-                f"{self._readers.total()} read(s) still open after {self._drain_seconds:g} s; try again"
+                f"{self._readers.total()} read(s) still open after {self._drain_seconds:g} s",
+                advice="try again",
             )
 
     def _refuse_own_read(self, what: str) -> None:
         if get_ident() in self._readers:
-            raise StoreMisuse(f"cannot {what} while this thread has an open read; end the read first")
+            raise StoreMisuse(
+                f"cannot {what} while this thread has an open read", advice="end the read first"
+            )
 
     def _check_open(self) -> None:
         if self._closed:
-            raise StoreClosed("the store is closed; open it again")
+            raise StoreClosed("the store is closed", advice="open it again")

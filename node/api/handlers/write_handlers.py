@@ -13,7 +13,7 @@ from facechain.consensus.base.errors import ConsensusError, DecodeError, RuleVio
 from facechain.consensus.statement import Statement
 from facechain.consensus.validation import check_statement
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
-from facechain.node.api.base.error_responses import ApiProblem, problem_of
+from facechain.node.api.base.error_responses import ApiProblem, problem_of, try_again
 from facechain.node.api.base.image_file_storage import storage_error
 from facechain.node.api.base.limits import STATEMENTS_PER_REQUEST_MAX
 from facechain.node.api.base.parameters import check_media_type, path_hash, read_body
@@ -139,6 +139,7 @@ async def _submit(context: ApiContext, items: Sequence[Item]) -> list[dict[str, 
     statements = [item for item in items if isinstance(item, Statement)]
     mined = await context.reader.view(lambda snapshot: _mined_receipts(snapshot, context, statements))
     offered = [item for item in statements if item.id not in mined]
+    _check_final_blocks(context, offered)
     answers = await context.node.submit(offered) if offered else ()
     refused = [answer.statement for answer in answers if not answer.queued]
     following: dict[bytes, int] = {}
@@ -157,6 +158,17 @@ async def _submit(context: ApiContext, items: Sequence[Item]) -> list[dict[str, 
     return [
         item if isinstance(item, ApiProblem) else mined.get(item.id) or by_item[id(item)] for item in items
     ]
+
+
+def _check_final_blocks(context: ApiContext, offered: Sequence[Statement]) -> None:
+    """Raise 503 for a new statement while the store lacks final blocks. It could take the number of a lost one."""
+    if all(context.node.pool.get_by_id(item.id) is not None for item in offered):
+        return
+    if (lost := context.node.status().lost_final_block) is not None:
+        raise try_again(
+            "final-blocks-lost",
+            f"this node has lost final blocks up to {lost.height}, and takes no new statement until they are back or given up",
+        )
 
 
 def _checked_if_known(snapshot: ChainSnapshot, context: ApiContext, item: Item) -> Item:

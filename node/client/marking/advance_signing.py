@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.final_blocks import check_final_blocks
 from facechain.node.client.batch.provenance_stages import MODEL_LABEL
 from facechain.node.client.submitting.batch_splitting_and_receipts import part_header, split
 from facechain.node.client.submitting.checks.withdrawn_models import (
@@ -63,6 +64,7 @@ class AdvanceSigner:
 
     async def sign(self) -> None:
         """Sign registrations for all unsent images in the queue, and save them in place of those signed before."""
+        check_final_blocks(await self._api.status())
         unsent = await in_thread(self._unsent)
         sequences = count(await next_sequence(self._api, self._key.public))
         stages: dict[bytes, tuple[bytes, Statement | None]] = {}

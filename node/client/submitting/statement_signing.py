@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import RefusedError
+from facechain.node.client.base.final_blocks import check_final_blocks
 from facechain.node.client.submitting.outbox.sequence_numbers import next_sequence, signing_lock
 from facechain.node.client.submitting.outbox.sequence_numbers import status_if_held as status_if_held  # noqa: PLC0414 - exported
 
@@ -52,6 +53,7 @@ class Author:
         from .key_rotation_lookup import NO_ROLE, advice_for_kind
 
         status = await self.greet(client)
+        check_final_blocks(status)
         async with signing_lock(self.outbox, self.key.public):
             sequence = await next_sequence(client, self.key.public)
             statement = await sign_now(self.key, status.network_id, kind, payload, sequence=sequence)

@@ -27,6 +27,7 @@ from typing import TYPE_CHECKING, Final, Self
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.checkpoint_status import MARGIN_BLOCKS
 from facechain.node.client.base.errors import RefusedError, UsageError
+from facechain.node.client.base.final_blocks import check_final_blocks
 from facechain.node.client.base.node_requests import NodeRefused
 from facechain.node.client.submitting.delivery import SEQUENCE_REFUSALS, SIGNINGS_MAX
 from facechain.node.client.submitting.outbox.sequence_numbers import (
@@ -218,6 +219,7 @@ async def create_checkpoint(
     If `height` is None, vote for a block that is far enough below the tip to make a reorganisation unlikely.
     """
     node = await author.greet(client)
+    check_final_blocks(node)
     tip = node.height
     wanted = tip - MARGIN_BLOCKS if height is None else height
     if not 0 <= wanted <= tip:

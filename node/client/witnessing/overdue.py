@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from facechain.consensus.base.steps import Command, Step
+from facechain.node.repair_advice import ADD_PEER
+
 from .lost_votes import find_refusals
 from .vote_file import NAME_BYTES
 from .witness import may_be_cut_off
@@ -16,13 +19,12 @@ if TYPE_CHECKING:
     from facechain.node.client.base.responses import NodeStatus
     from facechain.node.settings.data_dir import DataDir
 
-FIRST_VOTE_ADVICE: Final = (
-    "proof files verify on other machines once the administrators have voted; "
-    "where no witness runs yet, start `facechain checkpoint witness --key NAME`"
+_START_WITNESS: Final = Command("facechain checkpoint witness --key NAME")
+FIRST_VOTE_ADVICE: Final = Step(
+    "proof files verify on other machines once the administrators have voted; where no witness runs yet, start ",
+    _START_WITNESS,
 )
-_CHECK_WITNESS: Final = (
-    "a running witness prints why it waits; where none runs, start `facechain checkpoint witness --key NAME`"
-)
+_CHECK_WITNESS: Final = Step("a running witness prints why it waits; where none runs, start ", _START_WITNESS)
 
 
 async def explain_overdue(
@@ -58,12 +60,12 @@ def _waiting_witness(status: NodeStatus, checkpoints: Checkpoints) -> tuple[str,
     if checkpoints.quorum > 1 and may_be_cut_off(status):
         return (
             "the node has no peers and has not mined the recent blocks, so witnesses beside it do not vote",
-            "add a peer with `facechain peers add HOST:PORT`",
+            Step("add a peer with ", ADD_PEER),
         )
     if checkpoints.quorum > 1 and status.content.get("recent_peers") and not status.content.get("peers"):
         return (
             "the node has lost its peers, so no vote from another machine reaches it",
-            "check that the other nodes run and can reach this one; `facechain peers add HOST:PORT` dials them",
+            Step("check that the other nodes run and can reach this one; ", ADD_PEER, " dials them"),
         )
     if witness and checkpoints.quorum == 1:
         return "the node's witness has not voted", f"it reports: {witness['text']}"
@@ -78,12 +80,16 @@ def _missing_votes(checkpoints: Checkpoints, height: int) -> tuple[str, str]:
     if len(voters) >= checkpoints.quorum:
         return (
             "the witnesses vote for different blocks",
-            "give all of them the same --every and --depth; `facechain checkpoint show` lists their votes",
+            Step(
+                "give all of them the same --every and --depth; ",
+                Command("facechain checkpoint show"),
+                " lists their votes",
+            ),
         )
     missing = _names(checkpoints.administrators - voters)
     return (
         f"too few witnesses vote: {len(voters)} of the {checkpoints.quorum} needed, and none for {missing}",
-        f"ask the administrators {missing} to check their witnesses: {_CHECK_WITNESS}",
+        Step(f"ask the administrators {missing} to check their witnesses: ", _CHECK_WITNESS),
     )
 
 

@@ -166,7 +166,8 @@ def _check_lost_blocks(layout: DataDir, out: Path) -> list[str]:
             if has_them:
                 raise MaintenanceRefused(
                     f"no backup was made, because {folder} has blocks that the store has lost, and must not be "
-                    f"replaced; {restore_store(str(folder), layout.root)}"
+                    "replaced",
+                    advice=restore_store(str(folder), layout.root),
                 )
     return [f"{lost.describe_loss()}; {LOST_FINAL_BLOCKS}"]
 
@@ -186,14 +187,14 @@ def _check_target(copy: DataDir) -> None:
         marker = read_marker(copy.store)
         if marker is not None and marker.state is BackupState.COMPLETE:
             raise MaintenanceRefused(
-                f"{copy.root} is not empty: it has a finished backup; choose a new or empty folder"
+                f"{copy.root} is not empty: it has a finished backup", advice="choose a new or empty folder"
             )
         if marker is not None and marker.state is BackupState.UNFINISHED:
             found -= {copy.store.name, *_other_names(copy)}
         elif all(path.name == LOCK_NAME or is_temporary(path.name) for path in copy.store.iterdir()):
             found -= {copy.store.name}
     if found:
-        raise MaintenanceRefused(f"{copy.root} is not empty; choose a new or empty folder")
+        raise MaintenanceRefused(f"{copy.root} is not empty", advice="choose a new or empty folder")
 
 
 def _clear(copy: DataDir) -> None:

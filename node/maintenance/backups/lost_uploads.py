@@ -7,7 +7,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
-from facechain.node.repair_advice import PUT_BACK, PUT_LIST_BACK, restore_uploads
+from facechain.consensus.base.steps import Plan, Step
+from facechain.node.repair_advice import DOCTOR, PUT_BACK, PUT_LIST_BACK, restore_uploads
 from facechain.node.settings.data_dir import DataDir
 
 from .uploads import UnreadableListError, has_file_list, is_list_replaced, missed_among, missing_uploads
@@ -71,15 +72,18 @@ class LostUploads:
             return f"{text}; {self.folder} has {len(self.taken):,} of them from an earlier backup"
         return text if self.node is None else f"{text}, and {self.folder} lacks them too"
 
-    def advice(self) -> str:
-        """Return instructions for recovering the lost uploads, or for accepting their loss."""
-        step = restore_uploads(str(self._lasting_folder()) if self.taken else "BACKUP", self.node)
-        if not self.taken:
-            step = f"if another backup has them, {step}; otherwise {PUT_LIST_BACK if self.lacks_list else PUT_BACK}"
-            step += ", and run `facechain doctor` for what is still lost" if self.lacks_list else ""
+    def advice(self) -> Plan:
+        """Return the steps for recovering the lost uploads, or for accepting their loss."""
+        give_up = Step(DOCTOR, " says how to give them up instead")
         if self.is_list_replaced:
-            return f"{step}; to give images up instead, stop the node and delete its uploads.sqlite"
-        return f"{step}; `facechain doctor` says how to give them up instead"
+            give_up = Step("to give images up instead, stop the node and delete its uploads.sqlite")
+        if self.taken:
+            return Plan(restore_uploads(str(self._lasting_folder()), self.node), give_up)
+        put_back = PUT_BACK
+        if self.lacks_list:
+            put_back = Step(PUT_LIST_BACK, ", and run ", DOCTOR, " for what is still lost")
+        from_backup = Step("if another backup has them, ", restore_uploads(data_dir=self.node))
+        return Plan(from_backup, Step("otherwise ", put_back), give_up)
 
     def _lasting_folder(self) -> Path:
         """Return the backup's path to use in the advice.

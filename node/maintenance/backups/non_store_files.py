@@ -160,8 +160,8 @@ def check_links(root: Path, *, with_keys: bool = False) -> list[str]:
     for folder in (root / item.name for item in items if item.is_merged):
         if _is_broken_link(folder):
             raise MaintenanceRefused(
-                f"{folder} is a link to {folder.readlink()}, which does not exist; "
-                "mount its disk, or remove the link"
+                f"{folder} is a link to {folder.readlink()}, which does not exist",
+                advice="mount its disk, or remove the link",
             )
     tops = (DataDir(root=root).genesis_file, *(root / item.name for item in items))
     paths = (path for top in tops for path in (files_in(top) if top.is_dir() else (top,)))

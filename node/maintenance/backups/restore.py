@@ -16,6 +16,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from facechain.consensus.base.steps import Plan
 from facechain.media.files.atomic_write import sync_folder, write_file
 from facechain.node.maintenance.errors import MaintenanceRefused
 from facechain.node.maintenance.lost_blocks import (
@@ -139,8 +140,11 @@ def _store_exists(source: DataDir, layout: DataDir, reading: Access) -> Maintena
         if dropped := _dropped_by(source, layout, reading):
             loss = f", which drops {dropped}"
     return MaintenanceRefused(
-        f"{layout.store} already contains a store; add --uploads-only to put back only lost files, or copy a single "
-        f"damaged file from the backup; only if the store itself is damaged, add --replace{loss}"
+        f"{layout.store} already contains a store",
+        advice=Plan(
+            "add --uploads-only to put back only lost files, or copy a single damaged file from the backup",
+            f"only if the store itself is damaged, add --replace{loss}",
+        ),
     )
 
 

@@ -43,7 +43,7 @@ class RunsDamaged(StoreError):
     code = "store-damaged"
 
     def __init__(self, place: str, *, expected: str, got: str) -> None:
-        super().__init__(f"{describe_damage(place, expected, got)}; {DAMAGED_STORE}")
+        super().__init__(describe_damage(place, expected, got), advice=DAMAGED_STORE)
 
 
 class DirectoryRun(rules.Run):

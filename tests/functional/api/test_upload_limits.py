@@ -12,7 +12,8 @@ from facechain.cli.main import run
 from facechain.node.api.base import image_file_storage
 from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.api.base.limits import OBJECT_FREE_DISK_BYTES
-from facechain.node.maintenance.doctor_checks import CheckSeverity, examine_uploads
+from facechain.node.maintenance.doctor_checks import examine_uploads
+from facechain.node.maintenance.doctor_findings import CheckSeverity
 from facechain.node.wire.limits import MAX_FILE_BYTES, MAX_HTTP_BODY_BYTES
 from support.api_thread import ApiThread
 from support.chain import make_genesis

@@ -21,7 +21,8 @@ from facechain.node.image_store.storage.s3_bucket import StorageUnavailable
 from facechain.node.image_store.storage.s3_files import BucketFiles
 from facechain.node.image_store.storage.uploaded import UploadedFiles
 from facechain.node.maintenance.backups.backup import back_up
-from facechain.node.maintenance.doctor_checks import CheckSeverity, examine_uploads
+from facechain.node.maintenance.doctor_checks import examine_uploads
+from facechain.node.maintenance.doctor_findings import CheckSeverity
 from facechain.node.service import clock_ms
 from facechain.node.settings.data_dir import DataDir
 from support.chain import PRODUCER, SUBMITTER, make_genesis

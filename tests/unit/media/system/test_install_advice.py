@@ -14,7 +14,8 @@ from facechain.cli.main import run
 from facechain.media.errors import MissingPackageError
 from facechain.media.onnx_network import runtime_version
 from facechain.media.system.install_advice import install_advice
-from facechain.node.maintenance.doctor_checks import CheckSeverity, examine_onnx_runtime, examine_opencv
+from facechain.node.maintenance.doctor_checks import examine_onnx_runtime, examine_opencv
+from facechain.node.maintenance.doctor_findings import CheckSeverity
 
 ROOT = Path(__file__).parents[4]
 

@@ -11,7 +11,8 @@ import psutil
 import pytest
 
 from facechain.node.maintenance import doctor_checks
-from facechain.node.maintenance.doctor_checks import CheckSeverity, examine_files, examine_start
+from facechain.node.maintenance.doctor_checks import examine_files, examine_start
+from facechain.node.maintenance.doctor_findings import CheckSeverity
 from facechain.node.maintenance.errors import MaintenanceRefused
 from facechain.node.maintenance.find_and_stop_node import process_using_store, stop_node
 from facechain.node.settings.config import NodeConfig

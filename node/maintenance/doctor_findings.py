@@ -1,0 +1,42 @@
+"""The result of one check of `facechain doctor`. `node status` uses it too, so this module imports no check."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+
+class CheckSeverity(StrEnum):
+    """The severity of a check's result."""
+
+    GOOD = "good"
+    WARNING = "warning"
+    """The node can run, but something is missing or will fail later."""
+    PROBLEM = "problem"
+    """The node cannot run, or cannot run as configured."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DoctorFinding:
+    """The result of one check of `facechain doctor`: its name, severity, what was found, and a suggested fix."""
+
+    name: str
+    state: CheckSeverity
+    found: str
+    cure: str = ""
+    """The next steps. `consensus.base.steps.steps_of` gives them as values."""
+
+
+def good(name: str, found: str) -> DoctorFinding:
+    """Return the result of a check that found nothing wrong."""
+    return DoctorFinding(name=name, state=CheckSeverity.GOOD, found=found)
+
+
+def problem(name: str, found: str, cure: str) -> DoctorFinding:
+    """Return the result of a check that found a fault which stops the node from working."""
+    return DoctorFinding(name=name, state=CheckSeverity.PROBLEM, found=found, cure=cure)
+
+
+def warning(name: str, found: str, cure: str) -> DoctorFinding:
+    """Return the result of a check that found something which will cause a problem later."""
+    return DoctorFinding(name=name, state=CheckSeverity.WARNING, found=found, cure=cure)
