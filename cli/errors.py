@@ -1,7 +1,7 @@
 """Turns any exception that ends a command into a message on stderr and an exit code.
 
-The message has the cause on a line that starts with `error:`, and one next step on a line that starts with `next:`.
-That step is the exception's `advice`, unless the module `next_steps` knows one that fits better.
+The message has the cause on a line that starts with `error:`, and the next step on a line that starts with `next:`.
+Several steps are numbered. They are the exception's `advice`, unless the module `next_steps` knows some that fit better.
 
 facechain's own exceptions have an attribute `exit_code`. For Python's built-in exceptions, the code is looked
 up in `EXIT_CODES_BY_CLASS`.
@@ -16,6 +16,8 @@ from typing import Final
 
 import click
 
+from facechain.consensus.base.exit_codes import ReportedError
+from facechain.consensus.base.steps import Command, Step, StepKind
 from facechain.media.system.command_lines import join_words
 from facechain.media.system.gpus import GPU_OUT_OF_MEMORY, GPU_OUTAGE, OUTAGE_ADVICE
 from facechain.media.system.install_advice import install_advice, installed_opencv, opencv_repair_advice
@@ -111,11 +113,6 @@ ADVICE_BY_ERRNO: Final = {
 }
 """The next step after an OSError, by errno."""
 
-_BEFORE_ADVICE: Final = re.compile(
-    r"; (?=(add|check|choose|delete|install|name|remove|restore|run|start|stop|try|use) )"
-)
-"""Where the advice begins in the errors of a node's store, settings and sockets, which have only a message."""
-
 _GPU_ADVICE: Final = {
     GPU_OUT_OF_MEMORY: (
         "the GPU is out of memory",
@@ -210,13 +207,13 @@ def changed_command(options: Mapping[str, str | None], arguments: Sequence[str] 
         arguments = () if context is None else context.meta.get(ARGUMENTS, ())
     added = [word for pair in options.items() for word in pair if word is not None]
     if not arguments or any(re.match(r"--$|--seed|--sign-command|.*//[^/]*@", word) for word in arguments):
-        return f"run the command again with {join_words(added)}"
+        return Step(f"run the command again with {join_words(added)}", kind=StepKind.REPEATS)
     kept = [
         word
         for before, word in zip(("", *arguments), arguments, strict=False)
         if options.get(before) is None and word.partition("=")[0] not in options
     ]
-    return f"run `{join_words(['facechain', *kept, *added])}`"
+    return Step("run ", Command(join_words(["facechain", *kept, *added])), kind=StepKind.REPEATS)
 
 
 def _explain(error: BaseException) -> tuple[str, str | None]:
@@ -232,19 +229,13 @@ def _explain(error: BaseException) -> tuple[str, str | None]:
         return _explain_os(error)
     if explained := _explain_gpu(error):
         return explained
-    text = _one_line(str(diagnostics() if callable(diagnostics) else error)) or type(error).__name__
-    cause, step = _split(text, error)
-    return "; ".join((cause, *getattr(error, "__notes__", ()))), step
-
-
-def _split(text: str, error: BaseException) -> tuple[str, str | None]:
-    """Split an error's line into the cause and the advice that ends it."""
-    advice = advice_of(error)
-    if advice and text.endswith(ending := f"; {_one_line(advice)}"):
-        return text.removesuffix(ending), advice
-    # The client's errors may quote a node, whose words must not pass for facechain's advice.
-    found = None if isinstance(error, ClientError) else _BEFORE_ADVICE.search(text)
-    return (text, None) if found is None else (text[: found.start()], text[found.end() :])
+    text = (
+        error.without_advice()
+        if isinstance(error, ReportedError)
+        else _one_line(str(diagnostics() if callable(diagnostics) else error))
+    )
+    step = error.advice if isinstance(error, ReportedError) else None
+    return "; ".join((text or type(error).__name__, *getattr(error, "__notes__", ()))), step or None
 
 
 def _explain_gpu(error: BaseException) -> tuple[str, str] | None:

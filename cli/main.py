@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
+from facechain.consensus.base.steps import StepKind, kind_of
 from facechain.media.system.platforms import IS_POSIX, UnsupportedSystemError, use_utf8_output
 
 from .errors import ARGUMENTS, ExitCode, advice_of, report
@@ -286,9 +287,7 @@ def _fitted_step(error: BaseException, given: Sequence[str]) -> str | None:
         return None
     has_nodes = bool(IS_POSIX)  # with the constant, mypy for Windows would report dead code below
     if not has_nodes:  # Windows has no keys, nodes or test networks
-        from facechain.node.client.base.node_requests import START_THE_NODE
-
-        is_down = advice_of(error) == START_THE_NODE
+        is_down = StepKind.STARTS_NODE in kind_of(advice_of(error))
         return "name a running node of the network with --api URL" if is_down else None
     from .next_steps import fitted_step
 

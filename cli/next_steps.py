@@ -1,7 +1,8 @@
 """Fits the next step after an error to this machine, and to the command line that the user typed.
 
 The library knows neither of them, so its advice is general. Where a key, a node or a token is missing, the right step
-depends on whether the user has a network of their own, a test network, or nothing yet.
+depends on whether the user has a network of their own, a test network, or nothing yet. Everything here is decided by
+an error's class and code, and by the kind of its steps.
 """
 
 from __future__ import annotations
@@ -18,22 +19,22 @@ from typing import Final
 import click
 
 from facechain.consensus.base.exit_codes import ReportedError
+from facechain.consensus.base.steps import Command, Plan, Step, StepKind, joined, kind_of, steps_of
 from facechain.media.dataset.link import is_web_address
-from facechain.media.system.trial_advice import OWN_SERVER, QUICK_WAY
+from facechain.media.system.trial_advice import QUICK_WAY, own_server
 from facechain.node.client.base.default_node import default_address
 from facechain.node.client.base.errors import ClientError, UnreachableError
 from facechain.node.client.base.links import is_local_link, read_link
-from facechain.node.client.base.node_requests import START_THE_NODE, TOKEN_CODE, NodeRefused
+from facechain.node.client.base.node_requests import TOKEN_CODE, NodeRefused
 from facechain.node.client.base.node_url import DEFAULT_API, base_url, without_credentials
 from facechain.node.client.submitting.delivery import KEPT_NOTE, RESUME_ADVICE
 from facechain.node.client.submitting.key_rotation_lookup import NO_ROLE
 from facechain.node.keys.keystore import KeyNotFound, Keystore
 from facechain.node.settings.data_dir import DataDir, default_data_dir
-from facechain.node.settings.genesis_file import MISSING_GENESIS_ADVICE
 from facechain.node.settings.last_start import configured_api, has_node
 from facechain.node.settings.shipped_units import SERVICE_DATA_DIR, SERVICE_UNIT
 
-from .common.key_files_and_passphrases import NO_KEY, usual_key
+from .common.key_files_and_passphrases import NoKeyError, usual_key
 from .errors import advice_of, changed_command
 from .testnet.commands import FOLDER, join_command
 from .testnet.state_file import NetworkRecord
@@ -57,47 +58,44 @@ class _Situation:
     arguments: Sequence[str]
 
     def step_after(self, error: BaseException) -> str | None:
-        advice = advice_of(error)
-        if advice == START_THE_NODE:
+        kind = kind_of(advice_of(error))
+        if StepKind.STARTS_NODE in kind:
             return self._get_node()
-        if advice == MISSING_GENESIS_ADVICE:
+        if StepKind.JOINS_NETWORK in kind:
             return self._get_network()
         if isinstance(error, UnreachableError) and self._lacks_first_node():
-            return f"{OWN_SERVER}; once it runs, repeat your command in another terminal"
+            return Step(own_server(), "; once it runs, repeat your command in another terminal")
         if isinstance(error, click.MissingParameter) and self._command in {"retract", "erase"}:
             return self._add_usual_key() if error.param and error.param.name == "key" else None
         return self._get_access(error)
 
     def _get_access(self, error: BaseException) -> str | None:
         """Return advice for an error about a key, a role or a token, or None for any other error."""
-        if isinstance(error, KeyNotFound) and self._command in _WRITERS:
+        if isinstance(error, NoKeyError) or (isinstance(error, KeyNotFound) and self._command in _WRITERS):
             return self._get_key()
         if isinstance(error, KeyNotFound) and not Keystore(self._data_dir.keys).names():
             return self._create_mining_key()
         if isinstance(error, NodeRefused) and error.code == NO_ROLE and self._command in _WRITERS:
             usual = self._use_usual_key()
-            return f"{usual}; or, {error.advice}" if usual and "--grant" in (error.advice or "") else usual
-        if isinstance(error, ClientError) and error.message.startswith(NO_KEY):
-            return self._get_key()
+            can_be_granted = StepKind.GRANTS_ROLE in kind_of(error.advice)
+            return joined("; or, ", usual, error.advice) if usual and can_be_granted else usual
         if isinstance(error, ClientError) and error.code == TOKEN_CODE:
             return self._get_token()
         return None
 
-    def with_resuming(self, step: str) -> str:
-        """Add to a step how the batch that waits in the outbox is sent afterwards."""
+    def with_resuming(self, advice: str) -> str:
+        """Add to the advice how the batch that waits in the outbox is sent afterwards."""
         api = self._typed("--api")
         same_node = f" --api {shlex.quote(without_credentials(api))}" if api else ""
-        resume = f"run `facechain submit --resume{same_node}{self._same_data_dir()}`"
-        if step == RESUME_ADVICE:
-            return f"to send it, {resume}"
-        if "--resume" in self.arguments or re.search("`facechain (submit|produce) |command again", step):
-            return step
-        if step.startswith("delete "):  # nothing is left to resume
-            return step
-        # After these steps, the address or the data directory is another one.
-        if "`export" in step or ("address" in step and step != START_THE_NODE):
-            return f"{step}, and then repeat your command"
-        return f"{step}, and then {resume}"
+        resume = Command(f"facechain submit --resume{same_node}{self._same_data_dir()}")
+        *earlier, last = steps_of(advice)
+        kind = kind_of(advice)
+        if kind == StepKind.RESUMES and not earlier:
+            return Step("to send it, run ", resume)
+        if "--resume" in self.arguments or kind & (StepKind.REPEATS | StepKind.RESUMES | StepKind.DISCARDS):
+            return advice
+        then = Step("repeat your command") if StepKind.CHANGES_NODE in kind else Step("run ", resume)
+        return Plan(advice, Step("then ", then)) if earlier else Step(last, ", and then ", then)
 
     @property
     def _command(self) -> str:
@@ -141,26 +139,22 @@ class _Situation:
             return False
         return not DataDir(root=default_data_dir()).genesis_file.exists()
 
-    def _run_own_server(self) -> str:
-        """Return the first two commands for setting up a single server, with the user's `--data-dir`."""
-        return re.sub(r"(`facechain [^`]*)`", lambda found: f"{found[1]}{self._same_data_dir()}`", OWN_SERVER)
-
     def _use_test_network(self) -> str:
         """Return the step that is still missing before commands reach a test network."""
         record = self._test_network()
         if record is None:
             if self._api != DEFAULT_API:  # a new server would not answer at this address
                 return QUICK_WAY
-            steps = (self._run_own_server(), QUICK_WAY)
-            return "; or, ".join(steps if self._command == "submit" else reversed(steps))
+            steps = (own_server(self._same_data_dir()), QUICK_WAY)
+            return joined("; or, ", *(steps if self._command == "submit" else reversed(steps)))
         first = next(iter(record.nodes.values()))
         if first.process is None or not first.process.is_running():
             restart = ["facechain", "testnet", "restart", first.name, "--dir", str(record.root)]
-            return f"start your test network's node with `{shlex.join(restart)}`"
+            return Step("start your test network's node with ", Command(shlex.join(restart)))
         if self._typed("--api") or self._typed("--data-dir"):
             values = {"--api": str(first.url), "--data-dir": str(record.wallet.root)}
-            return f"to use your test network, {changed_command(values, self.arguments)}"
-        return f"to use your test network, run `{record.export_line}`"
+            return Step("to use your test network, ", changed_command(values, self.arguments))
+        return Step("to use your test network, run ", Command(record.export_line), kind=StepKind.CHANGES_NODE)
 
     def _get_node(self) -> str | None:
         """Never name a link's node: `audit` and `fetch` have just asked it, and other commands would send it the token."""
@@ -180,26 +174,30 @@ class _Situation:
             return self._use_test_network()
         # A new test network would know none of the images.
         step = "name a node of the network with --api URL"
-        return f"{step}; or, {OWN_SERVER}" if self._api == DEFAULT_API else step
+        return joined("; or, ", step, own_server()) if self._api == DEFAULT_API else step
 
     def _start_own_node(self) -> str | None:
         configured = configured_api(self._data_dir) if has_node(self._data_dir) else DEFAULT_API
         if self._api != configured:  # a start without options would not answer at this address
             return None
         if self._data_dir.root.resolve() == SERVICE_DATA_DIR.resolve() and SERVICE_UNIT.exists():
-            return "start your node with `systemctl start facechain`"
+            return Step("start your node with ", Command("systemctl start facechain"))
         if self._data_dir.run_file.exists():
             return None
-        return f"start your node in another terminal with `facechain node start{self._same_data_dir()}`"
+        start = Command(f"facechain node start{self._same_data_dir()}")
+        return Step("start your node in another terminal with ", start)
 
     def _get_network(self) -> str:
         if self._typed("--genesis"):
             return "give --genesis the file from `facechain network init`, or leave it out and name a node with --peers"
         record = self._test_network()
         if record is None or (peer := next(iter(record.nodes.values())).peer) is None:
-            trial = "for a trial, run `facechain testnet up --mine --keep`, which prints how to add a node"
-            return f"to join a network, add --peers HOST; or, {self._run_own_server()}; or, {trial}"
-        return f"to join your test network, run `{' '.join(join_command(record, peer))}`"
+            start = Command("facechain testnet up --mine --keep")
+            trial = Step("for a trial, run ", start, ", which prints how to add a node")
+            return joined(
+                "; or, ", "to join a network, add --peers HOST", own_server(self._same_data_dir()), trial
+            )
+        return Step("to join your test network, run ", Command(" ".join(join_command(record, peer))))
 
     def _get_key(self) -> str | None:
         if "/" in (self._typed("--key") or ""):
@@ -207,14 +205,14 @@ class _Situation:
         if names := Keystore(self._data_dir.keys).names():
             return self._use_usual_key() or f"name one of your keys with --key: {', '.join(names)}"
         if self._data_dir.genesis_file.exists() or not is_local_link(self._api):
-            return f"create one with `facechain key new author{self._same_data_dir()}`"
+            return Step("create one with ", Command(f"facechain key new author{self._same_data_dir()}"))
         return self._use_test_network()
 
     def _create_mining_key(self) -> str | None:
         name = self._typed("--mining-key") or ""
         if not re.fullmatch(r"\w[\w-]*", name):  # a path
             return None
-        return f"create it with `facechain key new {name}{self._same_data_dir()}`"
+        return Step("create it with ", Command(f"facechain key new {name}{self._same_data_dir()}"))
 
     def _use_usual_key(self) -> str | None:
         """Advise the key that publishes, if the user has named another."""

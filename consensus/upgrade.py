@@ -64,8 +64,8 @@ class UpgradeNeeded(ConsensusError):
         super().__init__(
             "upgrade-needed",
             f"block {height} needs protocol version {version}, but this release supports only "
-            f"{', '.join(map(str, sorted(SUPPORTED_VERSIONS)))}; install a newer release and restart the node. "
-            f"The chain up to block {height - 1} is intact",
+            f"{', '.join(map(str, sorted(SUPPORTED_VERSIONS)))}. The chain up to block {height - 1} is intact",
+            advice="install a newer release and restart the node",
         )
         self.version = version
         self.height = height

@@ -26,6 +26,10 @@ class GpuUnavailableError(ConfigError):
     exit_code = REFUSED
 
 
+class GpuFullError(GpuUnavailableError):
+    """The GPU is out of memory, so a smaller micro-batch may help."""
+
+
 class DatasetError(ProducerError):
     """A data set is missing or empty, or contains a file that cannot be used."""
 

@@ -8,6 +8,8 @@ from __future__ import annotations
 from facechain.consensus.base.exit_codes import GOT_CHARACTERS_MAX as GOT_CHARACTERS_MAX  # noqa: PLC0414 - a released name
 from facechain.consensus.base.exit_codes import ErrorWithValues, ExitCode, format_error, truncate
 
+from .option_advice import WITHOUT_WATERMARK
+
 USAGE = ExitCode.USAGE
 REFUSED = ExitCode.REFUSED
 
@@ -24,6 +26,7 @@ class ExplainedError(ErrorWithValues):
     """
 
     exit_code = USAGE
+    advice: str
     expected: str
     got: str
 
@@ -84,7 +87,7 @@ class MarkError(ExplainedError):
 class WatermarkImpossibleError(MarkError):
     """An image cannot carry a watermark: it is too small, too elongated, too transparent or too noisy."""
 
-    def __init__(self, message: str, *, advice: str = "mark it without a watermark", hint: str = "") -> None:
+    def __init__(self, message: str, *, advice: str = WITHOUT_WATERMARK, hint: str = "") -> None:
         super().__init__(message, advice=hint or advice)
 
 

@@ -11,6 +11,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
+from facechain.consensus.base.steps import Command, Step
+
 SETTLE_MS: Final = 60_000
 """After the system clock jumps, the node distrusts it and pauses mining for this many milliseconds."""
 
@@ -44,7 +46,7 @@ def future_tip_advice(chain: BlockTimes | None, latest_ms: int) -> str:
         tip_height, time_ms_at = chain
         target = str(bisect_right(range(1, tip_height + 1), latest_ms, key=time_ms_at))
         advice += f", and block {target} is the last with a possible time"
-    return f"{advice}: stop the node and run: facechain db rollback --to {target} --refuse"
+    return Step(f"{advice}: stop the node and run ", Command(f"facechain db rollback --to {target} --refuse"))
 
 
 class ClockHealth:

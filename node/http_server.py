@@ -256,7 +256,8 @@ class ApiServer:
             return await open_socket(host, port, backlog=BACKLOG)
         except OSError as error:
             raise ApiListenError(
-                f"the API cannot listen on {host_and_port(host, port)}: {error.strerror}; choose another --api"
+                f"the API cannot listen on {host_and_port(host, port)}: {error.strerror}",
+                advice="choose another --api",
             ) from error
 
     async def __aexit__(self, *_: object) -> None:

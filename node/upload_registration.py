@@ -21,6 +21,7 @@ from io import BytesIO
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
+from facechain.consensus.base.steps import Command, Step, joined
 from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.media.errors import CertificateError, SigningError, WatermarkSizeError
 from facechain.media.files.temporary import temporary_folder
@@ -32,6 +33,7 @@ from facechain.media.files.zip_archive import (
     list_members,
     open_zip,
 )
+from facechain.media.option_advice import spelled_for
 from facechain.media.system.install_advice import install_advice
 
 from .api.base.error_responses import RULE_STATUS, ApiProblem
@@ -69,17 +71,6 @@ TIMEOUT_SECONDS: Final = 60.0
 KEY_IDLE_SECONDS: Final = 60.0
 """A signing key is dropped from memory after this long without a request, if none of its images is queued."""
 CERTIFICATE_CHECK_SECONDS: Final = 60.0
-_ADVICE_OVER_HTTP: Final = (
-    ("--source-type ", "source_type="),
-    ("mark it without a watermark", "add watermark=false"),
-    ("pass options=MarkOptions(watermark_optional=True)", "watermark_optional=true"),
-    ("pass options=MarkOptions(keep_other_watermark=True)", "add keep_other_watermark=true"),
-    ("mark it without another one", "add watermark=false"),
-)
-"""Pairs of (old, new) text with which the advice in error messages is reworded for HTTP callers.
-
-For example, the option `--source-type` becomes the query parameter `source_type`.
-"""
 _STOPPING: Final = "this node is stopping; try again"
 
 
@@ -339,7 +330,10 @@ class MarkingClients:
 def _no_key() -> NoReturn:
     raise UsageError(
         "they must be signed again, and this node has no key until a request brings its token",
-        advice="send any request to /v1/marked-images with that token, or run `facechain submit --resume --key KEY`",
+        advice=Step(
+            "send any request to /v1/marked-images with that token, or run ",
+            Command("facechain submit --resume --key KEY"),
+        ),
     )
 
 
@@ -401,7 +395,9 @@ def _write_archive(content: bytes, file: Path) -> None:
 
 def _problem(error: ClientError, folder: str) -> ApiProblem:
     """Convert a client error to an HTTP error, removing the local path `folder` from its message."""
-    message = error.diagnostics().replace(f"{folder}/", "")
+    message = joined("; ", error.without_advice(), spelled_for("http", error.advice or "")).replace(
+        f"{folder}/", ""
+    )
     if isinstance(error, NodeRefused):
         seconds = error.retry_after_seconds
         if seconds is None:
@@ -414,8 +410,6 @@ def _problem(error: ClientError, folder: str) -> ApiProblem:
     if isinstance(error, NotFoundError):
         return ApiProblem(404, "not-marked", message)
     if isinstance(error, UsageError):
-        for advice, over_http in _ADVICE_OVER_HTTP:
-            message = message.replace(advice, over_http)
         # An image of an unsuitable size keeps the code `image-refused`, which released versions answer for
         # it.
         is_unreadable = isinstance(error, NoWatermarkError) and not isinstance(

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 import click
 
 from facechain.cli.errors import UsageError
+from facechain.consensus.base.steps import Command, Step
 from facechain.media.system.command_lines import split_words
 from facechain.node.settings.data_dir import CHAIN_FILE, KEY_FILE, ROOT_FILE
 
@@ -134,8 +135,10 @@ def _files(options: MarkSigner, data_dir: DataDir) -> tuple[Path, Path | None]:
         raise UsageError(
             "there is no certificate to sign marks with",
             advice=(
-                "pass --certificate and its key, or make one for a trial with `facechain "
-                "certificate new NAME`"
+                Step(
+                    "pass --certificate and its key, or make one for a trial with ",
+                    Command("facechain certificate new NAME"),
+                )
             ),
         )
     return folder / CHAIN_FILE, folder / KEY_FILE

@@ -26,8 +26,10 @@ def raise_failures(failures: Iterable[tuple[str, Any]]) -> None:
 
 def with_file_name(source: str, error: Any) -> Exception:
     """Return an error whose message starts with the file name `source`, with the exit code of `error`."""
-    line = error.diagnostics()
-    named = UsageError(line if line.startswith(f"{source}: ") else f"{source}: {line}")
+    line = error.without_advice()
+    named = UsageError(
+        line if line.startswith(f"{source}: ") else f"{source}: {line}", advice=error.advice or None
+    )
     if isinstance(error, ClientError | ExplainedError):  # any other error means that the file is invalid
         named.exit_code = error.exit_code
     return named

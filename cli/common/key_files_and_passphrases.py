@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from facechain.cli.errors import UsageError, changed_command
+from facechain.consensus.base.steps import Command, Step
 from facechain.media.system.systemd import unit_of_credential
 from facechain.media.system.trial_advice import TRIAL_KEY, TRIAL_NETWORK
 from facechain.node.client.base.hash_parsing import parse_hash
@@ -31,10 +32,13 @@ if TYPE_CHECKING:
 
 PASSPHRASE: Final = "FACECHAIN_PASSPHRASE"  # noqa: S105 - the name of a variable
 NEW_PASSPHRASE: Final = "FACECHAIN_NEW_PASSPHRASE"  # noqa: S105 - the name of a variable
-NO_KEY: Final = "a key is needed to sign the batch"
 MAX_PASSPHRASE_BYTES: Final = 1_023
 _MISTYPED_DIGITS_MIN: Final = 32
 """A word with this many hex digits that names no key was meant as a public key."""
+
+
+class NoKeyError(UsageError):
+    """A command has to sign, but no key was named and none is the obvious one."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -103,7 +107,7 @@ def _prompt(text: str, variable: str, *, twice: bool) -> bytes:
         if twice and context is not None and "no_passphrase" in context.params:
             raise UsageError(
                 f"the {what} is needed, but neither {variable} nor {option} gives it, and there is no terminal",
-                advice=f"for a key without a passphrase, {changed_command({'--no-passphrase': None})}",
+                advice=Step("for a key without a passphrase, ", changed_command({"--no-passphrase": None})),
             )
         raise UsageError(
             f"the {what} is needed, and there is no terminal to ask for it",
@@ -189,8 +193,9 @@ def default_key(data_dir: DataDir, *, other_way: str = "") -> str:
     """
     key = usual_key(data_dir)
     if key is None:
-        raise UsageError(
-            NO_KEY + (f", unless you give {other_way}" if other_way else ""), advice="name it with --key"
+        raise NoKeyError(
+            "a key is needed to sign the batch" + (f", unless you give {other_way}" if other_way else ""),
+            advice="name it with --key",
         )
     say_detail(f"signing with the key {key} in {data_dir.root}")
     return key
@@ -275,6 +280,6 @@ def _private_key_path(data_dir: DataDir, key: str) -> Path:
     if not _is_key_name(data_dir, key) and bare_public_key(data_dir, key) is not None:
         raise UsageError(
             f"{key.strip()} is a public key, but one of your own keys is needed",
-            advice="name one that 'facechain key list' shows",
+            advice=Step("name one that ", Command("facechain key list"), " shows"),
         )
     return key_path(data_dir, key)

@@ -16,6 +16,7 @@ import click
 
 from facechain.cli.errors import CheckFailedError, RefusedError, UsageError
 from facechain.consensus.audit.model_terms import generation_details
+from facechain.consensus.base.steps import Command, Step
 from facechain.media.system.install_advice import install_advice
 from facechain.media.watermark.trustmark_reader import TrustMarkReader
 
@@ -201,7 +202,11 @@ def _how_to_get(provenance: Provenance, model: bytes) -> str:
 
     if (published := PublishedModel.of(provenance)) is None:
         return f"ask its author, and pass the one with SHA-256 {model.hex()} as --generator"
-    return f"get it with `facechain fetch LINK --include-model`, and pass that folder's {published.name} as --generator"
+    return Step(
+        "get it with ",
+        Command("facechain fetch LINK --include-model"),
+        f", and pass that folder's {published.name} as --generator",
+    )
 
 
 def _why_undecided(found: Regeneration) -> CheckFailedError:

@@ -11,6 +11,7 @@ from facechain.cli.common.key_files_and_passphrases import Passphrases, open_key
 from facechain.cli.common.options import data_dir_option, examples, json_option, passphrase_file_option
 from facechain.cli.common.output import columns, emit, say
 from facechain.cli.errors import NotFoundError, RefusedError, UsageError
+from facechain.consensus.base.steps import Command, Step
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -91,7 +92,8 @@ def drop(*, name: str, data_dir: DataDir) -> None:
             tokens.drop(name)
     except FileNotFoundError:
         raise NotFoundError(
-            f"there is no token named {name}", advice="'facechain node token list' shows the tokens"
+            f"there is no token named {name}",
+            advice=Step(Command("facechain node token list"), " shows the tokens"),
         ) from None
     say(f"dropped {name}")
 

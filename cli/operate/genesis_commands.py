@@ -27,6 +27,7 @@ from facechain.cli.common.output import emit, facts, say
 from facechain.cli.common.path_types import PATH_OR_TEXT, PathType
 from facechain.cli.errors import CheckFailedError, RefusedError, UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.consensus.base.steps import Command, Step
 
 from .network_upgrade import upgrade
 from .single_server import init_single_server
@@ -315,7 +316,7 @@ def sign(file: Path, *, key: str, passphrase_file: Path | None, data_dir: DataDi
     if signer.public not in document.genesis.administrators:
         raise RefusedError(
             f"key {key} ({signer.public.hex()}) is not an administrator in {file}",
-            advice="`facechain network show` lists the administrators",
+            advice=Step(Command("facechain network show"), " lists the administrators"),
         )
     signed = document.signed(signer)
     if not signed.missing:
@@ -344,7 +345,7 @@ def show(file: Path, *, as_json: bool) -> None:
         raise CheckFailedError(
             f"{file} is signed by only {len(document.signatures)} of {len(document.genesis.administrators)} "
             "administrators",
-            advice="each of the others must run: facechain network sign",
+            advice=Step("each of the others must run ", Command("facechain network sign")),
         )
 
 

@@ -18,6 +18,7 @@ from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.questions import can_ask, confirm
 from facechain.cli.errors import RefusedError, UsageError, changed_command
 from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.consensus.base.steps import Command, Step
 from facechain.node.interpreter_tuning import tuned_interpreter
 
 from .api_token_commands import token
@@ -175,7 +176,9 @@ def _approves(genesis: Genesis) -> bool:
         raise UsageError(
             f"the peers are on the network {genesis.name!r} with the id {network_id}; "
             "audits with this data directory would trust it, and there is no terminal to ask you",
-            advice=f"if a member whom you trust confirms that id, {changed_command({'--network-id': network_id})}",
+            advice=Step(
+                "if a member whom you trust confirms that id, ", changed_command({"--network-id": network_id})
+            ),
         )
     say(f"The peers are on the network {genesis.name!r}, with this id:")
     say(f"  {network_id}")
@@ -231,7 +234,9 @@ def check_can_start(config: NodeConfig) -> None:
     if config.mine and config.mining_key is None:
         raise UsageError(
             "--mine needs a key to sign the blocks with",
-            advice="name it with --mining-key NAME; to create one, run `facechain key new miner`",
+            advice=Step(
+                "name it with --mining-key NAME; to create one, run ", Command("facechain key new miner")
+            ),
         )
     if config.mine and config.mining_backend == MiningBackend.CUDA and not has_graphics_card():
         raise RefusedError(
@@ -245,7 +250,7 @@ def check_can_start(config: NodeConfig) -> None:
     ):
         raise RefusedError(
             f"key {config.mining_key} signs through a command, so it cannot be a mining key",
-            advice="name a key from 'facechain key new'",
+            advice=Step("name a key from ", Command("facechain key new")),
         )
     if config.witness_key is not None and config.api_detect_only:
         raise UsageError(

@@ -27,6 +27,7 @@ from facechain.cli.output_formatting.expression import (
     score_lines,
     scores_content,
 )
+from facechain.consensus.base.steps import Command, Step
 
 from .training_advice import advising_to_resume
 
@@ -247,7 +248,7 @@ def evaluate(
     if data.exists() and is_produced(data):
         raise UsageError(
             f"{data} contains synthetic faces, which have no true expressions to evaluate against",
-            advice="use: facechain expression predict",
+            advice=Step("use ", Command("facechain expression predict")),
         )
     loaded = _open_classifier(classifier)
     faces = _load(data, loaded.config.classifier.resolution)

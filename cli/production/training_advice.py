@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from facechain.cli.errors import RefusedError, changed_command
+from facechain.consensus.base.steps import Command, Step, joined
 from facechain.media.system.command_lines import join_words
 from facechain.media.system.gpus import GPU_OUT_OF_MEMORY, GPU_OUTAGE
 
@@ -74,7 +75,7 @@ class TrainingAdvice:
 
         if (own := read_finished_settings(self.out)) is not None:
             further = replace(self, config=own.config, holdout_share=own.holdout_share).train_further()
-            advice = "choose another --out" + ("" if further is None else f"; {further}")
+            advice = joined("; ", "choose another --out", further)
             raise ConfigError(f"{self.out} already contains a training run, which is finished", advice=advice)
 
     def train_further(self) -> str | None:
@@ -85,13 +86,13 @@ class TrainingAdvice:
         from facechain.gan.training.next_run import after_end
 
         plan = after_end(self.out, self.config)
-        return None if plan is None else f"to train further, {self._run(plan)}"
+        return None if plan is None else Step("to train further, ", self._run(plan))
 
     def generate(self) -> str:
         """Return advice with a command that generates faces from the trained generator."""
         faces = _unused(self._named_out.with_name(f"{self._named_out.name}-faces"))
         words = ["generate", "--generator", _as_path(self.out), "--count", "64", "--out", str(faces)]
-        return f"to make faces, run `{join_words(['facechain', *words])}`"
+        return Step("to make faces, run ", Command(join_words(["facechain", *words])))
 
     def _restart(self, plan: NextRun, how: str) -> str:
         from facechain.gan.model.checkpoints import newest_state
@@ -102,13 +103,16 @@ class TrainingAdvice:
             remark = "; its ε adds to what this run has spent"
         elif plan.start is None and newest_state(self.out) is not None:
             remark = ", because no checkpoint is sound enough for --from"
-        return f"start {where} {how}{remark}: {self._run(plan)}"
+        return Step(f"start {where} {how}{remark}: ", self._run(plan))
 
     def _run(self, plan: NextRun) -> str:
         """Return advice to run the plan's command. If the command has a placeholder, explain it too."""
-        step = f"run `{self._command(plan)}`"
+        step = Step("run ", Command(self._command(plan)))
         if plan.start is None and self._original_start() == (_UNKNOWN_START,):
-            return f"{step}, where {_UNKNOWN_START} is the file from which this run began, with SHA-256 {self.config.start_sha256}"
+            return Step(
+                step,
+                f", where {_UNKNOWN_START} is the file from which this run began, with SHA-256 {self.config.start_sha256}",
+            )
         return step
 
     def _command(self, plan: NextRun) -> str:
@@ -188,9 +192,9 @@ def advising_to_resume(out: Path) -> Iterator[None]:
             raise
         # The options of torchrun are unknown here, so its command cannot be printed.
         command = changed_command({"--resume": None}, () if "RANK" in os.environ else None)
-        advice = f"when {when} again, continue from the last checkpoint: {command}"
+        advice = Step(f"when {when} again, continue from the last checkpoint: ", command)
         if isinstance(error, RefusedError):
-            advice += f". Only if that fails too, {error.advice}"
+            advice = joined(". Only if that fails too, ", advice, error.advice)
         raise RefusedError(cause, advice=advice) from error
 
 

@@ -208,6 +208,6 @@ def check_library() -> None:
 def _mismatch(what: str, *, is_valid: bool) -> LibraryMismatch:
     return LibraryMismatch(
         "ed25519-library",
-        f"the Ed25519 library wrongly {'rejects' if is_valid else 'accepts'} {what}; install an official wheel "
-        "of PyNaCl, such as version 1.6.2",
+        f"the Ed25519 library wrongly {'rejects' if is_valid else 'accepts'} {what}",
+        advice="install an official wheel of PyNaCl, such as version 1.6.2",
     )

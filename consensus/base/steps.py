@@ -20,6 +20,8 @@ class StepKind(Flag):
     PLAIN = 0
     STARTS_NODE = auto()
     """Starts the node that the command tried to reach."""
+    CHECKS_CONNECTION = auto()
+    """Mends this machine's connection, which another node would not make better."""
     CHANGES_NODE = auto()
     """Leads to another node or data directory, where a waiting batch may not belong."""
     JOINS_NETWORK = auto()

@@ -17,6 +17,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
+from facechain.consensus.base.steps import Step
 from facechain.gan.errors import ImageStoreError, MissingPackageError
 from facechain.media.files.atomic_write import Durability, sync_folder, write_file
 from facechain.media.files.synced import make_folders, sync_files
@@ -45,7 +46,7 @@ class ImageStore:
         except ImportError as error:
             raise MissingPackageError(
                 f"the package for the image store {url} is not installed ({error})",
-                advice=f"for S3, {install_advice('s3')}",
+                advice=Step("for S3, ", install_advice("s3")),
             ).with_values(expected="its package, such as s3fs for s3://", got=f"{url}: {error}") from error
         except ValueError as error:
             raise ImageStoreError(

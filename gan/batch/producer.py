@@ -25,6 +25,7 @@ from facechain.gan.errors import (
     ConfigError,
     DatasetError,
     FilterError,
+    GpuFullError,
     GpuUnavailableError,
     MissingPackageError,
 )
@@ -317,7 +318,7 @@ class BatchProducer:
                     calls=calls,
                 )
         except GpuUnavailableError as error:
-            if run.holds_work and "--micro-batch" in error.advice:
+            if run.holds_work and isinstance(error, GpuFullError):
                 error.advice += f". To change --micro-batch, first delete the stopped run {run.folder}"
             raise  # the candidates stay for the next attempt
         except CannotRepair:

@@ -14,6 +14,7 @@ from enum import StrEnum
 import numpy as np
 from numpy.typing import NDArray
 
+from facechain.consensus.base.steps import Step
 from facechain.gan.errors import MissingPackageError
 from facechain.media.system.install_advice import install_advice
 
@@ -85,7 +86,7 @@ def _faiss(points: Floats, clusters: int, random_state: int) -> Floats:
     except ImportError as error:
         raise MissingPackageError(
             f"the faiss backend is not installed ({error})",
-            advice=f"leave --cluster-backend out, or {install_advice('faiss')}",
+            advice=Step("leave --cluster-backend out, or ", install_advice("faiss")),
         ) from error
     draw = np.random.Generator(np.random.Philox(random_state))
     most = min(len(points), clusters * FAISS_POINTS_PER_CLUSTER)

@@ -21,9 +21,17 @@ import numpy as np
 from numpy.typing import NDArray
 
 from facechain.consensus.audit.model_terms import TRAINED_FROM
+from facechain.consensus.base.steps import Step, joined
 from facechain.gan.data.datasets import HALF_RANGE, Pixels
 from facechain.gan.data.identities import PeopleRule
-from facechain.gan.errors import CheckpointError, ConfigError, GpuUnavailableError, ProducerError, check_range
+from facechain.gan.errors import (
+    CheckpointError,
+    ConfigError,
+    GpuFullError,
+    GpuUnavailableError,
+    ProducerError,
+    check_range,
+)
 from facechain.gan.model import portrait_code
 from facechain.gan.model.latents import latent_batch
 from facechain.media.formats.onnx_file import OnnxRefused, check_onnx
@@ -343,15 +351,17 @@ def _gpu_refusal(error: BaseException) -> ConfigError:
     elif isinstance(error, CudaUnavailableError):
         remedy, may_pass = error.advice, error.may_pass
     elif isinstance(error, MemoryError) or re.search(GPU_OUT_OF_MEMORY, reason):
-        reason = "it is out of memory"
-        remedy, may_pass = "try again when other programs have freed it, or lower --micro-batch", True
+        return GpuFullError(
+            "ONNX Runtime cannot use a GPU: it is out of memory",
+            advice="try again when other programs have freed it, or lower --micro-batch, or use --device cpu",
+        )
     elif is_cuda_failure(reason):
         reason = reason.partition(" ; GPU=")[0][-300:]  # CUDA's own words follow the name of a layer
         remedy, may_pass = OUTAGE_ADVICE, True
     message = f"ONNX Runtime cannot use a GPU: {reason:.300}"
     if may_pass:
-        return GpuUnavailableError(message, advice=f"{remedy}, or use --device cpu")
-    return ConfigError(message, advice=f"use --device cpu, or {remedy}" if remedy else "use --device cpu")
+        return GpuUnavailableError(message, advice=Step(remedy or "", ", or use --device cpu"))
+    return ConfigError(message, advice=joined(", or ", "use --device cpu", remedy))
 
 
 @cache

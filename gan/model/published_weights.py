@@ -10,6 +10,7 @@ from typing import Final
 from safetensors.torch import load_file
 from torch import Tensor
 
+from facechain.consensus.base.steps import Step
 from facechain.gan.errors import CheckpointError, MissingPackageError
 from facechain.media.files.hub_download import download_once
 from facechain.media.system.install_advice import install_advice
@@ -58,7 +59,7 @@ class PublishedWeights:
         except ImportError as error:
             raise MissingPackageError(
                 f"cannot download {self.network} without the package huggingface-hub ({error})",
-                advice=f"{self.by_hand}, or {install_advice('pretrained')}",
+                advice=Step(self.by_hand, ", or ", install_advice("pretrained")),
             ).with_values(expected="the package huggingface-hub", got=str(error)) from error
         except (
             Exception

@@ -101,8 +101,10 @@ class _Search:
     def run(self, name: str, file: IO[bytes], secrets: SecretSearch, *, depth: int) -> str | None:
         start = file.read(START_BYTES)
         head = start[:BLOCK_BYTES]
-        if reason := secrets.why_secret(name, start, lambda: start + file.read(MAX_FILE_BYTES)):
-            return reason.replace("it is", "it holds", 1) if depth else reason
+        if reason := secrets.why_secret(
+            name, start, lambda: start + file.read(MAX_FILE_BYTES), is_packed=depth > 0
+        ):
+            return reason
         if format_of(head) is not None:
             return _IMAGES if depth and not name.startswith(_PREVIEWS) else None
         if _DER_KEY.match(head):

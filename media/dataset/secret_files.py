@@ -132,17 +132,22 @@ class SecretSearch:
         self._records: set[tuple[str, str]] = set()
         self._suspects: dict[tuple[str, str], str] = {}
 
-    def why_secret(self, name: str, start: bytes, read_all: Callable[[], bytes]) -> str | None:
-        """Return why a file must not be published, with the next step, or None. `start` has its first `START_BYTES`."""
+    def why_secret(
+        self, name: str, start: bytes, read_all: Callable[[], bytes], *, is_packed: bool = False
+    ) -> str | None:
+        """Return why a file must not be published, with the next step, or None. `start` has its first `START_BYTES`.
+
+        The reason for a file that `is_packed` in an archive speaks of that archive.
+        """
         what = _by_content(name, start, read_all)
         if what is None and self.own is not None:
             what = self.own.identify(start)
         if what is not None:
-            return refusal(what)
+            return refusal(what, is_packed=is_packed)
         folder, base = posixpath.split(name)
         if (suspicion := _suspicion(folder, base, start)) is not None:
             self._suspects[suspicion] = name
-            return refusal(suspicion[1]) if suspicion in self._records else None
+            return refusal(suspicion[1], is_packed=is_packed) if suspicion in self._records else None
         for held, record in _RECORDS.items() if base in _RECORD_NAMES else ():
             if record.match(start) and (folder, held) not in self._records:
                 self._records.add((folder, held))
@@ -151,9 +156,9 @@ class SecretSearch:
         return None
 
 
-def refusal(what: str) -> str:
+def refusal(what: str, *, is_packed: bool = False) -> str:
     """Return the reason for refusing a file that is `what`, with the next step."""
-    return f"it is {what}; move it out of the folder"
+    return f"it {'holds' if is_packed else 'is'} {what}; move it out of the folder"
 
 
 def may_be_sheet(name: str, width: int, height: int) -> bool:

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from facechain.consensus.base.steps import Command, Step
 from facechain.media.system.file_access import NO_LINK_OR_WAIT, open_descriptor
 from facechain.media.system.users import access_bits, effective_uid, set_mode
 
@@ -48,9 +49,9 @@ def make_private(path: Path, found: os.stat_result) -> bool:
     return True
 
 
-def describe_open(path: Path, mode: int, others: Sequence[Path] = ()) -> str:
-    """Return a message that other users can access `path`, with the `chmod` command that protects it and `others`."""
-    return f"{path} is accessible to other users (mode {mode:04o}); {how_to_close([path, *others])}"
+def describe_open(path: Path, mode: int) -> str:
+    """Return a message that other users can access `path`. `how_to_close` has the advice for it."""
+    return f"{path} is accessible to other users (mode {mode:04o})"
 
 
 def how_to_close(paths: Sequence[Path]) -> str:
@@ -63,9 +64,15 @@ def how_to_close(paths: Sequence[Path]) -> str:
     by_mode: dict[int, list[str]] = {}
     for path in paths:
         by_mode.setdefault(700 if path.is_dir() else 600, []).append(str(path))
-    advice = "run: " + " && ".join(f"chmod {mode} {shlex.join(names)}" for mode, names in by_mode.items())
+    advice = Step(
+        "run ", Command(" && ".join(f"chmod {mode} {shlex.join(names)}" for mode, names in by_mode.items()))
+    )
     is_mounted = paths[0].is_file() and not os.access(paths[0], os.W_OK)
-    return f"if it is a mounted secret, mount it with mode 0440; otherwise {advice}" if is_mounted else advice
+    return (
+        Step("if it is a mounted secret, mount it with mode 0440; otherwise ", advice)
+        if is_mounted
+        else advice
+    )
 
 
 def _is_on_group_volume(path: Path, found: os.stat_result) -> bool:

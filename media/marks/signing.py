@@ -17,6 +17,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature, encode_dss_signature
 
+from facechain.consensus.base.steps import Command, Step
 from facechain.media.errors import CertificateError, MarkError, SigningError
 
 from .c2pa_reader import open_context, read_store
@@ -110,7 +111,11 @@ class Signer:
         if store is None or faults:
             raise SigningError(
                 f"the new manifest is not valid when it is read back: {', '.join(faults)}",
-                advice="check the certificate with 'facechain certificate check', and upgrade c2pa-python",
+                advice=Step(
+                    "check the certificate with ",
+                    Command("facechain certificate check"),
+                    ", and upgrade c2pa-python",
+                ),
             )
         return dict(store.active.get("signature_info", {}))
 

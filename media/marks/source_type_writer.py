@@ -10,9 +10,11 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Final
 
+from facechain.consensus.base.steps import Step
 from facechain.media.errors import MarkError
 from facechain.media.metadata import xmp
 from facechain.media.metadata.blocks import MetadataKind, PacketTooLarge, edit_blocks
+from facechain.media.option_advice import AS_COMPOSITE, AS_GENERATED
 from facechain.media.reencoding.edit_result import EditedFile
 
 from .facts.fact_types import Origin
@@ -119,12 +121,12 @@ def _check_declared(place: str, origin: Origin, term: str, declared: SourceType 
     if origin is Origin.CAMERA and declared != SourceType.COMPOSITE:
         raise MarkError(
             f"its {place} says that a camera took it ({term[:60]})",
-            advice="if the photograph was edited with a generator, add --source-type composite",
+            advice=Step("if the photograph was edited with a generator, add ", AS_COMPOSITE),
         ).with_values(expected="a synthetic image", got=term)
     if origin is Origin.OTHER and declared is None:
         raise MarkError(
             f"its {place} says that it was made in another way ({term[:60]})",
-            advice="if that is wrong or incomplete, add --source-type generated or --source-type composite",
+            advice=Step("if that is wrong or incomplete, add ", AS_GENERATED, " or ", AS_COMPOSITE),
         ).with_values(expected="a synthetic image", got=term)
 
 

@@ -11,6 +11,8 @@ import sys
 from contextlib import suppress
 from typing import Final
 
+from facechain.consensus.base.steps import Command, Step
+
 from .command_lines import quote_program, quote_word
 
 DISTRIBUTION: Final = "facechain-node"
@@ -38,12 +40,12 @@ def install_advice(extra: str, *, for_others: bool = False) -> str:
     packages = [] if for_others else _requirements(rf"([^;]+?) *; extra == ['\"]{re.escape(extra)}['\"]")
     if not packages:
         return f"install the extra '{extra}'"
-    return f"install the extra '{extra}' with: {_pip('install', *packages)}"
+    return Step(f"install the extra '{extra}' with ", _pip("install", *packages))
 
 
 def reinstall_advice(package: str) -> str:
     """Return advice on replacing the files of a damaged package."""
-    return f"run: {_pip('install', '--force-reinstall', package)}"
+    return Step("run ", _pip("install", "--force-reinstall", package))
 
 
 def installed_opencv() -> dict[str, str]:
@@ -71,15 +73,19 @@ def opencv_repair_advice(installed: dict[str, str]) -> str:
     (name, version), *_ = installed.items()
     lowest = next(iter(_requirements(r"opencv-python-headless>=([\d.]+)")), version)
     version = max(version, lowest, key=lambda text: [int(number) for number in re.findall(r"\d+", text)])
-    return f"run: {_pip('uninstall', *installed)} and then: {_pip('install', f'{name}=={version}')}"
+    return _replace(installed, f"{name}=={version}")
 
 
 def onnx_runtime_repair_advice(*, for_gpu: bool = False) -> str:
     """Return advice on installing ONNX Runtime afresh: its GPU package if that is wanted or was installed."""
     installed = installed_onnx_runtimes()
     wanted = ONNX_RUNTIME_WITH_CUDA if for_gpu or ONNX_RUNTIME_GPU in installed else "onnxruntime"
-    first = f"{_pip('uninstall', *installed)} and then: " if installed else ""
-    return f"run: {first}{_pip('install', wanted)}"
+    return _replace(installed, wanted)
+
+
+def _replace(installed: dict[str, str], wanted: str) -> Step:
+    first = (_pip("uninstall", *installed), " and then ") if installed else ()
+    return Step("run ", *first, _pip("install", wanted))
 
 
 def _requirements(pattern: str) -> list[str]:
@@ -92,7 +98,7 @@ def _requirements(pattern: str) -> list[str]:
     return []
 
 
-def _pip(action: str, *packages: str) -> str:
+def _pip(action: str, *packages: str) -> Command:
     """Return a `pip install` or `pip uninstall` command for the running Python. If it has no pip, `uv pip` is used."""
     from importlib.util import find_spec
 
@@ -102,4 +108,4 @@ def _pip(action: str, *packages: str) -> str:
         if find_spec("pip")
         else f"uv pip {action} --python {python}"
     )
-    return " ".join((program, *map(quote_word, packages)))
+    return Command(" ".join((program, *map(quote_word, packages))))

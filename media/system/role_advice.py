@@ -1,14 +1,17 @@
 """Says how a key gets a role that it lacks, for the errors of clients, the node's log and `facechain doctor`."""
 
+from facechain.consensus.base.steps import Command, Step, StepKind
+
 
 def grant_advice(role: str, key: bytes) -> str:
     """Return the command that grants `role` to `key`. `admin` is the name that a single server gives its own key."""
     command = f"facechain role propose {role} {key.hex()} --grant --key admin --wait 1"
     if role == "viewer":
         command += " --encryption-key HEX"
-    return f"to grant the role {role}, an administrator runs, with their own --key: `{command}`"
+    sentence = f"to grant the role {role}, an administrator runs, with their own --key: "
+    return Step(sentence, Command(command), kind=StepKind.GRANTS_ROLE)
 
 
 def cautious_grant_advice(role: str, key: bytes) -> str:
     """Return `grant_advice` for a caller that does not know whether the key has lost the role for a reason."""
-    return f"if the key was rotated or stolen, use another; otherwise, {grant_advice(role, key)}"
+    return Step("if the key was rotated or stolen, use another; otherwise, ", grant_advice(role, key))

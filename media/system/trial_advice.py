@@ -5,13 +5,27 @@ Errors and commands show it to users who have no genesis file, key or node yet.
 
 from typing import Final
 
+from facechain.consensus.base.steps import Command, Step, StepKind
+
 TRIAL_NETWORK: Final = "testnet"
 TRIAL_KEY: Final = "producer"
 """The key that signs batches on a test network, unless the user names another."""
-OWN_SERVER: Final = (
-    'to run your own server, use `facechain network init --name "Our lab" --single-server` '
-    "and then `facechain node start`"
+QUICK_WAY: Final = Step(
+    "for a trial, run ",
+    Command("facechain testnet up --mine --keep"),
+    " and the `export` line that it prints",
+    kind=StepKind.CHANGES_NODE,
 )
-QUICK_WAY: Final = (
-    "for a trial, run `facechain testnet up --mine --keep` and the `export` line that it prints"
-)
+
+
+def own_server(options: str = "") -> Step:
+    """Return the step that sets up a single server. `options` are appended to both of its commands."""
+    return Step(
+        "to run your own server, use ",
+        Command(f'facechain network init --name "Our lab" --single-server{options}'),
+        " and then ",
+        Command(f"facechain node start{options}"),
+    )
+
+
+OWN_SERVER: Final = own_server()

@@ -18,7 +18,9 @@ import cv2
 import numpy as np
 from PIL import Image
 
+from facechain.consensus.base.steps import Step
 from facechain.media.errors import AlreadyWatermarkedError, WatermarkImpossibleError, WatermarkSizeError
+from facechain.media.option_advice import KEEP_OTHER_WATERMARK, WITHOUT_WATERMARK
 from facechain.media.pixels.pixel_hashing import Pixels
 from facechain.media.pixels.scaling import reduced
 
@@ -231,7 +233,9 @@ def _check_unmarked(light: LumaPlane, detail: LumaPlane, kept: Collection[bytes]
     if earlier is not None:
         error = AlreadyWatermarkedError(
             f"the image already has a watermark ({earlier.code.hex()})",
-            advice="mark it without a watermark, or add --keep-other-watermark to name that image as its source",
+            advice=Step(
+                WITHOUT_WATERMARK, ", or ", KEEP_OTHER_WATERMARK, " to name that image as its source"
+            ),
         )
         error.code = earlier.code
         raise error

@@ -24,6 +24,7 @@ from facechain.media.errors import (
     WatermarkImpossibleError,
     WatermarkSizeError,
 )
+from facechain.media.option_advice import WITHOUT_WATERMARK
 from facechain.media.pixels.pixel_hashing import Pixels
 from facechain.media.system.command_lines import quote_program
 from facechain.media.system.install_advice import install_advice
@@ -71,7 +72,7 @@ class TrustMarks:
         if earlier is not None:
             raise MarkError(
                 f"the image already has a TrustMark ({earlier.hex()}), and a second one would make both unreadable",
-                advice="mark it without a watermark",
+                advice=WITHOUT_WATERMARK,
             )
         image = pixels.to_pillow()
         for strength in STRENGTHS:

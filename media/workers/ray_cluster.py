@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stdout
 from typing import Any, Final
 
+from facechain.consensus.base.steps import Step
 from facechain.media.errors import ConfigError, MissingPackageError
 from facechain.media.system.install_advice import install_advice
 
@@ -38,7 +39,7 @@ def connected(*, workers: int, address: str | None = None) -> Iterator[None]:
         import ray
     except ImportError as error:
         raise MissingPackageError(
-            f"Ray is not installed ({error})", advice=f"leave --engine out, or {install_advice('ray')}"
+            f"Ray is not installed ({error})", advice=Step("leave --engine out, or ", install_advice("ray"))
         ) from error
     origin = "" if address else ", which RAY_ADDRESS names"
     address = address or os.environ.get("RAY_ADDRESS") or _OWN_CLUSTER

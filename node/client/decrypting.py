@@ -17,6 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from facechain.consensus.base.steps import Command, Step
 from facechain.media.files.synced import make_folders
 from facechain.media.system.role_advice import grant_advice
 
@@ -478,7 +479,12 @@ async def draft_grant(
     if encryption_key is None:
         raise NotFoundError(
             f"key {viewer.hex()} does not have the role viewer",
-            advice=f"{grant_advice('viewer', viewer)}, where HEX is what `facechain view key` printed for the viewer",
+            advice=Step(
+                grant_advice("viewer", viewer),
+                ", where HEX is what ",
+                Command("facechain view key"),
+                " printed for the viewer",
+            ),
         )
     network_id = trusted or (await client.status()).network_id
     try:

@@ -13,6 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.params import Genesis
 from facechain.node.keys.node_key import open_node_key
 from facechain.node.settings.config import NodeConfig
@@ -49,7 +50,9 @@ def obtain_genesis(config: NodeConfig, *, approves: Callable[[Genesis], bool] = 
     if url is not None and not config.network_id:
         raise UsageError(
             "--genesis with a URL needs --network-id, against which the download is checked",
-            advice="ask a member whom you trust for the id, which `facechain node status` shows",
+            advice=Step(
+                "ask a member whom you trust for the id, which ", Command("facechain node status"), " shows"
+            ),
         )
     if config.genesis_file.exists():
         source, genesis = str(config.genesis_file), read_genesis(config.genesis_file)
@@ -164,10 +167,6 @@ def _no_answer(errors: Mapping[Endpoint, WireError], node_key: bytes) -> ClientE
     admission = f"ask its operator to admit this machine's address or the node key {node_key.hex()}"
     for peer, error in errors.items():
         if error.reason == DisconnectReason.BANNED:
-            if "mirror_peers" in error.message:
-                admission = (
-                    "ask its operator for the genesis file, or to add this machine's address to mirror_peers"
-                )
             return RefusedError(
                 f"{peer} does not give its genesis to this node: {error.message}", advice=admission
             )

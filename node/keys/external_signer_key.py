@@ -85,7 +85,8 @@ class CommandPrivateKey(Ed25519PrivateKey):
         if self.sign(TRIAL_MESSAGE) != self.sign(TRIAL_MESSAGE):
             raise KeySigningError(
                 f"the signing command {self.command[0]} gave two different signatures for one message, so "
-                "encrypted batches could not be decrypted again; use deterministic Ed25519 (RFC 8032)"
+                "encrypted batches could not be decrypted again",
+                advice="use deterministic Ed25519 (RFC 8032)",
             )
 
     def private_bytes(self, *_: object, **__: object) -> NoReturn:

@@ -26,6 +26,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from facechain.consensus.base.ed25519 import PUBLIC_KEY_BYTES
 from facechain.consensus.base.exit_codes import ErrorWithValues, ExitCode, ReportedError
 from facechain.consensus.base.signing import LedgerKey, NodeKey
+from facechain.consensus.base.steps import Command, Step
 from facechain.media.system.users import real_uid
 from facechain.node.repair_advice import damaged_key
 
@@ -54,7 +55,9 @@ class KeyKind(StrEnum):
 
 
 _KINDS: Final = MappingProxyType({LedgerKey: KeyKind.LEDGER, NodeKey: KeyKind.NODE})
-_IMPORT_ADVICE: Final = "if another program made this key, import it with: facechain key import NAME FILE"
+_IMPORT_ADVICE: Final = Step(
+    "if another program made this key, import it with ", Command("facechain key import NAME FILE")
+)
 _KIND_LINE: Final = re.compile(r"^Facechain-Key: (.*)$", re.MULTILINE)
 _SIGNER_LINE: Final = re.compile(r"^Facechain-Signer: (.*)$", re.MULTILINE)
 _PUBLIC_LINE: Final = re.compile(r"^Facechain-Public: (.*)$", re.MULTILINE)
@@ -275,7 +278,7 @@ def _read(path: Path) -> str:
     except FileNotFoundError:
         raise KeyNotFound(
             f"key {path.stem!r} not found: there is no file {path}",
-            advice="list the keys with 'facechain key list'",
+            advice=Step("list the keys with ", Command("facechain key list")),
         ) from None
     if len(content) > MAX_FILE_BYTES:
         raise KeyFileInvalid(
@@ -336,7 +339,8 @@ def _command_key(path: Path, text: str, public: bytes) -> CommandPrivateKey:
         return CommandPrivateKey.decode(public, _SIGNER_LINE.findall(text)[0])
     except ValueError as error:
         raise KeyFileInvalid(
-            f"{path} is not a complete key file: {error}", advice="create it again with: facechain key link"
+            f"{path} is not a complete key file: {error}",
+            advice=Step("create it again with ", Command("facechain key link")),
         ) from None
 
 

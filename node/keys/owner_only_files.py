@@ -11,7 +11,7 @@ from typing import Final
 
 from facechain.consensus.base.exit_codes import ReportedError
 from facechain.media.files.atomic_write import Durability, write_file
-from facechain.media.files.permissions import describe_open, make_private
+from facechain.media.files.permissions import describe_open, how_to_close, make_private
 from facechain.media.files.synced import make_folders
 
 FILE_MODE: Final = 0o600
@@ -24,13 +24,13 @@ class UnsafePermissions(ReportedError):
 
     def __init__(self, path: Path, mode: int, wanted: int) -> None:
         """Report that `path` has the permission bits `mode`, but should have `wanted`."""
-        super().__init__(path, mode, wanted)
+        super().__init__(path, mode, wanted, advice=how_to_close([path]))
         self.path = path
         self.mode = mode
         self.wanted = wanted
 
     def __str__(self) -> str:
-        return describe_open(self.path, self.mode)
+        return f"{describe_open(self.path, self.mode)}; {self.advice}"
 
 
 def make_private_directory(path: Path) -> None:

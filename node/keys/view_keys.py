@@ -59,12 +59,10 @@ class WrappedKeyInvalid(ReportedError):
     """A private batch's encrypted key was made for another viewer key, batch or network, or was modified."""
 
     exit_code = ExitCode.FAILED
+    advice = "check that the view key is the one whose public part is on the chain"
 
     def __str__(self) -> str:
-        return (
-            "cannot decrypt the batch's key: it was not encrypted for this viewer, batch and network; "
-            "check that the view key is the one whose public part is on the chain"
-        )
+        return f"cannot decrypt the batch's key: it was not encrypted for this viewer, batch and network; {self.advice}"
 
 
 def public_bytes(key: X25519PrivateKey) -> bytes:

@@ -52,13 +52,15 @@ class WrongNetworkPeers(ReportedError):
     """Every configured peer belongs to another network, and no other peer is known."""
 
     def __init__(self, refusals: Sequence[WireError]) -> None:
-        super().__init__(refusals)
+        super().__init__(
+            refusals, advice="list peers of this network, or pass their genesis file with --genesis"
+        )
         self.refusals = tuple(refusals)
 
     def __str__(self) -> str:
         return (
             f"none of the {len(self.refusals)} peers in --peers belongs to this network: {self.refusals[0].message}; "
-            "list peers of this network, or pass their genesis file with --genesis"
+            f"{self.advice}"
         )
 
 

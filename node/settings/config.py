@@ -403,8 +403,8 @@ def given_settings(
     values = _from_file(found, is_root_command=is_root_command) if found.exists() else {}
     if values.get("data_dir", root) != root:
         raise SettingsError(
-            f"{found} sets data_dir to {values['data_dir']}, but the file is in {root}; remove the line, or "
-            "name the file with --config"
+            f"{found} sets data_dir to {values['data_dir']}, but the file is in {root}",
+            advice="remove the line, or name the file with --config",
         )
     return _with_remembered({**values, **top, "data_dir": root})
 
@@ -499,7 +499,7 @@ def _from_file(path: Path, *, is_root_command: bool) -> dict[str, Any]:
             )
         table = read_toml(data)
     except OSError as error:
-        raise SettingsError(f"cannot read {path}: {error.strerror}; check --config") from error
+        raise SettingsError(f"cannot read {path}: {error.strerror}", advice="check --config") from error
     except UnicodeDecodeError as error:
         raise SettingsError(f"{path} is not UTF-8 text: {unreadable_byte(error)}") from error
     except (ValueError, RecursionError) as error:
@@ -508,13 +508,14 @@ def _from_file(path: Path, *, is_root_command: bool) -> dict[str, Any]:
     for key, value in table.items():
         if isinstance(value, dict):
             raise SettingsError(
-                f"{path}: the file has no sections; remove the heading [{truncate(key, GOT_CHARACTERS_MAX)}]"
+                f"{path}: the file has no sections",
+                advice=f"remove the heading [{truncate(key, GOT_CHARACTERS_MAX)}]",
             )
         _check_known(key, str(path), SETTINGS)
     if is_root_command and owner and table.get("mark_sign_command"):
         raise SettingsError(
-            f"{path} sets mark_sign_command, but belongs to user {owner}, so root does not run that command; "
-            "start the node as that user, or name a file of root with --config"
+            f"{path} sets mark_sign_command, but belongs to user {owner}, so root does not run that command",
+            advice="start the node as that user, or name a file of root with --config",
         )
     return {
         key: _read(key, value, f"{path}: {key}", path.parent, is_text=False) for key, value in table.items()

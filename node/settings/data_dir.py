@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.exit_codes import CodedError
+from facechain.media.files.permissions import how_to_close
 
 APPLICATION: Final = "facechain"
 PRIVATE_MODE: Final = 0o700
@@ -198,14 +199,16 @@ class DataDir:
                 make_folders(folder, mode=PRIVATE_MODE)
             except OSError as error:
                 raise DataDirError(
-                    f"cannot create the folder {folder}: {error.strerror}; choose another --data-dir"
+                    f"cannot create the folder {folder}: {error.strerror}", advice="choose another --data-dir"
                 ) from error
         for folder in (self.store, self.keys):
             if not make_private(folder, found := folder.stat()):
                 others = [path for path in self.open_secrets() if path != folder]
-                raise DataDirError(describe_open(folder, stat.S_IMODE(found.st_mode), others))
+                raise DataDirError(
+                    describe_open(folder, stat.S_IMODE(found.st_mode)), advice=how_to_close([folder, *others])
+                )
         if not os.access(self.root, os.W_OK | os.X_OK):
-            raise DataDirError(f"this user cannot write to {self.root}; choose another --data-dir")
+            raise DataDirError(f"this user cannot write to {self.root}", advice="choose another --data-dir")
         return self
 
 

@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.signing import LedgerKey, Purpose, verify_signature
+from facechain.consensus.base.steps import Command, Step, StepKind
 from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.params import (
     ADDED_PARAMS,
@@ -42,9 +43,14 @@ MAX_FILE_BYTES: Final = 524_288
 HASH_BYTES: Final = 32
 SIGNATURE_BYTES: Final = 64
 BITS_BYTES: Final = 4
-MISSING_GENESIS_ADVICE: Final = (
-    "join a network with: facechain node start --peers HOST, or pass its file with --genesis, "
-    "or create a network with: facechain network init; " + QUICK_WAY
+MISSING_GENESIS_ADVICE: Final = Step(
+    "join a network with ",
+    Command("facechain node start --peers HOST"),
+    ", or pass its file with --genesis, or create a network with ",
+    Command("facechain network init"),
+    "; ",
+    QUICK_WAY,
+    kind=StepKind.JOINS_NETWORK,
 )
 FILE_MODE: Final = 0o644
 MAX_DIGITS: Final = 20
@@ -220,7 +226,7 @@ def check_unsigned(genesis: Genesis) -> None:
 def missing_genesis_advice(path: Path) -> str:
     """Return what to do without the genesis file `path`. A node that has a chain must not create another network."""
     if (path.parent / "store" / "data.mdb").exists():
-        return f"{copy_from_backup(path, 'genesis.json')}, or pass the network's file with --genesis"
+        return Step(copy_from_backup(path, "genesis.json"), ", or pass the network's file with --genesis")
     return MISSING_GENESIS_ADVICE
 
 

@@ -8,6 +8,8 @@ import os
 from pathlib import Path
 from typing import Final
 
+from facechain.consensus.base.steps import Command, Step
+
 SERVICE_DATA_DIR: Final = Path("/var/lib/facechain")
 SERVICE_UNIT: Final = Path("/etc/systemd/system/facechain.service")
 
@@ -31,7 +33,7 @@ def explain_passphrase(unit: str, credential: Path, key: str) -> tuple[str, str]
     if not file:
         usual = f" (usually {_USUAL_ORIGINALS[unit]})" if unit in _USUAL_ORIGINALS else ""
         file = f"the file of the unit's LoadCredential{usual}"
-    step = f"save the key's passphrase in that file, and run `systemctl restart {unit}`"
+    step = Step("save the key's passphrase in that file, and run ", Command(f"systemctl restart {unit}"))
     if credential.read_bytes() == _NO_FILE:
         return f"key {key!r} needs a passphrase, but {file} is missing", step
     return f"wrong passphrase for key {key!r} in {file}", step

@@ -21,6 +21,7 @@ from typing import Final, Self
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from facechain.consensus.base.signing import LedgerKey
+from facechain.consensus.base.steps import Command, Step
 from facechain.media.files.atomic_write import sync_folder, write_file
 from facechain.media.files.locks import FOLDER_FLAGS, acquire
 from facechain.media.files.synced import make_folders, sync_files
@@ -108,7 +109,7 @@ def _check_unused(data_dir: DataDir) -> None:
     keys = (keystore.path(name) for name in (ADMIN_KEY, PUBLISHER_KEY))
     for path in (data_dir.genesis_file, *data_dir.store.glob("*.mdb")):
         if os.path.lexists(path):
-            raise _taken(path, "run that network with `facechain node start`")
+            raise _taken(path, Step("run that network with ", Command("facechain node start")))
     leftovers = _leftovers(data_dir)
     for path in (data_dir.config_file, *keys):
         if os.path.lexists(path) and path not in leftovers:
@@ -117,7 +118,8 @@ def _check_unused(data_dir: DataDir) -> None:
 
 def _taken(path: Path, other_way: str) -> DataDirError:
     return DataDirError(
-        f"{path} already exists, and is never replaced; choose another --data-dir, or {other_way}"
+        f"{path} already exists, and is never replaced",
+        advice=Step("choose another --data-dir, or ", other_way),
     )
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Self
 
-from facechain.consensus.base.exit_codes import ExitCode, ReportedError
+from facechain.consensus.base.exit_codes import ExitCode, ReportedError, format_error
 
 
 class DisconnectReason(StrEnum):
@@ -55,13 +55,13 @@ class WireError(ReportedError):
     misbehaviour = False
     exit_code = ExitCode.UNREACHABLE
 
-    def __init__(self, reason: str, message: str) -> None:
-        super().__init__(reason, message)
+    def __init__(self, reason: str, message: str, *, advice: str | None = None) -> None:
+        super().__init__(reason, message, advice=advice)
         self.reason = str(reason)
         self.message = message
 
     def __str__(self) -> str:
-        return " ".join(f"{self.reason}: {self.message}".split())
+        return " ".join(format_error(f"{self.reason}: {self.message}", None, None, self.advice).split())
 
     def again(self) -> Self:
         """Return a copy without a traceback, so that a stored error does not keep stack frames alive."""

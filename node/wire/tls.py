@@ -20,7 +20,7 @@ from cryptography.x509.oid import NameOID
 from facechain.consensus.base.exit_codes import ReportedError
 from facechain.consensus.base.hashing import sha256
 from facechain.media.files.atomic_write import write_file
-from facechain.media.files.permissions import describe_open, make_private
+from facechain.media.files.permissions import describe_open, how_to_close, make_private
 
 CERTIFICATE_FILE: Final = "p2p-tls.pem"
 """File in the data directory with both the TLS private key and the certificate, so that they always match."""
@@ -54,12 +54,12 @@ def open_identity(directory: Path) -> TlsIdentity:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         write_file(path, _make_pem(), mode=0o600)
     if not make_private(path, found := path.stat()):
-        raise TlsError(describe_open(path, found.st_mode & 0o777))
+        raise TlsError(describe_open(path, found.st_mode & 0o777), advice=how_to_close([path]))
     try:
         certificate = x509.load_pem_x509_certificate(path.read_bytes())
     except ValueError as error:
         raise TlsError(
-            f"{path} is not a TLS certificate ({error}); delete it, and the node creates a new one"
+            f"{path} is not a TLS certificate ({error})", advice="delete it, and the node creates a new one"
         ) from error
     return TlsIdentity(
         path=path, certificate_hash=sha256(certificate.public_bytes(serialization.Encoding.DER))
@@ -75,8 +75,8 @@ def server_context(identity: TlsIdentity) -> ssl.SSLContext:
         context.load_cert_chain(identity.path)
     except (ssl.SSLError, OSError) as error:
         raise TlsError(
-            f"{identity.path} has no matching TLS key and certificate ({error}); "
-            "delete it, and the node creates a new one"
+            f"{identity.path} has no matching TLS key and certificate ({error})",
+            advice="delete it, and the node creates a new one",
         ) from error
     return context
 

@@ -484,7 +484,8 @@ async def _listen(host: str, port: int) -> socket.socket:
     except OSError as error:
         raise ListenFailed(
             DisconnectReason.CANNOT_LISTEN,
-            f"cannot listen for peers on {host_and_port(host, port)}: {error.strerror}; choose another --listen",
+            f"cannot listen for peers on {host_and_port(host, port)}: {error.strerror}",
+            advice="choose another --listen",
         ) from error
 
 

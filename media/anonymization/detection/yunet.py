@@ -13,6 +13,7 @@ import cv2
 import numpy as np
 import platformdirs
 
+from facechain.consensus.base.steps import Step
 from facechain.media.anonymization.alignment import Array
 from facechain.media.errors import ConfigError, MissingPackageError
 from facechain.media.files.atomic_write import write_file
@@ -154,7 +155,7 @@ def _cached_or_downloaded() -> Path:
     except ImportError as error:
         raise MissingPackageError(
             "cannot download the face detector without the package huggingface-hub",
-            advice=f"{_BY_HAND}, or {install_advice('pretrained')}",
+            advice=Step(_BY_HAND, ", or ", install_advice("pretrained")),
         ) from error
     cached = list(
         Path(constants.HF_HUB_CACHE, f"models--{REPOSITORY.replace('/', '--')}").glob(f"snapshots/*/{FILE}")

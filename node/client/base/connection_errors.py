@@ -10,13 +10,14 @@ import re
 import ssl
 from typing import Final
 
+from facechain.consensus.base.steps import Step, StepKind, kind_of
 from facechain.node.wire.stall_limit import LOWEST_BYTES_PER_SECOND, Stalled
 
 from .errors import ClientError, UnreachableError
 from .node_url import is_local_link
 
-START_THE_NODE: Final = "start the node or check the address"
-CHECK_THE_LINE: Final = "check your network connection"
+START_THE_NODE: Final = Step("start the node or check the address", kind=StepKind.STARTS_NODE)
+CHECK_THE_LINE: Final = Step("check your network connection", kind=StepKind.CHECKS_CONNECTION)
 
 _ERROR_NUMBER: Final = re.compile(r"\[Errno (\d+)\]")
 _PROXY_VARIABLES: Final = frozenset({"http_proxy", "https_proxy", "all_proxy"})
@@ -99,7 +100,7 @@ def has_local_remedy(error: ClientError) -> bool:
 
     Callers must not replace such advice with their own.
     """
-    return error.advice == CHECK_THE_LINE or isinstance(
+    return StepKind.CHECKS_CONNECTION in kind_of(error.advice) or isinstance(
         error.__cause__, ssl.SSLCertVerificationError | NoRoute
     )
 

@@ -6,6 +6,7 @@ import re
 from typing import TYPE_CHECKING
 
 from facechain.consensus.base.display import SHORT_ID_DIGITS
+from facechain.consensus.base.steps import Command, Step
 from facechain.media.dataset.link import (
     BatchLink,
     is_public_address,
@@ -82,7 +83,7 @@ async def read_batch_id(client: NodeApi, given: bytes | str) -> bytes:
         raise UsageError(
             f"{text[:80]!r} is not the id of a batch, of {SHORT_ID_DIGITS} to {HASH_DIGITS} hex digits: "
             f"{hash_fault(text)}",
-            advice=f"to find its id, run `{search if is_title else 'facechain list'}`",
+            advice=Step("to find its id, run ", Command(search if is_title else "facechain list")),
         ).with_values(expected=f"{HASH_DIGITS} hex digits", got=repr(text))
     ids = sorted(set(await client.batch_ids(start)))
     if not ids:

@@ -16,6 +16,7 @@ from functools import cached_property, partial
 from itertools import accumulate
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
+from facechain.consensus.base.steps import Step, StepKind
 from facechain.node.wire.stall_limit import stall_limit
 
 from .connection_errors import START_THE_NODE as START_THE_NODE  # noqa: PLC0414 - exported
@@ -462,7 +463,7 @@ def _node_error(status: int, code: str, message: str, seconds: float | None) -> 
         what = (
             f"admin token in {ADMIN_TOKEN_VARIABLE}" if code == ADMIN_CODE else f"token in {TOKEN_VARIABLE}"
         )
-        cause = message.partition("; send 'Authorization")[0]  # the rest is for programs that send headers
+        cause = message.partition(";")[0]  # the rest is for programs that send headers
         return RefusedError(f"{code}: {cause}", advice=f"give the node's {what}, or its data directory")
     if status == _NOT_FOUND:
         return NotFoundError(f"{code}: {message}")
@@ -485,7 +486,7 @@ def _proxy_error(request: str, status: int, headers: Mapping[str, str]) -> Unrea
     if 300 <= status < 400 and "Location" in headers:
         target = without_credentials(headers["Location"])[:LOCATION_CHARACTERS]
         advice = f"redirects are not followed; if you trust {target!r}, name the node by its address there"
-    return NotANode(request, status=status, advice=advice)
+    return NotANode(request, status=status, advice=Step(advice, kind=StepKind.CHANGES_NODE))
 
 
 def _retry_after(status: int, headers: Mapping[str, str]) -> float | None:

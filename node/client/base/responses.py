@@ -13,6 +13,7 @@ from enum import StrEnum
 from typing import Any, Final, Self, TypeVar
 
 from facechain.consensus.base.exit_codes import truncate
+from facechain.consensus.base.steps import Step, StepKind
 
 from .errors import CheckFailedError
 
@@ -32,7 +33,10 @@ class AnswerError(CheckFailedError):
             what,
             expected=expected,
             got=truncate(repr(got), SHOWN_CHARACTERS),
-            advice="check that the address is that of a facechain node of this version",
+            advice=Step(
+                "check that the address is that of a facechain node of this version",
+                kind=StepKind.CHANGES_NODE,
+            ),
         )
 
 

@@ -15,15 +15,16 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
+from facechain.consensus.base.steps import Step
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.errors import (
-    AlreadyWatermarkedError,
     CertificateError,
     MarkError,
     SigningError,
     WatermarkImpossibleError,
 )
 from facechain.media.marks.generator_model import Model
+from facechain.media.option_advice import OPTIONAL_WATERMARK, spelled_for
 from facechain.node.client.auditing.trust.trust_store import read_network
 from facechain.node.client.base.api_tokens import client_for
 from facechain.node.client.base.asyncio_bridge import in_thread
@@ -432,13 +433,8 @@ def _client_errors() -> Iterator[None]:
     except (SigningError, CertificateError) as error:
         raise _converted(RefusedError, error) from error
     except WatermarkImpossibleError as error:
-        advice = f"{error.advice}, or pass options=MarkOptions(watermark_optional=True)"
+        advice = Step(error.advice, ", or ", OPTIONAL_WATERMARK)
         raise NoWatermarkError(error.message, advice=advice).with_values_of(error) from error
-    except AlreadyWatermarkedError as error:
-        advice = error.advice.replace(
-            "add --keep-other-watermark", "pass options=MarkOptions(keep_other_watermark=True)"
-        )
-        raise UsageError(error.message, advice=advice).with_values_of(error) from error
     except MarkError as error:
         raise _converted(UsageError, error) from error
     except ImageRejected as error:
@@ -446,4 +442,4 @@ def _client_errors() -> Iterator[None]:
 
 
 def _converted(kind: type[UsageError | RefusedError], error: MarkError) -> UsageError | RefusedError:
-    return kind(error.message, advice=error.advice or None).with_values_of(error)
+    return kind(error.message, advice=spelled_for("python", error.advice) or None).with_values_of(error)

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.consensus.audit.batch_versions import version_key
+from facechain.consensus.base.steps import Command, Step, StepKind
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.withhold_or_erase_requests import Erasure, Publication
 from facechain.media.dataset.attachments import ATTACHMENTS_RECORD
@@ -112,7 +113,7 @@ SEQUENCE_REFUSALS: Final = frozenset({"bad-sequence", "sequence-taken", "sequenc
 OLDER_GROUP: Final = "the batch's id leads to an earlier registration of the same images, so fetch or audit this one by its link"
 
 KEPT_NOTE: Final = "the batch is kept in the outbox"
-RESUME_ADVICE: Final = "to send it, run `facechain submit --resume`"
+RESUME_ADVICE: Final = Step("to send it, run ", Command("facechain submit --resume"), kind=StepKind.RESUMES)
 
 pause = asyncio.sleep
 """The sleep function used between polls, which tests replace."""
