@@ -146,8 +146,8 @@ def test_software_that_does_not_know_a_version_says_which_and_where() -> None:
         schedule.check_known(12)
     assert (caught.value.version, caught.value.height) == (7, 12)
     assert caught.value.diagnostics() == (
-        "upgrade-needed: block 12 needs protocol version 7, but this release supports only 1, 2, 3; "
-        "install a newer release and restart the node. The chain up to block 11 is intact"
+        "upgrade-needed: block 12 needs protocol version 7, but this release supports only 1, 2, 3. "
+        "The chain up to block 11 is intact; install a newer release and restart the node"
     )
     assert schedule.check_known(12, {1, 7}) == 7
 

@@ -81,4 +81,4 @@ def test_after_a_correction_the_advice_names_the_last_block_with_a_possible_time
         tip_ms=times[-1], blocks_ahead_ms=0, peers_ahead_ms=None, chain=(4, times.__getitem__)
     )
     assert found.reason.endswith("which was set back by 3,600 s")
-    assert found.cure.endswith("facechain db rollback --to 2 --refuse")
+    assert found.cure.command == "facechain db rollback --to 2 --refuse"

@@ -146,7 +146,7 @@ def test_key_file_that_others_may_read_is_refused(keystore: Keystore, capsys: Ca
     path = keystore.new("alice", None).path
     path.chmod(0o644)
     code, err = failure(capsys, "key", "show", "alice")
-    assert (code, f"run: chmod 600 {path}" in err) == (5, True)
+    assert (code, f"run `chmod 600 {path}" in err) == (5, True)
 
 
 def test_node_key_is_not_imported(tmp_path: Path, capsys: Capture) -> None:

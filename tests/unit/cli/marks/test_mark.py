@@ -113,7 +113,7 @@ def test_without_adobes_package_it_is_named(folder, root, capsys, monkeypatch):
     monkeypatch.setitem(sys.modules, "trustmark", None)
     out = folder / "out"
     assert run(["mark", str(folder), "--out", str(out), "--watermark", "trustmark"]) == 5
-    assert "install the extra 'trustmark' with: " in capsys.readouterr().err
+    assert "install the extra 'trustmark' with `" in capsys.readouterr().err
     assert not out.exists()
     picture_of(make_portrait(300)).save(folder / "a.png")
     assert run(["read", str(folder / "a.png")]) == 1
@@ -177,7 +177,7 @@ def test_without_the_extra_it_is_named(
 ) -> None:
     monkeypatch.setitem(sys.modules, package, None)
     assert run(["mark", str(folder), "--out", str(folder / "out")]) == 5
-    assert "install the extra 'c2pa' with: " in capsys.readouterr().err
+    assert "install the extra 'c2pa' with `" in capsys.readouterr().err
 
 
 def test_files_that_stay_behind_are_named(folder, root, capsys):

@@ -60,5 +60,5 @@ def test_secrets_that_everybody_can_read_are_named_together(tmp_path: Path) -> N
     add_bits(layout.root, files=0o044, folders=0o055)
     with pytest.raises(DataDirError) as raised:
         open_all(layout)
-    assert os.system(str(raised.value).partition("run: ")[2]) == 0
+    assert os.system(raised.value.steps[0].command) == 0
     open_all(layout)

@@ -37,10 +37,10 @@ def install(tmp_path, monkeypatch):
 def test_the_command_names_this_python_and_only_the_packages_of_the_extra(install, monkeypatch) -> None:
     install("facechain-node", "1", "rich>=13", "ray[data]>=2; extra == 'ray'", "b; extra == 'ray2'")
     monkeypatch.setattr(sys, "executable", "/my env/python")
-    command = install_advice("ray").partition("with: ")[2]
+    command = install_advice("ray").command
     assert shlex.split(command) == ["/my env/python", "-m", "pip", "install", "ray[data]>=2"]
     monkeypatch.setitem(sys.modules, "pip", None)
-    assert install_advice("ray").endswith("with: uv pip install --python '/my env/python' 'ray[data]>=2'")
+    assert install_advice("ray").command == "uv pip install --python '/my env/python' 'ray[data]>=2'"
 
 
 def test_advice_for_others_or_for_an_unknown_extra_only_names_the_extra() -> None:
@@ -65,7 +65,7 @@ def test_doctor_says_how_to_keep_the_users_opencv(install, tmp_path, capsys, cas
     run(["doctor", "--data-dir", str(tmp_path)])
     out = " ".join(capsys.readouterr().out.split())
     assert f"OpenCV warning {name} {version} and opencv-python-headless" in out
-    assert f"pip uninstall {name} opencv-python-headless and then: " in out
+    assert f"pip uninstall {name} opencv-python-headless` and then `" in out
     assert f"pip install {name}=={kept}" in out
 
 
@@ -83,7 +83,7 @@ def test_doctor_says_how_to_keep_the_gpu_package_of_onnx_runtime(install, tmp_pa
     run(["doctor", "--data-dir", str(tmp_path)])
     out = " ".join(capsys.readouterr().out.split())
     assert "ONNX Runtime warning onnxruntime-gpu 1.31.0 and onnxruntime 1.32.0 overwrite" in out
-    assert "pip uninstall onnxruntime-gpu onnxruntime and then: " in out
+    assert "pip uninstall onnxruntime-gpu onnxruntime` and then `" in out
     assert "pip install 'onnxruntime-gpu[cuda,cudnn]'" in out
 
 

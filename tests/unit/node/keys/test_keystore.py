@@ -114,14 +114,14 @@ def test_bad_names_are_refused(keystore: Keystore, name: str) -> None:
 def test_key_file_open_to_others_is_refused_with_the_command_to_run(keystore: Keystore, bits: int) -> None:
     path = keystore.new("alice", None).path
     path.chmod(bits)
-    with pytest.raises(UnsafePermissions, match=f"run: chmod 600 {path}"):
+    with pytest.raises(UnsafePermissions, match=f"run `chmod 600 {path}"):
         keystore.open("alice", ask_nothing)
 
 
 def test_folder_open_to_others_is_refused(keystore: Keystore) -> None:
     keystore.folder.mkdir(parents=True)
     keystore.folder.chmod(0o755)
-    with pytest.raises(UnsafePermissions, match="run: chmod 700"):
+    with pytest.raises(UnsafePermissions, match="run `chmod 700"):
         keystore.new("alice", None)
 
 

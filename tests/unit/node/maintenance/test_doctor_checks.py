@@ -57,7 +57,7 @@ def test_what_is_missing_is_named_with_its_cure(config: NodeConfig, monkeypatch:
     config.genesis_file.write_text("{")
     config.layout.keys.chmod(0o755)
     found = bad(replace(config, mine=True, mining_key="alice"))
-    assert found["data directory"][2] == f"run: chmod 700 {config.layout.keys}"
+    assert found["data directory"][2] == f"run `chmod 700 {config.layout.keys}`"
     assert found["genesis"][0] == CheckSeverity.PROBLEM
     assert found["disk"][0] == found["open files"][0] == CheckSeverity.WARNING
     assert "keys/alice.pem" in found["mining key"][1]

@@ -44,7 +44,7 @@ def test_create_accepts_a_root_that_others_may_list(tmp_path: Path) -> None:
 def test_folder_open_to_others_is_refused(tmp_path: Path, name: str) -> None:
     (tmp_path / name).mkdir()
     (tmp_path / name).chmod(0o750)
-    with pytest.raises(DataDirError, match=rf"other users \(mode 0750\); run: chmod 700 {tmp_path / name}"):
+    with pytest.raises(DataDirError, match=rf"other users \(mode 0750\); run `chmod 700 {tmp_path / name}"):
         DataDir(root=tmp_path).create()
 
 

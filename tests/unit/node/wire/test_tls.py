@@ -24,7 +24,7 @@ def test_an_identity_is_made_once_and_private(tmp_path: Path) -> None:
 def test_a_certificate_that_others_can_read_is_refused(tmp_path: Path) -> None:
     identity = open_identity(tmp_path)
     identity.path.chmod(0o640)
-    with pytest.raises(TlsError, match=r"other users \(mode 0640\); run: chmod 600"):
+    with pytest.raises(TlsError, match=r"other users \(mode 0640\); run `chmod 600"):
         open_identity(tmp_path)
 
 
