@@ -23,6 +23,7 @@ from facechain.cli.common.options import (
 from facechain.cli.common.output import columns, emit, facts, say
 from facechain.cli.common.submit_statement import Signing, report_receipt, statement_options
 from facechain.cli.errors import NotFoundError, UsageError
+from facechain.cli.terminal_text import next_lines
 from facechain.media.system.signals import call_on_signals
 from facechain.media.system.systemd import notify_ready
 from facechain.node.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS
@@ -56,17 +57,31 @@ def create(*, height: int | None, signing: Signing) -> None:
 
     Your signature is a vote to make that block final. Without HEIGHT, the command signs the block 6 below the
     tip. It relies on the node to say which block that is, so use your own node. The command records each vote
-    in the data directory, and never signs for two different chains.
+    in the data directory, and never signs for two different chains. If the node already has this key's vote for
+    that block, the command says so and succeeds.
     """
     from facechain.node.client.base.admin_approval_counts import votes_for_checkpoint
+    from facechain.node.client.base.responses import Receipt
     from facechain.node.client.witnessing.checkpoint_signer import create_checkpoint
 
     author, data_dir = signing.author(), signing.data_dir
     signed_height, status = signing.ask(
         lambda client: create_checkpoint(
-            client, author, data_dir, height=height, wait=signing.wait, timeout_seconds=signing.timeout
+            client,
+            author,
+            data_dir,
+            height=height,
+            wait=signing.wait,
+            timeout_seconds=signing.timeout,
+            on_known=lambda at: say(f"note: the node already has this key's vote for block {at}"),
         )
     )
+    if status is None:
+        approvals = signing.ask(lambda client: votes_for_checkpoint(client, author.key.public, signed_height))
+        content = {"id": None, "receipt": Receipt.QUEUED.value, "height": None, "confirmations": 0}
+        counts = {"approvals": approvals.count, "quorum": approvals.quorum, "in_force": approvals.in_force}
+        emit(content | counts, as_json=signing.as_json, lines=facts([("decision", approvals)]))
+        return
     report_receipt(
         f"checkpoint of block {signed_height}",
         status,
@@ -177,7 +192,7 @@ def show(*, api: str, data_dir: DataDir, as_json: bool) -> None:
     }
     lines = [] if current is None else facts((("height", current.height), ("hash", current.hash.hex())))
     if reach is not None:
-        lines += facts([("proofs", reach.text), *([("to do", reach.advice)] if reach.advice else [])])
+        lines += [*facts([("proofs", reach.text)]), *next_lines(reach.advice)]
     if rows:
         table = [_row(checkpoints, block, keys) for block, keys in rows]
         lines += ["", *columns(("BLOCK", "VOTES", "MISSING"), table)]

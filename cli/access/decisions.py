@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from facechain.cli.common.concerns import advise
 from facechain.cli.common.output import columns, emit, say
 from facechain.cli.errors import ExitCode, UsageError
+from facechain.consensus.base.steps import Step
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -13,12 +15,6 @@ if TYPE_CHECKING:
     from facechain.cli.common.submit_statement import Signing
     from facechain.consensus.payloads import RoleApproval, RoleProposal
     from facechain.node.client.administering.decisions import Decision
-
-
-def warn(warnings: Iterable[str]) -> None:
-    """Print each distinct warning on stderr."""
-    for text in dict.fromkeys(warnings):
-        say(f"warning: {text}")
 
 
 def checked(payload: RoleProposal) -> RoleProposal:
@@ -37,6 +33,7 @@ def checked(payload: RoleProposal) -> RoleProposal:
 def submit_all(signing: Signing, steps: Sequence[tuple[str, RoleProposal | RoleApproval]]) -> int:
     """Submit each (description, payload), print how the decisions stand, and return the exit code."""
     from facechain.node.client.administering.decisions import submit_decisions
+    from facechain.node.settings.quorum_advice import approve_command
 
     if not steps:
         return report_decisions(signing, [])
@@ -48,7 +45,7 @@ def submit_all(signing: Signing, steps: Sequence[tuple[str, RoleProposal | RoleA
     )
     code = report_decisions(signing, [(what, item) for (what, _), item in zip(steps, decisions, strict=True)])
     if waiting := lacking_approvals(decisions):
-        say(f"Other administrators now run: facechain role approve {' '.join(waiting)}")
+        advise(Step("other administrators now run ", approve_command(waiting)))
     signing.await_final(item.statement for item in decisions)
     return code
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 import click
 from click.core import ParameterSource
 
+from facechain.cli.common.concerns import warn_of
 from facechain.cli.common.key_files_and_passphrases import NEW_PASSPHRASE, Passphrases, ledger_key_info
 from facechain.cli.common.options import (
     data_dir_option,
@@ -21,8 +22,6 @@ from facechain.cli.common.output import columns, emit, facts, say
 from facechain.cli.common.path_types import PATH_OR_TEXT, PathType
 from facechain.cli.common.submit_statement import Signing, statement_options
 from facechain.cli.errors import RefusedError, UsageError
-
-from .decisions import warn
 
 if TYPE_CHECKING:
     from facechain.node.keys.keystore import KeyInfo, Keystore
@@ -275,7 +274,7 @@ def rotate(*, new_key: str, signing: Signing, force: bool = False) -> None:
     old, new = signing.author(), signing.open_key(new_key)
     consent = new.sign(Purpose.KEY_ROTATE, signing.ask(old.greet).network_id, old.key.public)
     only_warns = force or not signing.ask(has_checkpoint)
-    warn(signing.ask(lambda client: check_rotation(client, old.key.public, force=only_warns)))
+    warn_of(signing.ask(lambda client: check_rotation(client, old.key.public, force=only_warns)))
     signing.submit(
         "rotation", Kind.KEY_ROTATE, KeyRotate(new_key=new.public, consent=consent), author=old.key
     )

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
+from facechain.cli.common.concerns import warn_of
 from facechain.cli.common.confusable_key_names import check_approval, note_with_name
 from facechain.cli.common.hexadecimal import read_hash
 from facechain.cli.common.key_files_and_passphrases import public_key
@@ -25,10 +25,11 @@ from facechain.cli.common.output import columns, emit, say
 from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.submit_statement import Signing, statement_options
 from facechain.cli.common.trusted_network import trusted_network
-from facechain.cli.errors import CommandError, ExitCode, UsageError
+from facechain.cli.errors import ExitCode, UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.consensus.base.steps import Command, Step
 
-from .decisions import checked, submit_all, warn
+from .decisions import checked, submit_all
 from .stolen_key import describe_reinstatement, revoke_stolen, trace
 
 if TYPE_CHECKING:
@@ -114,7 +115,9 @@ def propose(
     if grant and role_name == "viewer" and encryption_key is None:
         raise UsageError(
             "--grant viewer needs the viewer's public key",
-            advice="pass --encryption-key HEX, which the viewer gets from `facechain view key`",
+            advice=Step(
+                "pass --encryption-key HEX, which the viewer gets from ", Command("facechain view key")
+            ),
         )
     subject_key = public_key(signing.data_dir, subject)
     if name is not None:
@@ -135,7 +138,7 @@ def propose(
         note=note,
     )
     payload, author = checked(payload), signing.open_key()
-    warn(signing.ask(partial(check_proposal, payload=payload)))
+    warn_of(signing.ask(partial(check_proposal, payload=payload)))
     signing.submit("proposal", Kind.ROLE_PROPOSAL, payload, author=author)
 
 
@@ -146,7 +149,7 @@ def propose(
 def quorum(*, number: int, note: str, signing: Signing) -> None:
     """Propose that NUMBER administrators must agree on future decisions.
 
-    NUMBER must be more than half of all administrators. The present quorum has to approve the change. Needs
+    NUMBER must be more than half of all administrators, and should leave a key to spare. The present quorum has to approve the change. Needs
     protocol version 2.
     """
     from facechain.consensus.enums_and_permissions import Kind, Role, RoleAction
@@ -163,9 +166,9 @@ def quorum(*, number: int, note: str, signing: Signing) -> None:
         note=note,
         quorum=number,
     )
-    signing.submit("proposal", Kind.ROLE_PROPOSAL, checked(payload))
-    with suppress(CommandError):  # the proposal was accepted, so the command has succeeded
-        warn(signing.ask(partial(check_quorum, proposed=[payload])))
+    payload, author = checked(payload), signing.open_key()
+    warn_of(signing.ask(partial(check_quorum, proposed=[payload])))
+    signing.submit("proposal", Kind.ROLE_PROPOSAL, payload, author=author)
 
 
 @role.command(epilog=examples("facechain role approve 9d3e…01 --key bob --wait 1"))
@@ -183,10 +186,10 @@ def approve(*, proposal_id: str, signing: Signing, more: tuple[str, ...] = (), f
 
     proposals = [read_hash("PROPOSAL_ID", text) for text in dict.fromkeys((proposal_id, *more))]
     for proposal in proposals:
-        warn(signing.ask(partial(role_checks.check_proposer, proposal=proposal, force=force)))
+        warn_of(signing.ask(partial(role_checks.check_proposer, proposal=proposal, force=force)))
         check_approval(proposal, api=signing.api, data_dir=signing.data_dir)
-        warn(signing.ask(partial(role_checks.check_approval, proposal=proposal)))
-    warn(signing.ask(partial(role_checks.check_quorum, approved=proposals)))
+        warn_of(signing.ask(partial(role_checks.check_approval, proposal=proposal)))
+    warn_of(signing.ask(partial(role_checks.check_quorum, approved=proposals)))
     if more:
         return submit_all(
             signing, [(f"approve {item.hex()[:16]}", RoleApproval(proposal=item)) for item in proposals]
@@ -203,7 +206,7 @@ def approve(*, proposal_id: str, signing: Signing, more: tuple[str, ...] = (), f
 @data_dir_option
 @json_option
 def list_roles(*, at: int | None, api: str, data_dir: DataDir, as_json: bool) -> None:
-    """List who holds which role, and the proposals that wait for approvals."""
+    """List the quorum, who holds which role, and the proposals that wait for approvals."""
     from facechain.node.client.base.api_tokens import ask_node
 
     async def ask(client: NodeApi) -> tuple[Roles, Proposals]:
@@ -212,7 +215,10 @@ def list_roles(*, at: int | None, api: str, data_dir: DataDir, as_json: bool) ->
     roles, proposals = ask_node(api, data_dir, ask)
     waiting = [item for item in proposals.entries if item.is_open]
     held = [entry for entry in roles.entries if entry.held]
-    lines = [f"height {roles.height}"]
+    administrators = sum(entry.role == "admin" for entry in held)
+    # The node reports only the present quorum.
+    needed = f"{proposals.quorum} of {administrators}" if at is None else f"{proposals.quorum} at present"
+    lines = [f"height {roles.height}", f"quorum {needed}"]
     lines += columns(("ROLE", "KEY", "NAME", "HEIGHTS", ""), [_role_row(entry) for entry in held])
     if waiting:
         lines += [

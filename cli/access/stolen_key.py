@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
+from facechain.cli.common.concerns import advise, warn_of
 from facechain.cli.common.key_files_and_passphrases import public_key
 from facechain.cli.common.options import LongNameOption, api_option, data_dir_option, examples, json_option
 from facechain.cli.common.output import columns, emit, say
@@ -14,8 +15,9 @@ from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.submit_statement import Signing, statement_options
 from facechain.cli.errors import ExitCode, UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.consensus.base.steps import Command, Plan, Step, StepKind
 
-from .decisions import checked, lacking_approvals, report_decisions, submit_all, warn
+from .decisions import checked, lacking_approvals, report_decisions, submit_all
 
 if TYPE_CHECKING:
     from facechain.consensus.reinstatement import Target
@@ -65,7 +67,7 @@ def revoke_stolen(*, subject: str, suspect_since: int, note: str, signing: Signi
     proposals = [checked(item) for item in theft.revocations(note)]
     if not proposals:
         return _report_revoked(signing, theft, [])
-    warn(signing.ask(lambda client: check_stolen_roles(client, proposals)))
+    warn_of(signing.ask(lambda client: check_stolen_roles(client, proposals)))
     author, key = signing.author(), theft.keys[0]
     done = signing.ask(
         lambda client: revoke_stolen_key(
@@ -80,8 +82,7 @@ def revoke_stolen(*, subject: str, suspect_since: int, note: str, signing: Signi
     code = report_decisions(
         signing, results, revoked=False, still_held=held, final=False, checkpoint_needed=None
     )
-    for line in _what_remains(done):
-        say(line)
+    _say_what_remains(done)
     if not done.is_outrun:
         signing.await_final(step.statement for _, step in done.steps)
     return code or (ExitCode.FAILED if done.is_outrun else ExitCode.OK)
@@ -99,32 +100,29 @@ def _report_revoked(signing: Signing, theft: Theft, results: list[tuple[str, Dec
     if height is None:
         say("The revocation is final.")
     else:
-        found, advice = describe_not_final(height)
-        warn([found])
-        say(f"next: {advice}")
+        warn_of([describe_not_final(height)])
     return code
 
 
-def _what_remains(done: Revocation) -> list[str]:
+def _say_what_remains(done: Revocation) -> None:
+    from facechain.node.settings.quorum_advice import UPGRADE, revoke_stolen_command
+
     theft = done.theft
-    held = ", ".join(f"{entry.role} of {entry.key.hex()[:16]}" for entry in theft.roles if entry.held)
-    lines = [f"NOT FINISHED. Still held: {held}." if held else "NOT FINISHED. Not every key is disputed yet."]
-    command = f"facechain role revoke-stolen {theft.keys[0].hex()} --suspect-since {theft.since} --wait 1"
+    held = ", ".join(f"{entry.role} of {entry.key.hex()}" for entry in theft.roles if entry.held)
+    say(f"NOT FINISHED. Still held: {held}." if held else "NOT FINISHED. Not every key is disputed yet.")
+    command = revoke_stolen_command(theft.keys[0].hex(), theft.since)
     if done.is_outrun and done.stops_rotations:
-        lines.append(
-            "The thief's rotations reach the blocks before they reach this node. Use the node of an honest "
-            f"producer, and run again: {command}"
-        )
+        say("The thief's rotations reach the blocks before they reach this node.")
+        step = Step("use the node of an honest producer, and run ", command, kind=StepKind.REPEATS)
     elif lacking_approvals(step for _, step in done.steps):
-        lines.append(f"Other administrators now run, each with their --key: {command}")
+        step = Step("other administrators now run ", command)
     else:
-        lines.append(f"Run again: {command}")
-    if not done.stops_rotations:
-        lines.append(
-            "Under protocol version 1, a proposal does not stop a key from rotating. If the thief keeps rotating, "
-            "first switch to a later version with `facechain network upgrade propose`."
-        )
-    return lines
+        step = Step("run ", command, " again", kind=StepKind.REPEATS)
+    if done.stops_rotations:
+        advise(step)
+        return
+    say("Under protocol version 1, a proposal does not stop a key from rotating.")
+    advise(Plan(step, Step("if the thief keeps rotating, switch to a later version with ", UPGRADE)))
 
 
 @click.command(epilog=examples("facechain role trace 6f1c…9a --suspect-since 1200"))
@@ -175,13 +173,18 @@ def trace(*, subject: str, suspect_since: int, api: str, data_dir: DataDir, as_j
     )
     emit(content, as_json=as_json, lines=[*columns(("KEY", "ROLE", "STATUS"), roles), "", *signed])
     if theft.batches():
-        say(
-            "Revoking does not remove the files of these batches from the nodes. Look at each batch, and if it is "
-            "the thief's, run: facechain erase BATCH"
-        )
-        say(
-            "That also deletes the owner's files if the batch repeats them. For such a batch, run instead: "
-            "facechain retract BATCH --reason 'Stolen key'"
+        say("Revoking does not remove the files of these batches from the nodes.")
+        erase = Command("facechain erase BATCH --key ADMIN --wait 1")
+        retract = Command("facechain retract BATCH --reason 'Stolen key' --key ADMIN --wait 1")
+        advise(
+            Plan(
+                "look at each batch, to see whether it is the thief's",
+                Step(
+                    "if it repeats the owner's files, which an erasure would delete too, withdraw it with ",
+                    retract,
+                ),
+                Step("erase the thief's other batches with ", erase),
+            )
         )
 
 
@@ -243,6 +246,7 @@ def reinstate(
         choose_targets,
         draft_reinstatements,
     )
+    from facechain.node.settings.quorum_advice import Concern, revoke_stolen_command
 
     if (withdrawn_by is None) != (suspect_since is None) or not (targets or withdrawn_by):
         raise UsageError("give a TARGET, or --withdrawn-by together with --suspect-since")
@@ -254,7 +258,8 @@ def reinstate(
         theft = _trace(withdrawn_by, suspect_since, signing.api, signing.data_dir)
         found = theft.wrongly_withdrawn()
         if theft.revocations():
-            warn(["not every role of this key is revoked as stolen; run `facechain role revoke-stolen`"])
+            command = revoke_stolen_command(theft.keys[0].hex(), theft.since)
+            warn_of([Concern("not every role of this key is revoked as stolen", Step("run ", command))])
     chosen = signing.ask(lambda client: choose_targets(client, named, found=found, excepted=left_out))
     if dry_run:
         emit({"targets": list(map(str, chosen))}, as_json=signing.as_json, lines=map(str, chosen))

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
+from facechain.cli.common.concerns import warn_of
 from facechain.cli.common.options import (
     examples,
     file_option,
@@ -529,17 +530,13 @@ def import_command(*, file: Path, expect: str, data_dir: DataDir, as_json: bool)
     """Create the store of a new node from a snapshot.
 
     The snapshot must end at the block whose hash you give with --expect. Its proof of work, block signatures
-    and state are checked.
+    and state are checked. The command also writes genesis.json, unless the data directory has one.
     """
-    from facechain.node.maintenance.snapshot import import_snapshot
-    from facechain.node.settings.genesis_file import read_genesis
+    from facechain.node.maintenance.snapshot import import_into_node
 
     data_dir.create()
-    network = read_genesis(data_dir.genesis_file).network_id if data_dir.genesis_file.exists() else None
     with bars() as progress:
-        done = import_snapshot(
-            data_dir.store, file, expected=_hash(expect), network=network, progress=progress
-        )
+        done, concern = import_into_node(data_dir, file, expected=_hash(expect), progress=progress)
     content = {
         "network": done.network.hex(),
         "height": done.height,
@@ -548,6 +545,7 @@ def import_command(*, file: Path, expect: str, data_dir: DataDir, as_json: bool)
         "chainwork": f"{done.chainwork:x}",
     }
     emit(content, as_json=as_json, lines=facts(content.items()))
+    warn_of([concern] if concern else [])
 
 
 def _hash(text: str) -> bytes:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from facechain.cli.common.concerns import warn_of
 from facechain.cli.common.options import api_option, data_dir_option, examples, json_option
 from facechain.cli.common.output import columns, emit, facts
 from facechain.cli.common.submit_statement import Signing, statement_options
@@ -39,6 +40,9 @@ def propose(*, version: int, height: int, signing: Signing) -> None:
     Each administrator runs this with the same numbers. Once a quorum has done so, it replaces any upgrade
     that was scheduled before.
     """
+    from facechain.node.client.administering.role_checks import check_version
+
+    warn_of(check_version(version, height))
     _submit_request(signing, "upgrade request", version=version, height=height)
 
 

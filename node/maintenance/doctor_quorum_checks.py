@@ -16,17 +16,26 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any, Final
 
+from facechain.consensus.base.steps import Command, Plan, Step, StepKind
 from facechain.media.system.role_advice import grant_advice
 from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.network_presets import RECOMMENDED_VERSION
-from facechain.node.settings.quorum_advice import describe_not_final, minority_warning
+from facechain.node.settings.quorum_advice import (
+    UPGRADE,
+    approve_command,
+    describe_not_final,
+    quorum_concern,
+    revoke_stolen_command,
+)
 
 from .doctor_checks import CHECKPOINT_LAG_BLOCKS, DoctorFinding, good, problem, warning
 
 WAITING_BLOCKS: Final = CHECKPOINT_LAG_BLOCKS
 """`facechain doctor` warns about a proposal that still lacks enough administrators' approvals after this many blocks."""
 
-_IF_LOST: Final = "if a key is lost, a quorum of the others can grant the role to a new key"
+_IF_LOST: Final = Step(
+    "if a key is lost, a quorum of the others can grant the role to a new key", kind=StepKind.GRANTS_ROLE
+)
 
 
 def examine_protocol(version: int, scheduled: tuple[int, int] | None) -> DoctorFinding:
@@ -39,8 +48,9 @@ def examine_protocol(version: int, scheduled: tuple[int, int] | None) -> DoctorF
     return warning(
         "protocol",
         f"{found}, so nobody can undo the withdrawals of a stolen key",
-        f"version {RECOMMENDED_VERSION} is recommended; once all nodes and auditors support it, administrators run: "
-        f"facechain network upgrade propose --version {RECOMMENDED_VERSION} --height HEIGHT",
+        Step(
+            f"once all nodes and auditors support version {RECOMMENDED_VERSION}, administrators run ", UPGRADE
+        ),
     )
 
 
@@ -49,14 +59,8 @@ def examine_quorum(quorum: int, administrators: int, version: int) -> Iterator[D
 
     `version` is the protocol version in force.
     """
-    if found := minority_warning(quorum, administrators, version):
+    if found := quorum_concern(quorum, administrators, version):
         yield warning("quorum", *found)
-    elif quorum >= administrators > 1:
-        yield warning(
-            "quorum",
-            f"{quorum} of {administrators}, so one lost key ends all grants and checkpoints",
-            "add an administrator with: facechain role propose admin KEY --grant",
-        )
 
 
 def examine_producers(administrators: int, producers: int) -> Iterator[DoctorFinding]:
@@ -65,8 +69,11 @@ def examine_producers(administrators: int, producers: int) -> Iterator[DoctorFin
         yield warning(
             "producers",
             f"the network has {administrators} administrators but one producer, so its chain ends if that key is lost",
-            "let a second organisation mine; a quorum grants its key the role with: "
-            "facechain role propose producer KEY --grant",
+            Step(
+                "let a second organisation mine, and grant its key the role with ",
+                Command("facechain role propose producer NEW_KEY --grant --key ADMIN --wait 1"),
+                kind=StepKind.GRANTS_ROLE,
+            ),
         )
 
 
@@ -78,7 +85,10 @@ def examine_mining(
         yield warning(
             "mining role",
             f"key {config.mining_key} is no producer on this node's chain, so the node mines no block",
-            f"if the key was rotated or stolen, change mining_key; otherwise, {grant_advice('producer', key)}",
+            Plan(
+                "if the key was rotated or stolen, change mining_key",
+                Step("otherwise, ", grant_advice("producer", key)),
+            ),
         )
     if config.witness_key is not None and config.witness_depth == 0 and len(producers) > 1:
         yield warning(
@@ -98,9 +108,12 @@ def examine_splits(peers: Iterable[Mapping[str, Any]]) -> Iterator[DoctorFinding
             continue
         name, fork = f"peer {peer['address']} ({peer['node_key'][:16]})", split["fork_height"]
         branch = "another branch" if fork is None else f"a branch that forks off after block {fork}"
-        cure = (
-            "agree with its operator which chain is right; stop the node that has the wrong one, and run there: "
-            f"facechain db rollback --to {'HEIGHT' if fork is None else fork} --refuse"
+        rollback = f"facechain db rollback --to {'HEIGHT' if fork is None else fork} --refuse"
+        command = Command(rollback if split["final_height"] is None else f"{rollback} --force")
+        cure = Plan(
+            "agree with its operator which chain is right",
+            Step(Command("facechain doctor"), " on the peer names the height") if fork is None else None,
+            Step("stop the node that has the wrong chain, and run ", command, " there"),
         )
         if split["final_height"] is None:
             yield warning("fork", f"{name} follows {branch}, too far back for this node to switch", cure)
@@ -109,7 +122,7 @@ def examine_splits(peers: Iterable[Mapping[str, Any]]) -> Iterator[DoctorFinding
             "fork",
             f"{name} has conflicting final blocks: its block {split['final_height']} is final on {branch}, "
             "so neither node follows the other",
-            f"{cure} --force" + ("; `facechain doctor` on the peer names the height" if fork is None else ""),
+            cure,
         )
 
 
@@ -125,13 +138,14 @@ def examine_decisions(
     if disputes := checkpoints.get("disputes"):
         yield warning("revocation", *describe_not_final(max(item["height"] for item in disputes)))
 
-    def waiting(what: str, item: Mapping[str, Any], cure: str, first: str) -> DoctorFinding:
+    def waiting(what: str, item: Mapping[str, Any], first: str) -> DoctorFinding:
         blocks, missing = checkpoints["height"] - item["height"], administrators - set(item["approvals"])
         found = f"{what}: {len(administrators - missing)} of {quorum} approvals after {blocks} blocks"
         if blocks <= WAITING_BLOCKS:
             return good("proposal", found)
-        keys = ", ".join(sorted(key[:16] for key in missing))
-        return warning("proposal", found, f"{first}ask the administrators {keys} to run: {cure}; {_IF_LOST}")
+        keys = ", ".join(sorted(missing))
+        ask = Step(f"{first}ask the administrators {keys} to run ", approve_command([item["id"]]))
+        return warning("proposal", found, Plan(ask, _IF_LOST))
 
     still_open = _still_open(proposals["proposals"])
     yield from _examine_suspects(still_open)
@@ -142,13 +156,13 @@ def examine_decisions(
             or administrators.isdisjoint(item["approvals"])
         ):
             continue
-        change = f"{item['action']} {item['role']} {item['key'][:16]}"
+        change = f"{item['action']} {item['role']} {item['key']}"
         what = change if item.get("quorum") is None else f"a quorum of {item['quorum']}"
         if item["action"] == "reinstate":
             what = "a reinstatement"
-        proposer = item.get("proposer", item["approvals"][0])[:16]
+        proposer = item.get("proposer", item["approvals"][0])
         first = f"if the owner of key {proposer} confirms having proposed this, "
-        yield waiting(what, item, f"facechain role approve {item['id']}", first)
+        yield waiting(what, item, first)
 
 
 def _examine_suspects(proposals: list[Mapping[str, Any]]) -> Iterator[DoctorFinding]:
@@ -158,14 +172,17 @@ def _examine_suspects(proposals: list[Mapping[str, Any]]) -> Iterator[DoctorFind
             "theft", f"open proposals of keys that are revoked as stolen: {disputed}; never approve them"
         )
     reported = {
-        item["proposer"][:16] for item in proposals if item.get("reported_stolen_in") and not item["disputed"]
+        item["proposer"] for item in proposals if item.get("reported_stolen_in") and not item["disputed"]
     }
     if reported:
         yield warning(
             "theft",
             f"open proposals come from keys that are reported as stolen: {', '.join(sorted(reported))}",
-            "do not approve them; a thief can report other keys too, so ask the owners which key was stolen, "
-            "and run `facechain role revoke-stolen` for that one",
+            Plan(
+                "do not approve them",
+                "ask the owners which key was stolen, because a thief can report other keys too",
+                Step("revoke that key with ", revoke_stolen_command("STOLEN_KEY", "HEIGHT")),
+            ),
         )
 
 

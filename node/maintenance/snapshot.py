@@ -5,7 +5,8 @@ its header, that the state matches the last header's state root, and that this h
 operator named. The operator must get that hash from a trusted source. `db verify --level 4` can replay the
 blocks later.
 
-An imported store has no undo data at or below the snapshot, so it cannot reorganise below that height.
+An imported store has no undo data at or below the snapshot, so it cannot reorganise below that height, nor
+prove the checkpoints there. `db reindex` creates that data.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from typing import Final
 from facechain.consensus.base.encoding import as_array, as_bytes, pack, unpack
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.kv import Bucket
+from facechain.consensus.base.steps import Step, StepKind
 from facechain.consensus.block import Block, Body, SealedHeader
 from facechain.consensus.chain import BlockTree
 from facechain.consensus.enums_and_permissions import SEALING_ROLE
@@ -41,13 +43,24 @@ from facechain.node.index.chain_index import (
     write_index,
     write_rows,
 )
+from facechain.node.settings.data_dir import DataDir
+from facechain.node.settings.genesis_file import GenesisDocument, read_genesis, write_document
+from facechain.node.settings.quorum_advice import Concern
 from facechain.node.settings.run_as_data_dir_owner import access_to
+from facechain.node.settings.snapshot_advice import has_other_administrators, old_checkpoints_advice
 from facechain.node.store.catch_up_marker import mark_behind
 from facechain.node.store.instance_lock import InstanceLock
 from facechain.node.store.interface import Writer
 from facechain.node.store.lmdb_file_check import DATA_NAME
 from facechain.node.store.lmdb_store import LmdbStore
-from facechain.node.store.meta_keys import BASE_KEY, CHECKPOINT_KEY, GENESIS_KEY, NETWORK_KEY
+from facechain.node.store.meta_keys import (
+    BASE_KEY,
+    CHECKPOINT_KEY,
+    GENESIS_KEY,
+    NETWORK_KEY,
+    PRUNED_KEY,
+    stored_number,
+)
 from facechain.node.store.schema import Table, height_key
 
 from .errors import MaintenanceRefused, SnapshotDamage, StoreDamage, check_same, damage_at
@@ -91,7 +104,7 @@ def export_snapshot(folder: Path, out: Path, progress: Progress = silent) -> Sna
 
 def _export(store: ReadOnlyStore, out: Path, progress: Progress) -> SnapshotSummary:
     if out.exists():
-        raise MaintenanceRefused(f"{out} already exists; choose another name")
+        raise MaintenanceRefused(f"{out} already exists", advice="choose another name")
     with staged(out) as partial:
         with store.read() as reader, partial.open("wb") as file:
             height = reader.count(Table.ACTIVE) - 1
@@ -142,6 +155,32 @@ class _Import:
     )
 
 
+def import_into_node(
+    layout: DataDir, file: Path, *, expected: bytes, progress: Progress = silent
+) -> tuple[SnapshotSummary, Concern | None]:
+    """Create a node's store from a snapshot, and its genesis file if it has none.
+
+    Return the summary, and a warning if the node will be unable to prove checkpoints to auditors. The errors are those
+    of `import_snapshot`.
+    """
+    has_genesis = layout.genesis_file.exists()
+    network = read_genesis(layout.genesis_file).network_id if has_genesis else None
+    summary = import_snapshot(layout.store, file, expected=expected, network=network, progress=progress)
+    with ReadOnlyStore.open(layout.store) as store, store.read() as reader:
+        genesis, state = Genesis.decode(reader.get(Table.META, GENESIS_KEY) or b""), StateView(reader)
+        administrators, quorum = state.administrators(), state.quorum() or genesis.params.quorum
+        is_pruned = bool(stored_number(reader, PRUNED_KEY))
+    if not has_genesis:
+        write_document(layout.genesis_file, GenesisDocument.of(genesis))
+    if not has_other_administrators(genesis, administrators, quorum):
+        return summary, None
+    return summary, Concern(
+        "the administrators have changed, and a snapshot lacks the data that proves this, "
+        "so audits at this node can give UNVOUCHED",
+        old_checkpoints_advice(layout.root, is_pruned=is_pruned, is_running=False),
+    )
+
+
 def import_snapshot(
     folder: Path, file: Path, *, expected: bytes, network: bytes | None = None, progress: Progress = silent
 ) -> SnapshotSummary:
@@ -154,7 +193,10 @@ def import_snapshot(
     make_folders(folder, mode=0o700)
     with InstanceLock.acquire(folder):
         if (folder / DATA_NAME).exists() and (folder / DATA_NAME).stat().st_size:
-            raise MaintenanceRefused(f"{folder} already contains a store; choose another --data-dir")
+            raise MaintenanceRefused(
+                f"{folder} already contains a store",
+                advice=Step("choose another --data-dir", kind=StepKind.CHANGES_NODE),
+            )
         with access_to(file)():
             size_bytes, source = file.stat().st_size, file.open("rb")
         with source, new_file(folder) as work:
@@ -194,10 +236,12 @@ def _as_snapshot_damage(file: Path) -> Iterator[None]:
 
 def _begin(frames: Iterator[tuple[SnapshotFrame, bytes]], expected: bytes, network: bytes | None) -> _Import:
     genesis = _read_genesis(frames)
+    GenesisDocument.of(genesis).complete()  # the network's id does not cover the signatures
     if network is not None and genesis.network_id != network:
         raise MaintenanceRefused(
             f"the snapshot is of network {genesis.network_id.hex()}, but this data directory belongs to "
-            f"{network.hex()}; check --data-dir"
+            f"{network.hex()}",
+            advice="check --data-dir",
         )
     bound = _take(frames, SnapshotFrame.TARGET)
     if len(bound) != _TARGET.size:
@@ -205,7 +249,8 @@ def _begin(frames: Iterator[tuple[SnapshotFrame, bytes]], expected: bytes, netwo
     height, target, root = _TARGET.unpack(bound)
     if target != expected:
         raise MaintenanceRefused(
-            f"the snapshot ends at block {target.hex()}, not {expected.hex()}; check the file and the hash"
+            f"the snapshot ends at block {target.hex()}, not {expected.hex()}",
+            advice="check the file and the hash",
         )
     sealed = genesis_block(genesis)[0].sealed
     return _Import(genesis, BlockTree(sealed, genesis.params), height, target, root, [sealed])

@@ -11,17 +11,26 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.audit.checkpoint_chain import MAX_LINKS, check_links
 from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.base.steps import Command, Plan, Step, StepKind
 from facechain.node.client.auditing.trust.trust_store import fetch_links
 from facechain.node.client.base.errors import ClientError, NotFoundError
+from facechain.node.settings.quorum_advice import vote_command
+from facechain.node.settings.snapshot_advice import has_other_administrators, old_checkpoints_advice
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
+    from facechain.consensus.params import Genesis
     from facechain.node.client.base.checkpoint_status import Checkpoints
     from facechain.node.client.base.low_level_client import NodeApi
 
 LINKS_WARNED: Final = MAX_LINKS // 2
 """Length of the checkpoint chain from which commands warn of its limit."""
 
-LIMIT_ADVICE: Final = "beyond the limit, auditors need a file from `facechain headers sync`, which they pass to `verify --headers`"
+_HEADER_FILE: Final = Step(
+    "a file from ", Command("facechain headers sync"), ", which they pass to `verify --headers`"
+)
+LIMIT_ADVICE: Final = Step("beyond the limit, auditors need ", _HEADER_FILE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,17 +62,20 @@ async def has_checkpoint(client: NodeApi) -> bool:
         return False
 
 
-async def check_proof_reach(client: NodeApi, checkpoints: Checkpoints) -> ProofReach | None:
+async def check_proof_reach(
+    client: NodeApi, checkpoints: Checkpoints, data_dir: Path | None = None
+) -> ProofReach | None:
     """Download the checkpoint chain that the node puts into proof files, and verify it from the genesis.
 
     Return None if there is no checkpoint, or if the node's release cannot serve that chain by itself.
+    `data_dir` is the node's data directory, if that is known. The advice then names it.
     """
     status = checkpoints.links
     if status is None or not checkpoints.final_height:
         return None
     try:
         links, _ = await fetch_links(client)
-        check_links(await client.genesis(), links)
+        check_links(genesis := await client.genesis(), links)
     except (ClientError, ConsensusError) as error:
         return ProofReach(
             height=None, text=f"could not be checked: {error.message}", advice="try again in a minute"
@@ -78,29 +90,46 @@ async def check_proof_reach(client: NodeApi, checkpoints: Checkpoints) -> ProofR
         )
     text = f"do not verify on other machines for images above block {height}"
     if height < status.height:
-        advice = "this node cannot rebuild the checkpoints' old states; sign a new checkpoint, or use an archive node"
+        text += ", because this node lacks the data of older blocks"
+        advice = await _lacking_data_advice(client, checkpoints, genesis, data_dir)
     elif status.count == MAX_LINKS:
-        advice = f"{limit}; {LIMIT_ADVICE}"
+        text, advice = f"{text}: {limit}", LIMIT_ADVICE
     else:
         roles = (await client.roles()).entries
         advice = _votes_advice(checkpoints, {item.key for item in roles if item.suspect_since is not None})
     return ProofReach(height=height, text=text, advice=advice)
 
 
-def _votes_advice(checkpoints: Checkpoints, stolen: set[bytes]) -> str:
+async def _lacking_data_advice(
+    client: NodeApi, checkpoints: Checkpoints, genesis: Genesis, data_dir: Path | None
+) -> Step:
+    """Advise a node that cannot prove a checkpoint for which its chain has the votes.
+
+    While the administrators are those of the genesis, a new checkpoint needs no older one.
+    """
+    is_changed = has_other_administrators(genesis, checkpoints.administrators, checkpoints.quorum)
+    if is_changed and checkpoints.overdue is None:
+        is_pruned = bool((await client.status()).content.get("pruned_below"))
+        return old_checkpoints_advice(data_dir, is_pruned=is_pruned, is_running=True)
+    command = Command("facechain checkpoint create --key ADMIN --wait 1")
+    return Step("wait for the next checkpoint, or let a quorum of administrators run ", command)
+
+
+def _votes_advice(checkpoints: Checkpoints, stolen: set[bytes]) -> Step:
     steps = []
     for item in () if checkpoints.links is None else checkpoints.links.missing:
         voters = item.administrators - stolen
         if len(voters) < item.needed:
-            return (
-                f"block {item.height} lacks the vote of a stolen key, which must not get its role again; give "
-                "auditors a file from `facechain headers sync`, which they pass to `verify --headers`"
+            return Step(
+                f"block {item.height} lacks the vote of a stolen key, which must not get its role again, so give auditors ",
+                _HEADER_FILE,
             )
         in_office = voters & checkpoints.administrators
         is_enough = len(in_office) >= item.needed
-        keys = ", ".join(sorted(key.hex()[:16] for key in (in_office if is_enough else voters)))
+        keys = ", ".join(sorted(key.hex() for key in (in_office if is_enough else voters)))
         regain = "" if is_enough else "hold the role admin again and "
+        kind = StepKind.PLAIN if is_enough else StepKind.GRANTS_ROLE
         steps.append(
-            f"{item.needed} of the keys {keys} must {regain}run: facechain checkpoint create {item.height}"
+            Step(f"{item.needed} of the keys {keys} must {regain}run ", vote_command(item.height), kind=kind)
         )
-    return "; ".join(steps) or "all administrators should vote for the next checkpoint"
+    return Plan(*steps) or Step("all administrators should vote for the next checkpoint")

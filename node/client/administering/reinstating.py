@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
+from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.payloads import RoleProposal
 from facechain.consensus.reinstatement import MAX_TARGETS, TARGET_BYTES, Target
 from facechain.consensus.upgrade import has_v3_rules
@@ -13,6 +14,7 @@ from facechain.node.client.base.responses import Fields
 from facechain.node.client.submitting.batch_parts import is_split_version, whole_batch_parts
 from facechain.node.client.submitting.removals.deciding_claims import image_claims
 from facechain.node.client.submitting.removals.withdrawal_targets import WithdrawalTarget, claims_of
+from facechain.node.settings.quorum_advice import UPGRADE
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
@@ -26,7 +28,7 @@ async def check_can_reinstate(client: NodeApi) -> None:
     upgrades = await client.upgrades()
     if has_v3_rules(upgrades.block_version):
         return
-    advice = "schedule it with `facechain network upgrade propose --version 3`; earlier withdrawals can then be undone"
+    advice: str = Step("schedule it with ", UPGRADE, ", and earlier withdrawals can then be undone")
     if upgrades.scheduled is not None and has_v3_rules(upgrades.scheduled[0]):
         advice = f"it is scheduled, so wait for block {upgrades.scheduled[1]}"
     raise RefusedError(
@@ -105,11 +107,17 @@ async def _withdrawn(client: NodeApi, named: Target | WithdrawalTarget) -> list[
     if await _is_withdrawn(client, Target(statement=first.statement)):
         raise RefusedError(
             f"record {first.record} is withdrawn only with its whole batch {first.statement.hex()}",
-            advice="reinstate that batch, after running `facechain retract` on the images that should stay withdrawn",
+            advice=Step(
+                "reinstate that batch, after running ",
+                Command("facechain retract"),
+                " on the images that should stay withdrawn",
+            ),
         )
     raise RefusedError(
         f"{first} is not withdrawn itself",
-        advice="`facechain audit` shows whether an image, its batch or one of its stages is withdrawn",
+        advice=Step(
+            Command("facechain audit"), " shows whether an image, its batch or one of its stages is withdrawn"
+        ),
     )
 
 

@@ -1,30 +1,66 @@
-"""Checks a change of roles before it is signed, for consequences that the consensus rules allow but nobody intends.
+"""Checks a decision before it is signed, for consequences that the consensus rules allow but nobody intends.
 
-The functions return warnings as sentences, and raise RefusedError where the harm would be hard to undo.
+The functions return warnings with their advice, and raise RefusedError where the harm would be hard to undo.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
+from facechain.consensus.base.steps import Command, Plan, Step, StepKind
 from facechain.consensus.enums_and_permissions import Role, RoleAction
 from facechain.consensus.reinstatement import hash_targets, split_targets
-from facechain.consensus.upgrade import has_v3_rules
+from facechain.consensus.upgrade import SUPPORTED_VERSIONS, has_v3_rules
 from facechain.node.client.base.errors import NotFoundError, RefusedError
 from facechain.node.client.base.responses import Proposals
 from facechain.node.client.submitting.key_rotation_lookup import successors
-from facechain.node.settings.quorum_advice import minority_warning
+from facechain.node.settings.quorum_advice import (
+    ADD_ADMINISTRATOR,
+    Concern,
+    approve_command,
+    lacks_spare_key,
+    quorum_concern,
+    revoke_stolen_command,
+)
 
 from .proof_reach import LIMIT_ADVICE, limit_warning
 from .stolen_key import roles_of, roles_since
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
+    from collections.abc import Collection, Iterable, Sequence
 
     from facechain.consensus.payloads import RoleProposal
     from facechain.node.client.base.checkpoint_status import Checkpoints
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.base.responses import Proposal
+
+
+class _Change(NamedTuple):
+    """A grant or revocation of the role admin, or a new quorum."""
+
+    action: str
+    key: bytes
+    quorum: int | None
+
+    @classmethod
+    def of(cls, proposal: Proposal) -> _Change:
+        return cls(proposal.action, proposal.subject, proposal.quorum)
+
+
+class _Board(NamedTuple):
+    """The administrators' keys, and how many of them must agree."""
+
+    keys: frozenset[bytes]
+    quorum: int
+
+    def after(self, change: _Change) -> _Board:
+        if change.action == RoleAction.GRANT.label:
+            return _Board(self.keys | {change.key}, self.quorum)
+        if change.action == RoleAction.REVOKE.label:
+            return _Board(self.keys - {change.key}, self.quorum)
+        if change.quorum is not None and 2 * change.quorum > len(self.keys):  # the chain refuses a minority
+            return _Board(self.keys, change.quorum)
+        return self
 
 
 def equal_open_proposal(proposals: Iterable[Proposal], payload: RoleProposal) -> Proposal | None:
@@ -51,7 +87,7 @@ def equal_open_proposal(proposals: Iterable[Proposal], payload: RoleProposal) ->
     )
 
 
-async def check_proposer(client: NodeApi, proposal: bytes, *, force: bool) -> list[str]:
+async def check_proposer(client: NodeApi, proposal: bytes, *, force: bool) -> list[Concern]:
     """Return the warning that a thief may have signed a proposal.
 
     Raises:
@@ -69,15 +105,19 @@ async def check_proposer(client: NodeApi, proposal: bytes, *, force: bool) -> li
         text, advice = f"{text}revoked as stolen", "if the change is wanted, propose it again"
     elif asked.reported_stolen_in:
         text += f"reported as stolen in proposal {asked.reported_stolen_in[0].hex()}"
-        advice = "ask the keys' owners which key was stolen, and run `facechain role revoke-stolen` for it"
+        advice = Step(
+            "ask the keys' owners which key was stolen, and run ",
+            revoke_stolen_command("STOLEN_KEY", "HEIGHT"),
+            " for it",
+        )
     else:
         return []
     if not force:
-        raise RefusedError(text, advice=f"{advice}; --force approves it anyway")
-    return [text]
+        raise RefusedError(text, advice=Plan(advice, "to approve it anyway, add --force"))
+    return [Concern(text)]
 
 
-async def check_proposal(client: NodeApi, payload: RoleProposal) -> list[str]:
+async def check_proposal(client: NodeApi, payload: RoleProposal) -> list[Concern]:
     """Return the warnings about a grant or revocation that is about to be proposed."""
     warnings = await _consequences(
         client, payload.action.label, payload.role.label, payload.subject, payload.suspect_since
@@ -85,13 +125,15 @@ async def check_proposal(client: NodeApi, payload: RoleProposal) -> list[str]:
     equal = equal_open_proposal((await client.proposals()).entries, payload)
     if equal is not None and not equal.reported_stolen_in:
         warnings.append(
-            f"proposal {equal.id.hex()} is open and asks for the same; approvals of the two do not add up, "
-            "so approve that one"
+            Concern(
+                f"proposal {equal.id.hex()} is open and asks for the same, and approvals of the two do not add up",
+                Step("approve that one with ", approve_command([equal.id.hex()])),
+            )
         )
     return warnings + await check_quorum(client, proposed=[payload])
 
 
-async def check_approval(client: NodeApi, proposal: bytes) -> list[str]:
+async def check_approval(client: NodeApi, proposal: bytes) -> list[Concern]:
     """Return the warnings about approving a proposal. Raise RefusedError if that would undo a later decision."""
     proposals = (await client.proposals()).entries
     asked = next((item for item in proposals if item.id == proposal and item.is_open), None)
@@ -104,7 +146,7 @@ async def check_approval(client: NodeApi, proposal: bytes) -> list[str]:
             f"to {later.action} the role {later.role} of key {later.subject.hex()}"
         )
         if later.action == asked.action:
-            warnings.append(overtaken)
+            warnings.append(Concern(overtaken))
         elif later.effective_height != asked.height or not await _has_v3_rules(
             client
         ):  # then the node decides
@@ -115,41 +157,49 @@ async def check_approval(client: NodeApi, proposal: bytes) -> list[str]:
 
 
 async def check_quorum(
-    client: NodeApi, *, proposed: Collection[RoleProposal] = (), approved: Collection[bytes] = ()
-) -> list[str]:
-    """Return a warning if role changes would leave a quorum that is not a majority of the administrators.
+    client: NodeApi, *, proposed: Collection[RoleProposal] = (), approved: Sequence[bytes] = ()
+) -> list[Concern]:
+    """Return a warning if changes of the administrators or the quorum would break the rule in `quorum_advice`.
 
-    The changes are the `proposed` ones and the open proposals whose ids are in `approved`. Decisions that are
-    only waiting for a block are included.
+    The changes are the `proposed` ones, and the open proposals with the ids `approved`, in that order. Decisions
+    that are only waiting for a block come before them.
     """
     proposals = await client.proposals()
-    listed = [
-        item
+    listed = {
+        item.id: item
         for item in (*proposals.entries, *proposals.pending)
         if item.is_open and item.role == Role.ADMIN.label
+    }
+    own = [
+        _Change(item.action.label, item.subject, item.quorum) for item in proposed if item.role is Role.ADMIN
     ]
-    own = [(item.action.label, item.subject, item.quorum) for item in proposed if item.role is Role.ADMIN]
-    own += [(item.action, item.subject, item.quorum) for item in listed if item.id in approved]
+    own += [_Change.of(listed[item]) for item in approved if item in listed]
     if not own or (checkpoints := await _checkpoints(client)) is None:
         return []
-    decided = [
-        (item.action, item.subject, item.quorum) for item in listed if item.counted >= proposals.quorum
-    ]
-    administrators, quorum = set(checkpoints.administrators), checkpoints.quorum
-    for action, key, new_quorum in (*decided, *own):
-        if action == RoleAction.GRANT.label:
-            administrators.add(key)
-        elif action == RoleAction.REVOKE.label:
-            administrators.discard(key)
-        elif new_quorum is not None:
-            if 2 * new_quorum <= len(administrators):  # the chain refuses this change
-                return []
-            quorum = new_quorum
-    found = minority_warning(quorum, len(administrators), (await client.upgrades()).block_version)
-    return [] if found is None else [f"a quorum of {found[0]}. Once this change is in force, {found[1]}"]
+    board = _Board(checkpoints.administrators, checkpoints.quorum)
+    for item in listed.values():
+        if item.counted >= proposals.quorum and item.id not in approved:
+            board = board.after(_Change.of(item))
+    before = board
+    for change in own:
+        previous, board = board, board.after(change)
+        count = len(board.keys)
+        if board.quorum > count:
+            text = f"the chain refuses this change, because a quorum of {board.quorum} needs more administrators than {count}"
+            return [Concern(text, Step("first ", ADD_ADMINISTRATOR))]
+        if board.quorum > previous.quorum and lacks_spare_key(board.quorum, count):
+            text = (
+                f"a quorum of {board.quorum} of {count} leaves no key to spare. If a key is lost, now or later, "
+                "that ends all grants and checkpoints for good"
+            )
+            return [Concern(text, Step("before this change is approved, ", ADD_ADMINISTRATOR))]
+    found = quorum_concern(board.quorum, len(board.keys), (await client.upgrades()).block_version)
+    if found is None or board == before:
+        return []
+    return [Concern(f"once this change is in force, a quorum of {found.text}", found.advice)]
 
 
-async def check_stolen_roles(client: NodeApi, revocations: Iterable[RoleProposal]) -> list[str]:
+async def check_stolen_roles(client: NodeApi, revocations: Iterable[RoleProposal]) -> list[Concern]:
     """Return the warnings about revoking all roles of a stolen key and its successors."""
     proposed = list(revocations)
     warnings = await check_quorum(client, proposed=proposed)
@@ -159,7 +209,7 @@ async def check_stolen_roles(client: NodeApi, revocations: Iterable[RoleProposal
     return warnings
 
 
-async def check_rotation(client: NodeApi, key: bytes, *, force: bool) -> list[str]:
+async def check_rotation(client: NodeApi, key: bytes, *, force: bool) -> list[Concern]:
     """Return the warnings about rotating `key`.
 
     Raises:
@@ -168,13 +218,41 @@ async def check_rotation(client: NodeApi, key: bytes, *, force: bool) -> list[st
     checkpoints = await _checkpoints(client)
     if checkpoints is None or key not in checkpoints.administrators:
         return []
-    text, is_harmful = _departure(checkpoints, key)
+    concern, is_harmful = _departure(checkpoints, key)
     if is_harmful and not force:
         raise RefusedError(
-            text,
-            advice="first get the votes that `facechain checkpoint show` lists as missing, or add --force",
+            concern.text,
+            advice=Step(
+                "first get the votes that ",
+                Command("facechain checkpoint show"),
+                " lists as missing, or add --force",
+            ),
         )
-    return [text, *_link_limit(checkpoints)]
+    return [concern, *_link_limit(checkpoints)]
+
+
+def check_version(version: int, height: int) -> list[Concern]:
+    """Return a warning if this release does not know the protocol version that is to begin at `height`."""
+    newest = max(SUPPORTED_VERSIONS)
+    if version <= newest:
+        return []
+    text = (
+        f"this release knows protocol versions up to {newest}, and not {version}. Once that is scheduled, every node "
+        f"of this release stops before block {height}. If all miners stop, it can no longer be cancelled"
+    )
+    cancel = Command("facechain network upgrade cancel --key ADMIN --wait 1")
+    return [
+        Concern(
+            text,
+            Plan(
+                f"if {version} is right, install a release that knows it on every node before that block",
+                Step(
+                    "otherwise, let no other administrator propose it. If it is scheduled already, a quorum runs ",
+                    cancel,
+                ),
+            ),
+        )
+    ]
 
 
 def _later_decision(proposals: Iterable[Proposal], asked: Proposal) -> Proposal | None:
@@ -191,7 +269,9 @@ async def _has_v3_rules(client: NodeApi) -> bool:
     return has_v3_rules((await client.upgrades()).block_version)
 
 
-async def _consequences(client: NodeApi, action: str, role: str, key: bytes, since: int | None) -> list[str]:
+async def _consequences(
+    client: NodeApi, action: str, role: str, key: bytes, since: int | None
+) -> list[Concern]:
     is_revocation = action == RoleAction.REVOKE.label
     suspect = {
         item.role: item.suspect_since
@@ -205,43 +285,44 @@ async def _consequences(client: NodeApi, action: str, role: str, key: bytes, sin
         warnings += await _spare_grants(client, role, key)
     elif suspect:
         warnings.append(
-            f"this key is disputed from height {min(suspect.values())} on, and a grant does not change that; "
-            "grant the role to a new key"
+            Concern(
+                f"this key is disputed from height {min(suspect.values())} on, and a grant does not change that",
+                Step("grant the role to a new key", kind=StepKind.GRANTS_ROLE),
+            )
         )
     return warnings + await _effect_on_proofs(client, role, key, is_revocation=is_revocation)
 
 
-async def _effect_on_proofs(client: NodeApi, role: str, key: bytes, *, is_revocation: bool) -> list[str]:
+async def _effect_on_proofs(client: NodeApi, role: str, key: bytes, *, is_revocation: bool) -> list[Concern]:
     if role != Role.ADMIN.label or (checkpoints := await _checkpoints(client)) is None:
         return []
-    text, is_harmful = _departure(checkpoints, key)
+    concern, is_harmful = _departure(checkpoints, key)
     is_leaving = is_revocation and key in checkpoints.administrators
-    return [*([text] if is_leaving and is_harmful else []), *_link_limit(checkpoints)]
+    return [*([concern] if is_leaving and is_harmful else []), *_link_limit(checkpoints)]
 
 
-async def _lifted_dispute(client: NodeApi, before: int | None, since: int | None) -> list[str]:
+async def _lifted_dispute(client: NodeApi, before: int | None, since: int | None) -> list[Concern]:
     if before is None or (await _has_v3_rules(client) if since is None else since <= before):
         return []
     images = "all its images" if since is None else f"its images below height {since}"
-    text = (
-        f"this key is disputed from height {before} on, and this revocation lifts the dispute of {images}; "
-        f"to keep it, propose the revocation with --suspect-since {before}"
-    )
-    return [text]
+    text = f"this key is disputed from height {before} on, and this revocation lifts the dispute of {images}"
+    return [Concern(text, f"to keep it, propose the revocation with --suspect-since {before}")]
 
 
-async def _spare_grants(client: NodeApi, role: str, key: bytes) -> list[str]:
+async def _spare_grants(client: NodeApi, role: str, key: bytes) -> list[Concern]:
     if await _has_v3_rules(client):
         return []
     return [
-        f"proposal {item.id.hex()} to grant this role stays open, and approving it would undo the revocation; "
-        "protocol version 3 voids such proposals"
+        Concern(
+            f"proposal {item.id.hex()} to grant this role stays open, and approving it would undo the revocation. "
+            "Protocol version 3 voids such proposals"
+        )
         for item in (await client.proposals()).entries
         if item.is_open and (item.action, item.role, item.subject) == (RoleAction.GRANT.label, role, key)
     ]
 
 
-async def _roles_left(client: NodeApi, role: str, key: bytes, since: int | None) -> list[str]:
+async def _roles_left(client: NodeApi, role: str, key: bytes, since: int | None) -> list[Concern]:
     """Warn of the roles that a revocation does not reach, unless other proposals are about to revoke them."""
     entries = [
         entry for item in (key, *await successors(client, key)) for entry in await roles_of(client, item)
@@ -263,13 +344,9 @@ async def _roles_left(client: NodeApi, role: str, key: bytes, since: int | None)
         for entry in entries
         if (entry.role, entry.key) not in {(role, key), *covered}
     ]
-    command = (
-        f"facechain role revoke-stolen {key.hex()} --suspect-since {'HEIGHT' if since is None else since}"
-    )
-    text = (
-        f"this revocation does not reach the role {', or '.join(left)}; if the key was stolen, run: {command}"
-    )
-    return [text] if left else []
+    command = revoke_stolen_command(key.hex(), "HEIGHT" if since is None else since)
+    text = f"this revocation does not reach the role {', or '.join(left)}"
+    return [Concern(text, Step("if the key was stolen, run ", command))] if left else []
 
 
 async def _checkpoints(client: NodeApi) -> Checkpoints | None:
@@ -279,22 +356,23 @@ async def _checkpoints(client: NodeApi) -> Checkpoints | None:
         return None
 
 
-def _departure(checkpoints: Checkpoints, key: bytes) -> tuple[str, bool]:
+def _departure(checkpoints: Checkpoints, key: bytes) -> tuple[Concern, bool]:
     """Describe what auditors need once the administrator `key` is gone, and return whether they cannot get it."""
     known = checkpoints.links or checkpoints
     remaining = (known.administrators & checkpoints.administrators) - {key}
     if len(remaining) < known.quorum:
-        return (
+        return Concern(
             "without this key, no new proof file would verify on other machines: of the administrators whom "
             f"auditors know, {known.quorum} must vote for a checkpoint, and {len(remaining)} would be left"
         ), True
-    keys = ", ".join(sorted(item.hex()[:16] for item in remaining))
-    return (
+    keys = ", ".join(sorted(item.hex() for item in remaining))
+    return Concern(
         f"new proof files verify on other machines only after {known.quorum} of the administrators {keys} have voted "
-        "for the next checkpoint; the new key's vote does not count for that, so check with `facechain doctor`"
+        "for the next checkpoint. The new key's vote does not count for that",
+        Step("check that they have voted with ", Command("facechain doctor")),
     ), False
 
 
-def _link_limit(checkpoints: Checkpoints) -> list[str]:
+def _link_limit(checkpoints: Checkpoints) -> list[Concern]:
     text = limit_warning(checkpoints)
-    return [f"{text}; {LIMIT_ADVICE}"] if text else []
+    return [Concern(text, LIMIT_ADVICE)] if text else []

@@ -10,12 +10,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Self
 
+from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.enums_and_permissions import SEALING_ROLE, Kind, Role, RoleAction
 from facechain.consensus.payloads import MAX_BATCH_RECORDS, Cancel, RoleProposal
 from facechain.consensus.reinstatement import Target
 from facechain.consensus.withhold_or_erase_requests import Erasure
-from facechain.node.client.base.errors import NotFoundError, RefusedError, UsageError
-from facechain.node.client.base.responses import Fields, NoProgressError, RoleHolding
+from facechain.node.client.base.errors import NotFoundError, UsageError
+from facechain.node.client.base.responses import Fields, RoleHolding
+from facechain.node.client.base.signed_statements import signed_pages
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
@@ -158,7 +160,7 @@ async def trace_theft(client: NodeApi, key: bytes, since: int) -> Theft:
     if not roles:
         raise NotFoundError(
             f"key {key.hex()} has had no role since block {since}",
-            advice="check the key and the height with `facechain role list --at HEIGHT`",
+            advice=Step("check the key and the height with ", Command(f"facechain role list --at {since}")),
         )
     statements.sort(key=lambda item: item.height)
     return Theft(
@@ -183,22 +185,6 @@ def roles_since(roles: list[RoleHolding], since: int) -> list[RoleHolding]:
 
 async def _signed(client: NodeApi, key: bytes, since: int) -> tuple[list[SuspectStatement], bytes | None]:
     """Return what a key has signed from the height `since` on, and the new key of its rotation in the mempool."""
-    position = since, 0
-    found: list[SuspectStatement] = []
-    while True:
-        query = {"since": str(position[0]), "index": str(position[1])}
-        try:
-            page = Fields.of("statements", await client.get(f"/v1/accounts/{key.hex()}/statements", query))
-        except NotFoundError as error:
-            raise RefusedError(
-                "this node cannot list a key's statements", advice="upgrade the node"
-            ) from error
-        found += map(SuspectStatement.of, page.objects("statements"))
-        if page.is_null("next"):
-            return found, page.optional_hash("pending_rotation")
-        following = Fields.of("next", page.content["next"])
-        before, position = position, (following.number("since"), following.number("index"))
-        if position <= before or position[0] > (await client.status()).height:
-            raise NoProgressError(
-                client.api, "a key's statements", expected="a later position in the chain", got=str(position)
-            )
+    pages = [page async for page in signed_pages(client, key, since)]
+    found = [SuspectStatement.of(item) for page in pages for item in page.objects("statements")]
+    return found, pages[-1].optional_hash("pending_rotation")

@@ -18,6 +18,7 @@ and the blocks that those made final are then given up.
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import time
 from contextlib import suppress
@@ -26,14 +27,16 @@ from typing import TYPE_CHECKING, Final, Self
 
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.checkpoint_status import MARGIN_BLOCKS
-from facechain.node.client.base.errors import RefusedError, UsageError
+from facechain.node.client.base.errors import CheckFailedError, RefusedError, UsageError
 from facechain.node.client.base.final_blocks import check_final_blocks
 from facechain.node.client.base.node_requests import NodeRefused
+from facechain.node.client.base.signed_statements import signed_pages
 from facechain.node.client.submitting.delivery import SEQUENCE_REFUSALS, SIGNINGS_MAX
 from facechain.node.client.submitting.outbox.sequence_numbers import (
     is_superseded,
     next_sequence,
     signing_lock,
+    status_if_held,
 )
 from facechain.node.client.submitting.outbox.store import Outbox
 
@@ -41,7 +44,7 @@ from .lost_votes import describe_lost_vote
 from .vote_file import UNKNOWN_SEQUENCE, Vote, VoteFile
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Callable, Iterable, Iterator
     from pathlib import Path
 
     from facechain.consensus.base.signing import LedgerKey
@@ -59,6 +62,8 @@ VOTES_COMPARED_MAX: Final = 150
 
 If it has more votes than that above the block, and the block is not final yet, a conflict is assumed.
 """
+MINED_POLL_SECONDS: Final = 0.5
+"""Pause between searches for a vote that waits for a block, and whose id is unknown."""
 
 _log = logging.getLogger(__name__)
 
@@ -106,6 +111,16 @@ class CheckpointSigner:
                     vote = await self._draft(client, height, block_hash)
                     votes.keep(vote)
                 return await self._submit(client, votes, vote)
+
+    async def sent_vote(self, client: NodeApi, height: int) -> StatementStatus | None:
+        """Return the status of the recorded vote for the block at `height`, if the node has that statement."""
+        with self._file.held() as votes:
+            vote = votes.at(height)
+        if vote is None or vote.sequence == UNKNOWN_SEQUENCE:
+            return None
+        if (await client.checkpoints(at=(height,))).chain.get(height) != vote.hash:
+            return None
+        return await status_if_held(client, (await in_thread(self._sign, vote)).id)
 
     async def _can_repeat(self, client: NodeApi, vote: Vote) -> bool:
         if vote.sequence == UNKNOWN_SEQUENCE:
@@ -213,10 +228,14 @@ async def create_checkpoint(
     height: int | None,
     wait: int,
     timeout_seconds: float,
-) -> tuple[int, StatementStatus]:
+    on_known: Callable[[int], object] = lambda _height: None,
+) -> tuple[int, StatementStatus | None]:
     """Sign and submit an administrator's vote to make a block final. Return its height and the vote's status.
 
     If `height` is None, vote for a block that is far enough below the tip to make a reorganisation unlikely.
+
+    If the node already has the key's vote for that block, `on_known` is called with the height, and the status is that
+    of the earlier vote. It is None if that vote is in no block yet, and the data directory has no record of it.
     """
     node = await author.greet(client)
     check_final_blocks(node)
@@ -228,10 +247,40 @@ async def create_checkpoint(
             expected=f"a tip above {MARGIN_BLOCKS}" if height is None else f"at most the tip's, {tip}",
             got=str(tip if height is None else height),
         )
-    status = await CheckpointSigner.of(data_dir, author.key, node.network_id).vouch(client, wanted, anew=True)
-    if wait:
+    signer = CheckpointSigner.of(data_dir, author.key, node.network_id)
+    if (status := await signer.sent_vote(client, wanted)) is not None:
+        on_known(wanted)
+    else:
+        try:
+            status = await signer.vouch(client, wanted, anew=True)
+        except NodeRefused as error:
+            if error.code != "duplicate-approval":
+                raise
+            on_known(wanted)
+            status = await _mined_vote(client, author.key.public, wanted, timeout_seconds if wait else 0)
+            if status is None and wait:
+                raise CheckFailedError(
+                    f"this key's vote for block {wanted} is in no block after {timeout_seconds:g} seconds",
+                    advice="check that a producer is mining",
+                ) from error
+    if wait and status is not None:
         status = await client.wait(status.id, confirmations=wait, timeout_seconds=timeout_seconds)
     return wanted, status
+
+
+async def _mined_vote(client: NodeApi, key: bytes, height: int, seconds: float) -> StatementStatus | None:
+    """Search the chain for a key's vote for the block at `height`, until it is found or `seconds` have passed."""
+    from facechain.consensus.enums_and_permissions import Kind
+
+    deadline = time.monotonic() + seconds
+    while True:
+        async for page in signed_pages(client, key, height + 1):
+            for item in page.objects("statements"):
+                if item.text("kind") == Kind.CHECKPOINT.label and item.content["payload"]["height"] == height:
+                    return await client.statement(item.hash("id"))
+        if time.monotonic() >= deadline:
+            return None
+        await asyncio.sleep(MINED_POLL_SECONDS)
 
 
 def _votes_in_question(votes: VoteLog, height: int) -> Iterator[Vote]:

@@ -76,12 +76,12 @@ def test_the_printed_checkpoint_makes_a_revocation_final(net, has_ended):
     line = f"role revoke-stolen {LAB.public.hex()} --suspect-since 1 --wait 1 --key"
     assert net.json(f"{line} alice")["final"] is False
     code, text = net.run(f"{line} bob")
-    (command,) = re.findall(r"facechain (checkpoint create .*)", text)
-    assert (code, command) == (0, f"checkpoint create {net.height} --wait 1")
+    (command,) = re.findall(r"facechain (checkpoint create .*)`", text)
+    assert (code, command) == (0, f"checkpoint create {net.height} --key ADMIN --wait 1")
     assert "The key is revoked" in text
     for name in ("alice", "bob"):
         assert command in doctor(net)
         assert command in net.run(f"{line} carol")[1]
-        net.json(f"{command} --key {name}")
+        net.json(command.replace("ADMIN", name))
     assert net.json(f"{line} alice")["final"] is True
     assert "not final" not in doctor(net)

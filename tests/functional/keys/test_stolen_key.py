@@ -310,7 +310,7 @@ def test_returning_administrator_repairs_proofs_after_two_rotations(start):
     assert len(due) == 2
     for height in due:
         assert (
-            f"{CAROL.public.hex()[:16]} must run: facechain checkpoint create {height}"
+            f"{CAROL.public.hex()} must run `facechain checkpoint create {height}"
             in doctor(net)["proofs"].cure
         )
         net.json(f"checkpoint create {height} --key carol")
@@ -323,7 +323,7 @@ def test_former_key_repairs_proofs_after_a_sole_administrator_rotated(start):
     net.json("key rotate new --key alice")
     net.register(LAB, 1)
     net.checkpoint(NEW)
-    assert "admin again and run: facechain checkpoint create 1" in doctor(net)["proofs"].cure
+    assert "admin again and run `facechain checkpoint create 1" in doctor(net)["proofs"].cure
     net.json("role propose --grant admin alice --key new")
     net.json("checkpoint create 1 --key alice")
     assert net.audit_and_verify("1.png") == VERIFIED

@@ -70,7 +70,7 @@ async def test_both_nodes_report_the_conflict_until_one_is_rolled_back(tmp_path,
         await server.node.submit_blocks(ours)
         async with live_node(tmp_path / "second", genesis, peers=[server]) as second:
             await server.until(lambda: has_conflict(server) and has_conflict(second))
-            assert findings(second)[0].cure.endswith("db rollback --to 1 --refuse --force")
+            assert findings(second)[0].cure.command == "facechain db rollback --to 1 --refuse --force"
         roll_back(tmp_path / "second" / "store", 1, refuse=True, force=True)
         async with live_node(tmp_path / "second", genesis, peers=[server]) as second:
             await second.until(lambda: second.tip == server.tip)

@@ -63,7 +63,7 @@ def test_doctor_warns_of_what_has_waited_long(node: ApiThread, capsys: Capture, 
     }
     node.seal(3)
     found = findings(node)
-    assert f"{BOB.public.hex()[:16]} to run: facechain role approve {forgotten['id']}" in found["proposal"][2]
+    assert f"{BOB.public.hex()} to run `facechain role approve {forgotten['id']}" in found["proposal"][2]
     again = output(capsys, *GRANT, "--key", "bob", "--wait", "1")
     assert progress(output(capsys, "role", "approve", again["id"], "--key", "alice", "--wait", "1")) == (
         2,

@@ -1,5 +1,7 @@
 """Checkpoints through the API."""
 
+import json
+import shutil
 from pathlib import Path
 
 import pytest
@@ -61,11 +63,28 @@ def test_a_key_that_vouched_for_another_chain_is_refused(
 
 
 @pytest.mark.slow
-def test_same_administrator_twice_is_refused(node: ApiThread, capsys: pytest.CaptureFixture[str]) -> None:
+@pytest.mark.parametrize("is_mined", [False, True])
+@pytest.mark.parametrize("is_recorded", [False, True])
+def test_repeated_vote_succeeds_and_sends_nothing(
+    node: ApiThread, data_dir: Path, capsys: pytest.CaptureFixture[str], is_mined: bool, is_recorded: bool
+) -> None:
     node.seal()
-    assert run(["checkpoint", "create", "0", "--key", "alice"]) == 0
-    assert run(["checkpoint", "create", "0", "--key", "alice"]) == 5
-    assert "duplicate-approval" in capsys.readouterr().err
+    first = output(capsys, "checkpoint", "create", "1", "--key", "alice")
+    if is_mined:
+        node.seal()
+    if not is_recorded:  # as if a witness with another data directory had voted
+        shutil.rmtree(data_dir / "votes")
+    waiting = node.waiting()
+    for _ in range(2):
+        assert (
+            run(["checkpoint", "create", "1", "--key", "alice", "--json", "--wait", str(int(is_mined))]) == 0
+        )
+        printed, said = capsys.readouterr()
+        again = json.loads(printed)
+        assert "already has this key's vote for block 1" in said
+        assert again.keys() == first.keys()
+        assert again["id"] == (first["id"] if is_mined or is_recorded else None)
+        assert (again["approvals"], node.waiting()) == (1, waiting)
 
 
 @pytest.mark.parametrize("height", [[], ["5"]])

@@ -51,7 +51,8 @@ def test_two_administrators_grant_a_role(node: ApiThread, capsys: Capture) -> No
     assert run(["role", "list"]) == 0
     page = capsys.readouterr().out
     assert any(line.split()[:3] == ["producer", DAVE.public.hex(), "3"] for line in page.splitlines())
-    assert "of 2" not in page
+    assert "PROPOSAL" not in page
+    assert "quorum 2 of 2" in page
 
 
 @pytest.mark.slow

@@ -1,6 +1,7 @@
 """Scheduling a protocol version through the API."""
 
 import json
+import re
 from typing import Any
 
 import pytest
@@ -53,6 +54,21 @@ def test_two_administrators_schedule_a_version_and_take_it_back(capsys: pytest.C
     assert ask("cancel", "alice") == 0
     assert shown(capsys)["scheduled"] is not None
     assert ask("cancel", "bob") == 0
+    assert shown(capsys)["scheduled"] is None
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("sealing")
+def test_unknown_version_gets_a_warning_whose_command_cancels_it(capsys: pytest.CaptureFixture[str]) -> None:
+    assert ask("propose", "alice", "--version", "3", "--height", "50") == 0
+    assert "warning" not in capsys.readouterr().err
+    for name in ("alice", "bob"):
+        assert ask("propose", name, *NUMBERS) == 0
+        said = capsys.readouterr().err
+        assert said.startswith("warning: this release knows protocol versions up to 3, and not 4")
+    (cancel,) = re.findall("`facechain (.*?)`", said)
+    for name in ("alice", "bob"):
+        assert run(cancel.replace("ADMIN", name).split()) == 0
     assert shown(capsys)["scheduled"] is None
 
 

@@ -1,0 +1,27 @@
+"""Prints the warnings and next steps of the administrators' commands, on stderr."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from facechain.cli.terminal_text import next_lines
+
+from .output import say, say_command
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from facechain.node.settings.quorum_advice import Concern
+
+
+def warn_of(concerns: Iterable[Concern]) -> None:
+    """Print each distinct warning, with its advice."""
+    for text, advice in dict.fromkeys(concerns):
+        say(f"warning: {text}")
+        advise(advice)
+
+
+def advise(advice: str) -> None:
+    """Print the next steps. They are not wrapped, so that their commands can be copied."""
+    for line in next_lines(advice):
+        say_command(line)
