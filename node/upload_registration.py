@@ -44,6 +44,7 @@ from .client.asynchronous import AsyncNodeClient
 from .client.base.asyncio_bridge import in_thread
 from .client.base.checkpoint_status import MARGIN_BLOCKS
 from .client.base.errors import CheckFailedError, ClientError, NotFoundError, NoWatermarkError, UsageError
+from .client.base.final_blocks import FinalBlocksLost
 from .client.base.low_level_client import NodeApi
 from .client.base.node_requests import NodeRefused
 from .client.marking.asynchronous import AsyncMarkingClient
@@ -417,4 +418,4 @@ def _problem(error: ClientError, folder: str) -> ApiProblem:
         )
         code = "watermark-impossible" if is_unreadable else "image-refused"
         return ApiProblem(400, code, message, expected=error.expected, got=error.got)
-    return _retry_later(503, "busy", message)
+    return _retry_later(503, error.code if isinstance(error, FinalBlocksLost) else "busy", message)

@@ -269,7 +269,7 @@ class Keystore:
 def _if_damaged(path: Path) -> str:
     """Return the advice for a key of a data directory, or nothing for any other file that the user has named."""
     is_own = path.parent.name == "keys" or path.name == "node-key.pem"
-    return f"if the file is damaged, {damaged_key(path)}" if is_own else ""
+    return Step("if the file is damaged, ", damaged_key(path)) if is_own else ""
 
 
 def _read(path: Path) -> str:
