@@ -262,7 +262,7 @@ def _has_images(folder: Path) -> bool:
 
 
 def _lines(report: "PrivacyReport") -> list[str]:
-    leaks = sorted({attack.name for attack in report.attacks if attack.succeeds})
+    nearer = report.measured["nearer_to_training_than_to_held_out"]
     return [
         f"guarantee: {report.statement}",
         *(f"  {line}" for line in facts(report.guarantee.items())),
@@ -272,7 +272,10 @@ def _lines(report: "PrivacyReport") -> list[str]:
             ("attack", "unit", "members", "others", "AUC", "interval", "TPR at 0.1% FPR", "TPR at 1% FPR"),
             [*(_row(attack) for attack in report.attacks), *_guarantee_row(report)],
         ),
-        f"succeeds: {', '.join(leaks) or 'none'}",
+        report.outcome,
+        "",
+        f"With this many generated images, a generator that only copies may get an AUC as low as {report.copier_auc:.2f}.",
+        f'Copies show in "nearer to training", which is {nearer:.2f} here: chance is 0.5, and a copier gets 1.',
         *_verifier_lines(report),
         "",
         *facts((key.replace("_", " "), value) for key, value in report.measured.items()),
@@ -312,7 +315,7 @@ def _guarantee_row(report: "PrivacyReport") -> list[tuple[str, ...]]:
     The row is returned in a list, which is empty if the generator was trained without differential privacy.
     """
     cells = [f"at most {share:.2%}" for share in report.bounds.values()]
-    name = f"any attack, by ε and δ per {report.guarantee.get('dp_unit')}"
+    name = f"any attack, by the guarantee per {report.guarantee.get('dp_unit')}"
     return [(name, "", "", "", "", "", *cells)] if cells else []
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass
+from statistics import NormalDist
 
 import numpy as np
 from numpy.typing import NDArray
@@ -102,6 +103,25 @@ class Attack:
 def max_true_positive_rate(false_positive_rate: float, *, epsilon: float, delta: float) -> float:
     """Return the highest true positive rate that (ε, δ)-differential privacy allows at this false positive rate."""
     return min(1.0, math.exp(epsilon) * false_positive_rate + delta)
+
+
+def gaussian_true_positive_rate(false_positive_rate: float, *, noise_multiplier: float) -> float:
+    """Return the highest true positive rate against one sum with Gaussian noise, at this false positive rate.
+
+    This is the exact trade-off curve (Dong, Roth and Su, arXiv 1905.02383). A single pair of ε and δ bounds it far
+    more loosely.
+    """
+    normal = NormalDist()
+    return normal.cdf(normal.inv_cdf(false_positive_rate) + 1 / noise_multiplier)
+
+
+def copier_auc(*, generated: int, training: int) -> float:
+    """Return the AUC that an attack on `generated` images reaches if each is a copy of a random training face.
+
+    The attack finds only the faces that were copied, and has to guess about the others.
+    """
+    copied = 1 - (1 - 1 / training) ** generated
+    return (1 + copied) / 2
 
 
 def evaluate_attack(

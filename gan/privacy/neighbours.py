@@ -9,7 +9,7 @@ import numpy as np
 
 from facechain.gan.data.datasets import FaceSet, Pixels
 
-from .membership_attacks import choose_people, nearest_images
+from .membership_attacks import nearest_images
 from .pair_sheet import FOLDER, PAIRS, write_pair_sheet
 
 SHEET_FILE = "nearest-training-faces.png"
@@ -29,9 +29,12 @@ class Neighbours:
     """For each generated face, the RMS difference in grey levels to its nearest training face."""
     index: np.ndarray[tuple[int], np.dtype[np.int64]]
     nearer_to_training: float
-    """Share of generated faces that are nearer to a training face than to a held-out one. Chance is 0.5."""
+    """How much more often a generated face's nearest real face is a training face than a held-out one.
+
+    Each side's count is divided by its number of faces. So chance is 0.5, and a generator that only copies gets 1.
+    """
     compared: int
-    """How many training faces were used to compute `nearer_to_training`. Equally many held-out faces were used."""
+    """How many training faces were searched."""
 
     def facts(self) -> dict[str, object]:
         """Return statistics on how close the generated faces are to training faces. They identify no face.
@@ -54,15 +57,14 @@ def find_neighbours(generated: Pixels, training: FaceSet, held_out: FaceSet) -> 
     `held_out` has real faces that were left out of training, which serve as a baseline.
     """
     nearest = nearest_images(generated, training.images)
-    count = min(len(training), len(held_out))
-    inside = choose_people(training, images=count).images[:count]
-    seen = nearest_images(generated, inside).rms
-    unseen = nearest_images(generated, held_out.images[:count]).rms
+    unseen = nearest_images(generated, held_out.images).rms
+    inside = float((nearest.rms < unseen).mean() + 0.5 * (nearest.rms == unseen).mean())
+    per_training_face, per_held_out_face = inside / len(training), (1 - inside) / len(held_out)
     return Neighbours(
         rms=nearest.rms,
         index=nearest.index,
-        nearer_to_training=float((seen < unseen).mean() + 0.5 * (seen == unseen).mean()),
-        compared=count,
+        nearer_to_training=per_training_face / (per_training_face + per_held_out_face),
+        compared=len(training),
     )
 
 

@@ -41,6 +41,7 @@ from facechain.gan.portrait_training.labels import LABELS_FILE, read_labels
 from facechain.gan.provenance_records import (
     StageRecord,
     find_label,
+    make_details,
     make_record,
     read_stages,
     training_record,
@@ -49,9 +50,16 @@ from facechain.gan.provenance_records import (
 from facechain.gan.training.dp.person_guarantee import PEOPLE, PersonGuarantee, person_guarantee
 from facechain.gan.training.train_generator import DATASET_FILE
 from facechain.media.dataset.layout import STAGE_FILE
+from facechain.media.dataset.model_privacy import attacks_outcome
 from facechain.media.system.install_advice import install_advice
 
-from .attack_metrics import FALSE_POSITIVE_RATES, Attack, max_true_positive_rate
+from .attack_metrics import (
+    FALSE_POSITIVE_RATES,
+    Attack,
+    copier_auc,
+    gaussian_true_positive_rate,
+    max_true_positive_rate,
+)
 from .face_verification import verify_faces
 from .membership_attacks import AttackCalibration, calibrate, choose_people, run_attacks
 from .neighbours import find_neighbours, write_sheet
@@ -124,6 +132,19 @@ class PrivacyReport:
         return stated if warning is None else f"{stated}, but {warning}; train it again"
 
     @property
+    def outcome(self) -> str:
+        """Which attacks succeed, in the words of an audit."""
+        return attacks_outcome(dict(make_details(_attack_facts(self.attacks))))
+
+    @property
+    def copier_auc(self) -> float:
+        """The AUC that the attacks on generated images would reach if the generator only copied training faces."""
+        generated, training = (
+            int(str(self.measured[key])) for key in ("generated_images", "nearer_compared_faces")
+        )
+        return copier_auc(generated=generated, training=training)
+
+    @property
     def bounds(self) -> Mapping[float, float]:
         """Upper bounds on how well any attack can tell whether a face was in the training data.
 
@@ -142,6 +163,8 @@ class PrivacyReport:
             "bounds": [{"fpr": rate, "tpr_at_most": tpr} for rate, tpr in self.bounds.items()],
             "attacks": [attack.to_json() for attack in self.attacks],
             "leaks": sorted({attack.name for attack in self.attacks if attack.succeeds}),
+            "outcome": self.outcome,
+            "copier_auc": round(self.copier_auc, 4),
             "measured": dict(self.measured),
             "missing": list(self.missing),
             "sheet": str(self.sheet),
@@ -366,6 +389,11 @@ def _guarantee(stages: tuple[StageRecord, ...]) -> dict[str, str]:
 def _bounds(guarantee: Mapping[str, str]) -> dict[float, float]:
     if not guarantee or epsilon_warning(guarantee):
         return {}
+    if "dp_sensitivity" in guarantee:  # an adaptation, which adds its noise once
+        noise = float(guarantee["dp_noise_multiplier"])
+        return {
+            rate: gaussian_true_positive_rate(rate, noise_multiplier=noise) for rate in FALSE_POSITIVE_RATES
+        }
     epsilon, delta = float(guarantee["dp_epsilon"]), float(guarantee["dp_delta"])
     return {rate: max_true_positive_rate(rate, epsilon=epsilon, delta=delta) for rate in FALSE_POSITIVE_RATES}
 
@@ -380,6 +408,13 @@ def _record(
     facts |= {f"dp_tpr_at_most_at_fpr_{rate:g}": round(tpr, 5) for rate, tpr in _bounds(guarantee).items()}
     if guarantee:
         facts["figures"] = "measured on training faces without noise: outside of the guarantee"
+    facts |= _attack_facts(attacks)
+    name = f"differential privacy, ε = {guarantee['dp_epsilon']}" if guarantee else NO_GUARANTEE
+    return make_record(StageType.PRIVACY, name, facts, source=find_label(stages, StageType.TRAINING))
+
+
+def _attack_facts(attacks: tuple[Attack, ...]) -> dict[str, object]:
+    facts: dict[str, object] = {}
     for attack in attacks:
         key = f"mia_{attack.unit}_{attack.name.split()[0]}"
         facts |= {
@@ -390,5 +425,4 @@ def _record(
         for point in attack.points:
             tpr = point.note if point.true_positive_rate is None else f"{point.true_positive_rate:g}"
             facts[f"{key}_tpr_at_fpr_{point.false_positive_rate:g}"] = tpr
-    name = f"differential privacy, ε = {guarantee['dp_epsilon']}" if guarantee else NO_GUARANTEE
-    return make_record(StageType.PRIVACY, name, facts, source=find_label(stages, StageType.TRAINING))
+    return facts

@@ -1,12 +1,13 @@
 """Summarises what a model's author claims about the model's privacy, for audits, cards and pages.
 
-Version 3 of the data card includes these sentences, so changing them requires a new card version.
+Version 3 of the data card includes the sentences for `is_for_card`, so those must never change.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.audit.privacy_claims import NOT_COVERED, UNNAMED, epsilon_warning
@@ -23,17 +24,22 @@ if TYPE_CHECKING:
 
 _INTERVAL: Final = re.compile(r"mia_([a-z]+)_(\w+)_auc_interval")
 _LOWER_BOUND: Final = re.compile(r"[01](?:\.\d{1,9})?(?= to )")
+_OTHERS: Final = re.compile(r", (\d{1,9}) others$")
 _CHANCE_AUC: Final = 0.5
 _GUARANTEE: Final = ("dp_delta", "dp_unit")
 
 
-def privacy_rows(model: ModelRecord | None, reports: Sequence[ModelRecord]) -> Iterator[tuple[str, str]]:
+def privacy_rows(
+    model: ModelRecord | None, reports: Sequence[ModelRecord], *, is_for_card: bool = False
+) -> Iterator[tuple[str, str]]:
     """Yield a heading and plain text for the ε that a model's stage states, and for each of its privacy reports."""
     facts = {} if model is None else dict(model.details)
     if "dp_epsilon" in facts:
         parts, _ = _guarantee(f"ε = {facts['dp_epsilon']}", facts)
         yield "Differential privacy", _as_claim(parts, facts)
-    for text in dict.fromkeys(_as_claim(report_summary(item)[0], dict(item.details)) for item in reports):
+    for text in dict.fromkeys(
+        _as_claim(report_summary(item, is_for_card=is_for_card)[0], dict(item.details)) for item in reports
+    ):
         yield "Privacy report", text
 
 
@@ -77,7 +83,7 @@ def _guarantee(start: str, facts: Mapping[str, str]) -> tuple[list[str], int]:
     return parts, shown
 
 
-def report_summary(report: ModelRecord) -> tuple[list[str], int]:
+def report_summary(report: ModelRecord, *, is_for_card: bool = False) -> tuple[list[str], int]:
     """Summarise a privacy report as a list of phrases, and count the details that they leave out.
 
     The phrases state the privacy guarantee, and which membership inference attacks succeed. Such an attack
@@ -85,34 +91,68 @@ def report_summary(report: ModelRecord) -> tuple[list[str], int]:
     """
     facts = dict(report.details)
     parts, shown = _guarantee(report.name, facts)
-    attacks = _attacks(facts)
-    if attacks:
-        succeed = [f"{name} (AUC {auc})" for name, auc, lower_bound in attacks if lower_bound > _CHANCE_AUC]
+    if attacks := _attacks(facts):
         shown += len(attacks)
-        parts.append(
-            f"attacks that succeed: {', '.join(succeed)}"
-            if succeed
-            else f"none of {len(attacks)} attacks succeeds"
-        )
-        if any(attack.startswith("discriminator") for attack in succeed):
-            parts.append("the discriminator is in the training state, not in the generator file")
+        parts.append(attacks_outcome(facts, is_for_card=is_for_card))
     if UNNAMED in facts:
         parts.append(facts[UNNAMED])
         shown += 1
     return parts, len(facts) - shown
 
 
-def _attacks(facts: Mapping[str, str]) -> list[tuple[str, str, float]]:
-    """Return (name, AUC, lower bound) for each membership inference attack in a privacy report's `facts`.
+def attacks_outcome(facts: Mapping[str, str], *, is_for_card: bool = False) -> str:
+    """Say which attacks succeed, according to the details `facts` of a privacy report that has some.
 
-    The AUC (area under the ROC curve) measures the attack's success, and 0.5 is chance. The lower bound is
-    that of the AUC's confidence interval.
+    A small test finds no leak even where there is one. So if no attack succeeds, the text gives the number of held-out
+    people, and the confidence interval of the strongest attack.
     """
+    attacks = _attacks(facts)
+    if succeed := [attack for attack in attacks if attack.lower_bound > _CHANCE_AUC]:
+        text = (
+            f"attacks that succeed: {', '.join(f'{attack.title} (AUC {attack.auc})' for attack in succeed)}"
+        )
+        if any(attack.name.startswith("discriminator") for attack in succeed):
+            text += "; the discriminator is in the training state, not in the generator file"
+        return text
+    text = f"none of {len(attacks)} attacks succeeds"
+    if is_for_card:
+        return text
+    best = max(attacks, key=lambda attack: attack.lower_bound)
+    return f"{text}{_held_out(facts, best)}; the strongest has an AUC of {best.auc} (95% interval {best.interval}, where 0.5 is guessing)"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Attack:
+    """One membership inference attack, as a privacy report states it. Its AUC is 0.5 if it only guesses."""
+
+    name: str
+    unit: str
+    auc: str
+    interval: str
+    lower_bound: float
+
+    @property
+    def title(self) -> str:
+        return f"{self.name.replace('_', ' ')} by {self.unit}"
+
+
+def _attacks(facts: Mapping[str, str]) -> list[_Attack]:
     attacks = []
     for key, value in sorted(facts.items()):
         name, lower_bound = _INTERVAL.fullmatch(key), _LOWER_BOUND.match(value)
         auc = facts.get(key.removesuffix("_interval"))
         if name is not None and lower_bound is not None and auc is not None:
-            unit, attack = name.groups()
-            attacks.append((f"{attack.replace('_', ' ')} by {unit}", auc, float(lower_bound.group())))
+            attacks.append(
+                _Attack(
+                    name=name[2], unit=name[1], auc=auc, interval=value, lower_bound=float(lower_bound[0])
+                )
+            )
     return attacks
+
+
+def _held_out(facts: Mapping[str, str], attack: _Attack) -> str:
+    """Return with how many held-out people an attack was tested. If nobody is named, the report counts only images."""
+    for unit, what in (("person", "people"), ("image", "images")):
+        if found := _OTHERS.search(facts.get(f"mia_{unit}_{attack.name}_compared", "")):
+            return f", in a test with {int(found[1]):,} held-out {what}"
+    return ""

@@ -103,7 +103,7 @@ class Wording3(v2.Wording2):
                 f"gives these images, add `--regenerate --generator {card.model_file}` to `facechain verify` or `audit`. "
                 "A match does not rule out a photograph, because a generator can store one."
             )
-        for heading, text in privacy_rows(card.model, card.reports):
+        for heading, text in privacy_rows(card.model, card.reports, is_for_card=True):
             yield f"- **{heading}:** {self._as_text(text)}"
 
     def _portrait_facts(self, variety: str | None, /) -> ModelFacts:

@@ -34,7 +34,7 @@ GUARANTEE = {"dp_epsilon": "9.87", "dp_delta": "1e-05", "dp_unit": "identity"}
         (
             "differential privacy, ε = 9.87",
             GUARANTEE | {key: value for key, value in ATTACKS.items() if "nearest" in key},
-            "differential privacy, ε = 9.87, δ = 1e-05 per identity; none of 1 attacks succeeds; --json shows 2 more details",
+            "differential privacy, ε = 9.87, δ = 1e-05 per identity; none of 1 attacks succeeds; the strongest has an AUC of 0.4887 (95% interval 0.4635 to 0.5141, where 0.5 is guessing); --json shows 2 more details",
         ),
         (
             "mine",

@@ -13,7 +13,13 @@ from facechain.gan.errors import PrivacyError
 from facechain.gan.model.networks import make_discriminator
 from facechain.gan.model.presets import TINY
 from facechain.gan.privacy import membership_attacks
-from facechain.gan.privacy.attack_metrics import Attack, AttackScores, evaluate_attack, max_true_positive_rate
+from facechain.gan.privacy.attack_metrics import (
+    Attack,
+    AttackScores,
+    evaluate_attack,
+    gaussian_true_positive_rate,
+    max_true_positive_rate,
+)
 from facechain.gan.privacy.membership_attacks import (
     CALIBRATED,
     DISCRIMINATOR,
@@ -215,3 +221,11 @@ def test_an_overfitted_discriminator_is_caught_and_an_untrained_one_is_not(cpu: 
     plain = discriminator_scores(module, MEMBERS.images, cpu)
     mirrored = discriminator_scores(module, np.ascontiguousarray(MEMBERS.images[:, :, ::-1]), cpu)
     assert plain == pytest.approx(mirrored, abs=1e-4)
+
+
+def test_gaussian_curve_is_what_the_best_test_reaches():
+    noise, draw = 0.5, np.random.default_rng(0)
+    without, with_record = draw.normal(0, noise, 10**6), draw.normal(1, noise, 10**6)
+    for rate in (0.001, 0.01):
+        found = (with_record > np.quantile(without, 1 - rate)).mean()
+        assert gaussian_true_positive_rate(rate, noise_multiplier=noise) == pytest.approx(found, abs=0.01)

@@ -280,7 +280,7 @@ def test_private_training_and_its_report_by_command(data: Path, tmp_path: Path) 
     assert "not measured" not in reported.stdout
     strict, loose = (min(1.0, math.exp(told["dp_epsilon"]) * rate + 0.001) for rate in (0.001, 0.01))
     (bound,) = [
-        line for line in reported.stdout.splitlines() if "any attack, by ε and δ per identity" in line
+        line for line in reported.stdout.splitlines() if "any attack, by the guarantee per identity" in line
     ]
     assert bound.split("identity")[1].split() == ["at", "most", f"{strict:.2%}", "at", "most", f"{loose:.2%}"]
     privacy = read_stages(out / "stage.json")[-1]

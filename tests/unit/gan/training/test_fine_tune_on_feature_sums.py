@@ -97,7 +97,8 @@ def test_the_record_and_the_audit_say_what_the_guarantee_does_not_cover(cpu, tmp
     assert math.isclose(json.loads(done.stdout)["dp_epsilon"], 10, abs_tol=0.01)
     assert not (out / "secret/noise.key").exists()
     small = ReportOptions(generated=8, verifier=False)
-    report_on(out, open_dataset(data, resolution=32), device=cpu, options=small)
+    report = report_on(out, open_dataset(data, resolution=32), device=cpu, options=small)
+    assert report.bounds == pytest.approx({0.001: 0.138, 0.01: 0.372}, abs=0.001)
     _, training, privacy = read_stages(out / "stage.json")
     assert epsilon_warning(dict(training.details)) is None
     assert "does not cover the public data" in privacy_line(privacy)
