@@ -1,0 +1,105 @@
+"""Adapt `celeba-32` to the faces of a folder at several privacy budgets, and measure what the noise costs.
+
+People are held out as in `facechain train`. The generator is adapted to 1,500 of the other faces, and then to all of them.
+The distances are to held-out faces, in ResNet-18, through which no generator is trained. A stopped measurement continues
+with the faces that it has saved in WORK.
+
+Run: make bench BENCH=adaptation ARGS="CROPS WORK"
+"""
+
+from __future__ import annotations
+
+import argparse
+import secrets
+from dataclasses import replace
+from functools import cache
+from pathlib import Path
+
+import numpy as np
+import torch
+
+from facechain.gan.data.datasets import FaceSet, Pixels, open_dataset, split_by_identity
+from facechain.gan.device import open_device
+from facechain.gan.faces.generation import quantize
+from facechain.gan.metrics.extractors import RESNET18, open_network
+from facechain.gan.metrics.frechet import frechet_distance
+from facechain.gan.metrics.record_run_quality import evenly_spaced
+from facechain.gan.model.config import PrivacyConfig, PrivacyUnit
+from facechain.gan.model.presets import PPSA_ADAPT
+from facechain.gan.training.dp.private_fine_tuning import PrivateAdaptingTrainer
+from facechain.gan.training.dp.secret_noise import KEY_BYTES, Secret
+from facechain.gan.training.fine_tune_on_feature_sums import AdaptingTrainer
+from facechain.gan.training.starting_weights import EMBEDDED, open_start
+from facechain.gan.training.train_generator import DEFAULT_HOLDOUT_SHARE
+
+FEW = 1_500
+BUDGETS = (10.0, None, 1.0, 3.0)
+"""The values of ε per image. None is an adaptation without noise."""
+
+
+@torch.no_grad()
+def draw(generator: torch.nn.Module, count: int) -> Pixels:
+    """Return faces for the same latents from every generator."""
+    dimension = PPSA_ADAPT.generator.latent_dimension
+    latents = torch.randn(count, dimension, generator=torch.Generator().manual_seed(1))
+    return np.concatenate([quantize(generator(part)) for part in latents.split(32)])
+
+
+def adapt(faces: FaceSet, epsilon: float | None, sums: dict[int, torch.Tensor]) -> torch.nn.Module:
+    """Return the adapted generator. All runs on the same faces have the same `sums` before the noise, and share them."""
+    start, device = open_start(EMBEDDED), open_device("cpu", bf16=False)
+    config = start.of(PPSA_ADAPT)
+    if epsilon is None:
+        trainer = AdaptingTrainer(config, faces.images, device)
+    else:
+        config = replace(config, privacy=PrivacyConfig(unit=PrivacyUnit.IMAGE, epsilon=epsilon))
+        trainer = PrivateAdaptingTrainer(
+            config, faces, device, secret=Secret(key=secrets.token_bytes(KEY_BYTES))
+        )
+    compute = trainer._sum
+
+    def shared_sum(weights):
+        if len(faces) not in sums:
+            sums[len(faces)] = compute(weights)
+        return sums[len(faces)]
+
+    trainer._sum = shared_sum
+    trainer.start_from(start)
+    while trainer.step < trainer.last_step:
+        trainer.run_step()
+    return trainer.average.module
+
+
+def main() -> None:
+    """Print one line for each distance."""
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("data", type=Path, help="what `facechain crop --folders-are-people` made")
+    parser.add_argument("work", type=Path, help="folder for the generated faces")
+    parser.add_argument("--count", type=int, default=500, help="faces on each side of a distance")
+    options = parser.parse_args()
+    count, sums = options.count, {}
+    options.work.mkdir(exist_ok=True)
+    faces = open_dataset(options.data, resolution=PPSA_ADAPT.generator.resolution)
+    private, held_out = split_by_identity(faces, holdout_share=DEFAULT_HOLDOUT_SHARE)
+    few = private.subset(np.random.default_rng(0).permutation(len(private)) < FEW)
+    print(f"{len(private):,} faces for training, {len(held_out):,} held out", flush=True)
+    network = open_network(RESNET18)
+    reference = cache(lambda: network.features(evenly_spaced(held_out.images, count)).pooled)
+
+    def measure(name, make):
+        path = options.work / f"{name}.npy"
+        if not path.exists():
+            np.save(path, make())
+        distance = frechet_distance(network.features(np.load(path)).pooled, reference())
+        print(f"{name}: fd_resnet18 {distance:.2f}", flush=True)
+
+    measure("real", lambda: evenly_spaced(private.images, count))
+    measure("unadapted", lambda: draw(open_start(EMBEDDED).generator.module, count))
+    for epsilon in BUDGETS:
+        for part in (private, few):
+            name = f"{len(part)}-faces-" + ("no-noise" if epsilon is None else f"epsilon-{epsilon:g}")
+            measure(name, lambda part=part, epsilon=epsilon: draw(adapt(part, epsilon, sums), count))
+
+
+if __name__ == "__main__":
+    main()
