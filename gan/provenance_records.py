@@ -11,10 +11,11 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from facechain.consensus.audit.model_terms import image_terms, model_terms
+from facechain.consensus.audit.privacy_claims import DATA_DIGEST, is_commitment, reveals_digest
 from facechain.consensus.base.hashing import ZERO_HASH
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import (
@@ -186,6 +187,21 @@ def find_label(stages: Iterable[StageRecord], kind: StageType) -> str | None:
 def training_record(stages: Sequence[StageRecord]) -> StageRecord | None:
     """Return the record that describes the model, or None if `stages` has none."""
     return next((record for record in reversed(stages) if record.stage_type is StageType.TRAINING), None)
+
+
+def without_plain_digests(stages: Sequence[StageRecord]) -> tuple[StageRecord, ...]:
+    """Return a generator's records, with the data set's commitment wherever an evaluation has a plain digest instead.
+
+    The records of a run without differential privacy are returned as they are.
+    """
+    data_sets = (record for record in stages if record.stage_type is StageType.DATASET)
+    commitment = next((record.artifact for record in data_sets if is_commitment(dict(record.details))), None)
+    return tuple(
+        replace(record, details=make_details({**dict(record.details), DATA_DIGEST: commitment.hex()}))
+        if commitment is not None and reveals_digest(dict(record.details), commitment)
+        else record
+        for record in stages
+    )
 
 
 def terms_of(training: StageRecord | None) -> str | None:

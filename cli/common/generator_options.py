@@ -55,7 +55,7 @@ evaluation_holdout_option = click.option(
     "--holdout-share",
     type=click.FloatRange(0, 0.9),
     default=0.125,
-    help="Share of held-out people. It must be the same as in training.",
+    help="Share of held-out people. If the generator's run has recorded its share, that is the default and the limit.",
 )
 folders_are_people_option = click.option(
     "--folders-are-people",

@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
+from click.core import ParameterSource
 
 from facechain.cli.common.generator_choice import generator_name_options, named_generator
 from facechain.cli.common.generator_options import (
@@ -27,6 +28,8 @@ from facechain.cli.common.progress import bars
 from facechain.cli.help_pages import USUAL, SectionedCommand
 
 if TYPE_CHECKING:
+    from facechain.gan.data.datasets import FaceSet
+    from facechain.gan.faces.generation import AnyGenerator
     from facechain.gan.metrics.evaluate import Evaluation
 
 NETWORKS = ("efficientnet-lite0", "inception", "dlib-face", "resnet18", "dinov2", "inception-torchvision")
@@ -165,6 +168,7 @@ def evaluate(
     if out is not None:
         check_out_folder(out, loaded)
     faces = load_faces(data, loaded.width, people=loaded.people)
+    holdout_share = _held_out_share(loaded, faces, holdout_share)
     if draws_portraits(loaded):
         views = portrait_views(data, faces, training_crop(loaded), training_digest(stages))
         faces = (views[0] if views else faces).named_by(loaded.people)
@@ -185,6 +189,20 @@ def evaluate(
         write_stages(out, extend(stages, evaluation.evaluation_record(result, document, stages)))
         say(f"written: {out / evaluation.REPORT_FILE}, {out / STAGE_FILE}")
     emit(result.to_json(), as_json=as_json, lines=_lines(result))
+
+
+def _held_out_share(loaded: "AnyGenerator", faces: "FaceSet", share: float) -> float:
+    """Return the share of people to compare with, and warn if it is not the one that the user typed."""
+    from facechain.gan.training.training_data import TrainingData
+
+    source = click.get_current_context().get_parameter_source("holdout_share")
+    asked = None if source is ParameterSource.DEFAULT else share
+    chosen = TrainingData.of(loaded).share_to_hold_out(faces, asked, default=share)
+    if asked is not None and chosen != asked:
+        say(
+            f"warning: --holdout-share is lowered to the run's {chosen:g}, because the other people were trained on"
+        )
+    return chosen
 
 
 def _lines(result: "Evaluation") -> list[str]:

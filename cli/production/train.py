@@ -5,9 +5,11 @@ import os
 import sys
 import time
 from contextlib import closing, contextmanager, nullcontext
+from dataclasses import replace
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
 import click
@@ -167,7 +169,7 @@ class _RecipeOptions:
     "--evaluate",
     type=click.IntRange(0),
     default=0,
-    help="At the end, generate this many faces and measure their distance from held-out faces.",
+    help="At the end, generate this many faces and measure their distance from held-out faces. It is lowered if fewer are held out.",
 )
 @click.option(
     "--set",
@@ -185,7 +187,9 @@ class _RecipeOptions:
     help="Compile the networks with torch.compile. Only for losses without gradient penalties.",
 )
 @click.option(
-    "--dry-run", is_flag=True, help="Print the resolved configuration and its cost as JSON, and stop."
+    "--dry-run",
+    is_flag=True,
+    help="Print the resolved configuration and its cost as JSON, and stop. With --data, first make the checks of a real run.",
 )
 @dp_options
 @device_option
@@ -229,27 +233,78 @@ def train(
     else:
         config, holdout_share = own.config, own.holdout_share
         _report_ignored_options(own, weights, assignments)
-    if dry_run:
+    if dry_run and data is None:
+        _check_weights(config, None if own else weights, are_needed=False)
         _print_plan(config)
         return ExitCode.OK
-    _check_weights(config)
-    if data is None or out is None:
+    _check_weights(config, None if own else weights)
+    if data is None or (out is None and not dry_run):
         raise click.UsageError("training needs --data FACES and --out RUN (except with --dry-run).")
+    options = partial(
+        TrainingAdvice,
+        config=config,
+        data=data,
+        start=start,
+        holdout_share=holdout_share,
+        checkpoint_images=checkpoint_images,
+        detector=detector,
+        device=device,
+    )
+    if dry_run or out is None:
+        with TemporaryDirectory(prefix="facechain-") as scratch:
+            advice = options(out=out or Path(scratch), processes=1)
+            _rehearse(advice, Path(scratch), weights, evaluate, resume=resume, compiled=compiled)
+        _print_plan(config)
+        return ExitCode.OK
     with advising_to_resume(out), _group(out, device) as group:
-        advice = TrainingAdvice(
-            config=config,
-            data=data,
-            out=out,
-            start=start,
-            holdout_share=holdout_share,
-            checkpoint_images=checkpoint_images,
-            detector=detector,
-            device=device,
-            processes=group.size,
-        )
+        advice = options(out=out, processes=group.size)
         run, faces = _open_run(advice, group, weights, resume=resume, compiled=compiled)
         finished = _finish(run, faces, advice, evaluate, as_json=as_json)
     return exit_code_of(finished=finished, quiet=not group.leads)
+
+
+def _rehearse(
+    options: TrainingAdvice,
+    scratch: Path,
+    weights: "StartingWeights | None",
+    evaluate: int,
+    *,
+    resume: bool,
+    compiled: bool,
+) -> None:
+    """Raise what the real run would raise before its first step, by setting it up in the folder `scratch`.
+
+    The faces of a portrait generator are only read, because labelling them takes minutes.
+    """
+    from facechain.gan.device import open_device
+    from facechain.gan.model.checkpoints import state_to_resume
+    from facechain.gan.model.config import Family
+    from facechain.gan.training.train_generator import TrainingRun
+
+    config = options.config
+    if not resume:
+        options.refuse_to_overwrite_finished_run()
+    state_to_resume(options.out, resume=resume)
+    device = open_device(options.device, bf16=config.bf16)
+    faces = load_faces(options.data, config.generator.resolution, people=config.people)
+    if config.generator.family is Family.PORTRAIT:
+        return
+    if resume:  # it has its weights, which a new run would ask for
+        config, weights = replace(config, start_sha256="", start_parts=""), None
+    share = options.holdout_share
+    run = TrainingRun(
+        scratch,
+        config=config,
+        faces=faces,
+        device=device,
+        holdout_share=share,
+        compiled=compiled,
+        start=weights,
+    )
+    with closing(run):
+        if resume:
+            run.check_data_of(options.out)
+        _check_evaluation(run, evaluate)
 
 
 def _open_run(
@@ -329,8 +384,9 @@ def _finish(
 
     In distributed training, only the first process prints.
     """
-    announced = _announce(run, faces) if run.group.leads else ()
     with advice.after_failure(), closing(run):
+        _check_evaluation(run, evaluate)
+        announced = _announce(run, faces) if run.group.leads else ()
         result = _run(run, advice.checkpoint_images)
     if not run.group.leads:
         return result.finished
@@ -396,8 +452,13 @@ def _facts(run: "TrainingRun", result: "RunResult") -> dict[str, object]:
     }
 
 
-def _check_weights(config: "TrainingConfig") -> None:
-    if config.preset in FINE_TUNING_PRESETS and not config.start_sha256:
+def _check_weights(
+    config: "TrainingConfig", weights: "StartingWeights | None", *, are_needed: bool = True
+) -> None:
+    """Refuse starting weights that do not fit `config`, and their absence where the preset needs them."""
+    if weights is not None:
+        weights.check(config)
+    if are_needed and config.preset in FINE_TUNING_PRESETS and not config.start_sha256:
         raise click.UsageError(
             f"{config.preset} improves a trained generator. Name one: --from RUN, or --from embedded for the built-in one."
         )
@@ -488,6 +549,16 @@ def _progress_line(run: "TrainingRun", tick: "Tick") -> str:
         f"{timedelta(seconds=round((total - tick.images_seen) / rate))} left",
     ]
     return ", ".join(parts) + ("; writing a checkpoint" if tick.is_checkpoint else "")
+
+
+def _check_evaluation(run: "TrainingRun", count: int) -> None:
+    """Refuse an evaluation that could not be made after the training, and say if it will have fewer faces."""
+    from facechain.gan.metrics.record_run_quality import evaluated_count
+
+    if count and (possible := evaluated_count(run, count)) < count and run.group.leads:
+        say(
+            f"--evaluate is lowered to {possible:,} faces, because it needs as many held-out and training faces"
+        )
 
 
 def _evaluate(run: "TrainingRun", count: int) -> dict[str, object]:

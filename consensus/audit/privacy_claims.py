@@ -5,6 +5,7 @@ statement that gives ε therefore now has a field that says how those choices we
 and the privacy report read that field. Like ε itself, it is only the author's claim.
 """
 
+import re
 from collections.abc import Mapping
 from enum import StrEnum
 from typing import Final
@@ -35,6 +36,12 @@ UNNAMED: Final = "unnamed_images"
 
 Its text says how this weakens the reported privacy measurements.
 """
+
+ARTIFACT_KIND: Final = "artifact"
+SALTED_COMMITMENT: Final = "salted commitment"
+"""The value of the detail `ARTIFACT_KIND` in the stage of a private run's data set."""
+DATA_DIGEST: Final = "data_sha256"
+"""The detail of an evaluation that names the real faces with which the model was compared."""
 
 PUBLIC_DATA: Final = "the public data behind the starting generator and the feature network"
 PRIVATE_CHOICES: Final = "choices made by looking at private results"
@@ -83,3 +90,18 @@ def epsilon_warning(details: Mapping[str, str]) -> str | None:
     None in that case, or if they state no ε.
     """
     return NOT_ESTABLISHED if "dp_epsilon" in details and details.get(DRAWS) != PER_RECORD else None
+
+
+def is_commitment(details: Mapping[str, str]) -> bool:
+    """Return whether a data set's stage with these details has a salted commitment in place of the data's digest."""
+    return details.get(ARTIFACT_KIND) == SALTED_COMMITMENT
+
+
+def reveals_digest(details: Mapping[str, str], commitment: bytes) -> bool:
+    """Return whether an evaluation of a private model has a plain digest of data, as releases up to 0.11.0 wrote it.
+
+    `commitment` is the artifact of the model's data set. Anyone who has all of its images but one could use the
+    digest to confirm a guess of the last.
+    """
+    digest = details.get(DATA_DIGEST, "")
+    return re.fullmatch("[0-9a-f]{64}", digest) is not None and digest != commitment.hex()

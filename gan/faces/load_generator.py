@@ -19,7 +19,14 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import MAX_NAME_BYTES
 from facechain.gan.errors import CheckpointError, ProducerError
 from facechain.gan.json_files import DOCUMENT_BYTES_MAX
-from facechain.gan.provenance_records import StageRecord, make_details, make_record, read_stages, write_stages
+from facechain.gan.provenance_records import (
+    StageRecord,
+    make_details,
+    make_record,
+    read_stages,
+    without_plain_digests,
+    write_stages,
+)
 from facechain.media.built_in_generators import (
     CELEBA_32,
     GENERATORS,
@@ -59,18 +66,27 @@ def open_generator(checkpoint: Path | None) -> tuple[LoadedGenerator, tuple[Stag
     """
     from facechain.gan.model.checkpoints import load_generator
 
-    from .checkpoint_records import records_of_checkpoint
-
     path = ASSETS if checkpoint is None else checkpoint
     if path.is_dir():
         path = path / SAFETENSORS_FILE
-    loaded, stages, run = load_generator(path), read_stages(path.with_name(STAGE_FILE)), run_folder(path)
+    loaded = load_generator(path)
+    return loaded, records_of(loaded)
+
+
+def records_of(loaded: AnyGenerator) -> tuple[StageRecord, ...]:
+    """Return the provenance records of a loaded generator, as `open_any_generator` describes them."""
+    path, run = loaded.path, run_folder(loaded.path)
+    stages = read_stages(path.with_name(STAGE_FILE))
+    if isinstance(loaded, OnnxGenerator):
+        return records_naming(loaded, stages)
+    from .checkpoint_records import records_of_checkpoint  # loads PyTorch
+
     if run != path.parent.resolve() and not _names(stages, loaded.digest):
         with suppress(ProducerError, OSError):  # a file of this name may be another program's
             stages = read_stages(run / STAGE_FILE)
     if not _names(stages, loaded.digest):
         stages = records_of_checkpoint(loaded, run, stages)
-    return loaded, records_naming(loaded, stages)
+    return records_naming(loaded, stages)
 
 
 def open_any_generator(
@@ -92,7 +108,7 @@ def open_any_generator(
     if not _is_onnx(path):
         return open_generator(path)
     loaded = load_onnx_generator(path, any_range=any_range)
-    return loaded, records_naming(loaded, read_stages(path.with_name(STAGE_FILE)))
+    return loaded, records_of(loaded)
 
 
 def records_naming(loaded: AnyGenerator, stages: tuple[StageRecord, ...]) -> tuple[StageRecord, ...]:
@@ -102,7 +118,7 @@ def records_naming(loaded: AnyGenerator, stages: tuple[StageRecord, ...]) -> tup
     file.
     """
     if _names(stages, loaded.digest):
-        return stages
+        return without_plain_digests(stages)
     printable = "".join(filter(str.isprintable, loaded.path.stem)).encode()[:MAX_NAME_BYTES]
     name = printable.decode(errors="ignore").strip() or "unnamed"
     facts = {"format": file_format(loaded)}

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import numpy as np
 
+from facechain.consensus.audit.privacy_claims import DATA_DIGEST
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.data.datasets import FaceSet, Pixels, split_by_identity
 from facechain.gan.data.decode_image import RESIZER
@@ -22,6 +23,7 @@ from facechain.gan.model.config import LossKind, from_json
 from facechain.gan.model.networks import make_discriminator
 from facechain.gan.plots import histogram_comparison, roc_curve
 from facechain.gan.provenance_records import StageRecord, find_label, make_details
+from facechain.gan.training.training_data import TrainingData
 from facechain.media.files.atomic_write import write_atomically
 from facechain.media.files.synced import make_folders
 
@@ -83,6 +85,8 @@ class Evaluation:
     codec: CodecTimes
     generated: Pixels = field(repr=False)
     unseen: Pixels = field(repr=False)
+    plain_digest: str = field(default="", repr=False)
+    """The digest of the real faces. It is not saved, because `facts` must not have it for a private run."""
 
     def to_json(self) -> dict[str, object]:
         """Return the content of `evaluation.json`."""
@@ -124,11 +128,12 @@ def evaluate(
     for network in networks:
         measures += _in_space(network, (generated, unseen, seen), options, on_progress)
     measures += [*compare_statistics(generated, unseen), *compare_pairs(generated, unseen, seed=options.seed)]
-    facts = _facts(loaded, faces, options, device)
+    facts = _facts(loaded, TrainingData.of(loaded).public_digest(faces), options, device)
     if renderer.facts["device"] != device.torch_device.type:
         facts["generator_device"] = renderer.facts["device"]
     return Evaluation(
         facts=facts,
+        plain_digest=faces.digest,
         measures=tuple(measures),
         judgement=_judge(loaded, generated, unseen, device),
         speed=tuple(measure_speed(loaded, device)),
@@ -252,7 +257,7 @@ def _judge(
 
 
 def _facts(
-    loaded: AnyGenerator, faces: FaceSet, options: EvaluationOptions, device: Device
+    loaded: AnyGenerator, digest: str, options: EvaluationOptions, device: Device
 ) -> dict[str, object]:
     training: dict[str, object] = {}
     if not isinstance(loaded, OnnxGenerator):
@@ -260,7 +265,7 @@ def _facts(
     return {
         "generator_sha256": loaded.digest.hex(),
         **training,
-        "data_sha256": faces.digest,
+        DATA_DIGEST: digest,
         "split": f"held-out people, share {options.holdout_share}",
         "resizer": RESIZER,
         "count": options.count,

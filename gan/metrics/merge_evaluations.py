@@ -11,6 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
+from facechain.consensus.audit.privacy_claims import DATA_DIGEST
 from facechain.gan.errors import ReportError
 from facechain.gan.faces.generation import AnyGenerator
 from facechain.gan.faces.load_generator import SAFETENSORS_FILE, file_digest, find_generator
@@ -20,7 +21,7 @@ from .discriminator import DiscriminatorMetrics
 from .evaluate import REPORT_FILE, Evaluation
 from .results_and_intervals import MetricResult
 
-MATCHING_FIELDS: Final = ("generator_sha256", "data_sha256", "split", "resizer", "seed")
+MATCHING_FIELDS: Final = ("generator_sha256", DATA_DIGEST, "split", "resizer", "seed")
 """The fields that must be equal for two evaluations to be merged."""
 
 
@@ -31,6 +32,8 @@ def join_earlier(found: Evaluation, earlier: Mapping[str, Any]) -> Evaluation:
         ReportError: `earlier` is damaged, or was made with a different generator, data set, split, resizing
             method or seed.
     """
+    if earlier.get(DATA_DIGEST) == found.plain_digest:  # up to release 0.11.0, also that of a private run
+        earlier = {**earlier, DATA_DIGEST: found.facts[DATA_DIGEST]}
     for name in MATCHING_FIELDS:
         if earlier.get(name) != found.facts[name]:
             raise ReportError(
@@ -44,7 +47,8 @@ def join_earlier(found: Evaluation, earlier: Mapping[str, Any]) -> Evaluation:
         judgement = DiscriminatorMetrics.from_json(stored) if isinstance(stored, dict) else None
     except (KeyError, TypeError, ValueError) as error:
         raise ReportError(
-            f"the earlier evaluation is damaged ({error!r})", advice="run facechain evaluate again"
+            f"the earlier evaluation is damaged ({error!r})",
+            advice="run facechain evaluate again",
         ).with_values(expected="what evaluate --out wrote", got=repr(error)) from error
     kept = tuple(measure for measure in measures if measure.name not in own)
     return replace(found, measures=(*kept, *found.measures), judgement=found.judgement or judgement)

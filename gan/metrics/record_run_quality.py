@@ -21,6 +21,28 @@ from .frechet import RESIZER as FEATURE_RESIZER
 from .rendering import open_renderer
 
 EVALUATION_SEED = hashlib.sha256(b"facechain/evaluation").digest()
+FACES_MIN = 2
+"""A covariance needs this many faces."""
+
+
+def evaluated_count(run: TrainingRun, count: int) -> int:
+    """Return how many faces `assess_run` will compare: `count`, or fewer if fewer real ones are available.
+
+    Call this before the training, so that no run ends with an evaluation that cannot be made.
+
+    Raises:
+        DatasetError: there are too few faces for a distance.
+        MissingPackageError: the feature network is not installed.
+    """
+    least = min(count, run.training_images, run.heldout_images)
+    if least < FACES_MIN:
+        raise DatasetError(
+            f"too few faces to evaluate with: {count} generated, {run.heldout_images} held-out and "
+            f"{run.training_images} training faces; at least {FACES_MIN} of each are needed",
+            advice="raise --evaluate or --holdout-share, or leave --evaluate out",
+        ).with_values(expected=f"at least {FACES_MIN}", got=str(least))
+    open_extractor()
+    return least
 
 
 def assess_run(
@@ -29,16 +51,10 @@ def assess_run(
     """Measure the Fréchet distance between generated faces and held-out faces.
 
     As a baseline, the distance between training faces and held-out faces is measured too. Each of the three
-    sets has `count` faces. Appends an `evaluation` record to the run's `stage.json` and returns the figures.
-
-    Raises:
-        DatasetError: fewer than `count` held-out or training faces.
+    sets has as many faces as `evaluated_count` allows, whose errors this function raises too. It appends an
+    `evaluation` record to the run's `stage.json`, and returns the figures.
     """
-    least = min(run.training_images, run.heldout_images)
-    if count > least:
-        raise DatasetError(
-            f"too few faces to evaluate with: {count} are requested, but only {least} available"
-        ).with_values(expected=f"at most {least}", got=str(count))
+    count = evaluated_count(run, count)
     loaded, _ = open_any_generator(run.folder / run.result_file)
     renderer = open_renderer(loaded, run.trainer.device, seed=EVALUATION_SEED)
     generated = np.stack([pixels for _, pixels in renderer.render(range(count))])

@@ -63,7 +63,11 @@ def open_efficientnet(number: int, *, side: int, extra: str) -> tuple[nn.Module,
 
 
 def normalized(images: Tensor) -> Tensor:
-    """Normalise images (N, 3, H, W) in [0, 1] with ImageNet's channel means and standard deviations."""
+    """Normalise images (N, 3, H, W) in [0, 1] with ImageNet's channel means and standard deviations.
+
+    The Lite weights were trained with (x - 127) / 128 instead. Released figures and generators depend on this
+    normalisation, so it stays.
+    """
     mean, deviation = images.new_tensor((IMAGENET_MEAN, IMAGENET_STD))[:, :, None, None]
     return images.sub(mean).div(deviation)
 

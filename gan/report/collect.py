@@ -20,8 +20,8 @@ from facechain.gan.faces.load_generator import ASSETS, open_generator
 from facechain.gan.json_files import PNG_BYTES_MAX, read_bounded, read_document
 from facechain.gan.metrics.evaluate import HISTOGRAM_FILE as PIXELS_FILE
 from facechain.gan.metrics.evaluate import REPORT_FILE, ROC_FILE
-from facechain.gan.model.checkpoints import GENERATOR_FILE
-from facechain.gan.provenance_records import StageRecord, read_stages
+from facechain.gan.model.checkpoints import GENERATOR_FILE, load_generator
+from facechain.gan.provenance_records import StageRecord, read_stages, without_plain_digests
 from facechain.gan.training.train_generator import (
     CONFIG_FILE,
     DATASET_FILE,
@@ -31,6 +31,7 @@ from facechain.gan.training.train_generator import (
     SAMPLES,
     read_stats,
 )
+from facechain.gan.training.training_data import WITHHELD, TrainingData
 from facechain.media.built_in_generators import CELEBA_32
 from facechain.media.dataset.batch_file import read_batch_file
 from facechain.media.dataset.layout import (
@@ -179,7 +180,7 @@ def gather(sources: Sources) -> ReportData:
     return ReportData(
         run=CELEBA_32.name if sources.is_built_in else run.resolve().name,
         config=read_document(run / CONFIG_FILE),
-        dataset=read_document(run / DATASET_FILE),
+        dataset=_data_facts(run),
         cost=_cost(stats, sources.watts),
         evaluation=document,
         batch=batch_json,
@@ -273,7 +274,16 @@ def _stages(
     check_evaluation(folder, document, measured, generator=generator)
     if sources.batch is not None:
         check_batch(sources.batch, made, generator=generator)
-    return tuple({identity(record): record for record in (*kept, *measured, *made)}.values())
+    records = without_plain_digests((*kept, *measured, *made))
+    return tuple({identity(record): record for record in records}.values())
+
+
+def _data_facts(run: Path) -> Mapping[str, Any] | None:
+    """Return the run's `dataset.json`, without the plain digest if the run is private. A report may be passed on."""
+    facts, data = read_document(run / DATASET_FILE), TrainingData.of(load_generator(run / GENERATOR_FILE))
+    if facts is None or not data.is_private:
+        return facts
+    return {**facts, "digest": data.commitment or WITHHELD}
 
 
 def _receipt(
@@ -287,7 +297,11 @@ def _receipt(
     try:
         content = _extract_receipt(document)
         items = {str(item["label"]): dict(item) for item in content["stages"] if item["id"] is not None}
-        anchored = {identity(record): items[record.label] for record in made if record.label in items}
+        anchored = {
+            identity(record): items[record.label]
+            for record in without_plain_digests(made)
+            if record.label in items
+        }
         parts = placed_parts(content)
         check_receipt(receipt, content, read_records(batch))
         return anchored, parts

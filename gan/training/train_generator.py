@@ -31,6 +31,7 @@ from numpy.typing import NDArray
 from PIL import Image
 
 from facechain.consensus.audit.model_terms import TRAINED_FROM
+from facechain.consensus.audit.privacy_claims import ARTIFACT_KIND, SALTED_COMMITMENT
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.data.dataset_comparison import FILES, describe_split_fault, differences
 from facechain.gan.data.datasets import FaceSet, Pixels, split_by_identity
@@ -264,7 +265,7 @@ class TrainingRun:
             facts = {**self._dataset_facts(), FILES: self._faces.census.facts()}
             write_file(self.folder / DATASET_FILE, canonical_json(facts))
             return
-        self._check_data()
+        self.check_data_of(self.folder)
         self.trainer.restore(load_state(newest))
         if not self.group.leads:
             return
@@ -285,9 +286,9 @@ class TrainingRun:
             else:
                 path.unlink()
 
-    def _check_data(self) -> None:
-        """Raise `ConfigError` if the data set differs from the one with which the run was started."""
-        known = read_document(self.folder / DATASET_FILE) or {}
+    def check_data_of(self, folder: Path) -> None:
+        """Raise `ConfigError` if the data set differs from the one with which the run in `folder` was started."""
+        known = read_document(folder / DATASET_FILE) or {}
         expected, got = differences(known, self._dataset_facts())
         if expected:
             fault = describe_split_fault(known, self._faces)
@@ -426,7 +427,7 @@ class TrainingRun:
         artifact = bytes.fromhex(digest)
         if self.config.privacy.active:
             artifact = SecretFolder.of(self.folder).commit(digest)
-            facts["artifact"] = "salted commitment"
+            facts[ARTIFACT_KIND] = SALTED_COMMITMENT
         dataset = make_record(StageType.DATASET, str(name), facts, source=None, artifact=artifact)
         start = {
             "start_sha256": self.config.start_sha256,

@@ -1,0 +1,89 @@
+"""Reads what is known about the data on which a generator was trained, and how it may be named in public.
+
+The run's `dataset.json` and the generator's stage records both describe that data. For a differentially private run,
+only the first has the data's plain digest, which must never be published.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, Self
+
+from facechain.consensus.audit.privacy_claims import is_commitment
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.gan.data.datasets import FaceSet
+from facechain.gan.data.training_files import DATASET_FILE, count_trained_on
+from facechain.gan.errors import ProducerError
+from facechain.gan.faces.generation import AnyGenerator
+from facechain.gan.faces.load_generator import records_of, run_folder
+from facechain.gan.faces.onnx_generator import OnnxGenerator
+from facechain.gan.json_files import read_document
+
+from .dp.secret_noise import SecretFolder
+
+WITHHELD: Final = "withheld"
+"""Stands in for the digest of a private run's data if no commitment to it is known."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TrainingData:
+    """The facts about a generator's training data. A fact that nothing records is None."""
+
+    run: Path
+    is_private: bool
+    digest: str | None
+    commitment: str | None
+    """The salted hash of `digest` that a private run publishes in its place."""
+    holdout_share: float | None
+
+    @classmethod
+    def of(cls, loaded: AnyGenerator) -> Self:
+        """Read the facts from a generator's stage records, and from its run's folder where those lack them."""
+        run, stages = run_folder(loaded.path), records_of(loaded)
+        record = next((stage for stage in reversed(stages) if stage.stage_type is StageType.DATASET), None)
+        details = {} if record is None else dict(record.details)
+        artifact = None if record is None else record.artifact.hex()
+        is_private = is_commitment(details) or (
+            not isinstance(loaded, OnnxGenerator) and loaded.config.privacy.active
+        )
+        known = {}
+        if is_private:
+            with suppress(OSError, ProducerError):  # a file of this name may be another program's
+                known = read_document(run / DATASET_FILE) or {}
+        share = details.get("heldout_share", known.get("heldout_share"))
+        return cls(
+            run=run,
+            is_private=is_private,
+            digest=known.get("digest") if is_private else artifact,
+            commitment=artifact if is_commitment(details) else None,
+            holdout_share=None if share is None else float(share),
+        )
+
+    def is_other(self, faces: FaceSet) -> bool:
+        """Return whether `faces` is known not to be this data set."""
+        return self.digest not in {None, faces.digest, faces.former_digest}
+
+    def public_digest(self, faces: FaceSet) -> str:
+        """Return how a published measurement of this generator names `faces`.
+
+        A private run never gives a plain digest, because even another data set may be its own with one image more.
+        """
+        if not self.is_private:
+            return faces.digest
+        if self.commitment is not None and not self.is_other(faces):
+            return self.commitment
+        with suppress(OSError):
+            return f"salted {SecretFolder.of(self.run).commit(faces.digest).hex()}"
+        return WITHHELD
+
+    def share_to_hold_out(self, faces: FaceSet, asked: float | None, *, default: float) -> float:
+        """Return the share of the people in `faces` that a measurement may treat as never trained on.
+
+        That is the run's own share, or a smaller one that was `asked` for. The run's share does not limit a data set
+        without any of its training images.
+        """
+        if self.holdout_share is None or (self.is_other(faces) and not count_trained_on(faces, self.run)):
+            return default if asked is None else asked
+        return self.holdout_share if asked is None else min(asked, self.holdout_share)

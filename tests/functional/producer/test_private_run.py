@@ -1,0 +1,195 @@
+"""A private run goes through every command, and nothing that may be published identifies its data."""
+
+import json
+import os
+import re
+import shutil
+import urllib.request
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from facechain.cli.main import run
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.gan.data.datasets import open_dataset
+from facechain.gan.provenance_records import make_details, read_stages, write_stages
+from support.faces import made_faces, write_folder
+from support.portrait_batches import checkpoint
+
+TRAIN = "train --data faces --preset tiny --images 32 --dp-epsilon 9 --dp-delta 0.001 --set privacy.noise_multiplier=1.5"
+EVALUATE = "evaluate --data faces --count 20 --no-distances"
+SIGNED = "--key sam --wait 1"
+SECRET = ("run/secret/", "run/operator-only/", "run/dataset.json", "faces/")
+
+
+@pytest.fixture
+def said(tmp_path, monkeypatch, capsys):
+    """Return a function that runs a command line among 240 faces, and returns all that it printed."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
+    monkeypatch.setattr("facechain.gan.training.train_generator.loss_curves", lambda *_: None)
+    monkeypatch.setattr("facechain.gan.metrics.evaluate.measure_speed", lambda *_: ())
+    write_folder(made_faces(people=120, per_person=2), Path("faces"))
+
+    def command(line, code=0):
+        found = run(line.split())
+        text = " ".join(" ".join(reversed(capsys.readouterr())).split())
+        assert found == code, text
+        return text
+
+    return command
+
+
+def plain_digest():
+    return json.loads(Path("run/dataset.json").read_text())["digest"]
+
+
+def commitment():
+    return read_stages(Path("run/stage.json"))[0].artifact.hex()
+
+
+def evaluation(folder):
+    return json.loads(Path(folder, "evaluation.json").read_text())
+
+
+def download(path):
+    with urllib.request.urlopen(f"{os.environ['FACECHAIN_API']}/{path}") as answer:
+        return answer.read()
+
+
+def make_old(folder):
+    """Give the evaluation in `folder` the plain digest, as release 0.11.0 wrote it."""
+    old = {"data_sha256": plain_digest()}
+    write_stages(
+        Path(folder),
+        [
+            replace(stage, details=make_details(dict(stage.details) | old))
+            if stage.stage_type is StageType.EVALUATION
+            else stage
+            for stage in read_stages(Path(folder, "stage.json"))
+        ],
+    )
+    Path(folder, "evaluation.json").write_text(json.dumps(evaluation(folder) | old))
+
+
+def test_nothing_publishable_has_the_digest_or_the_hash_of_an_image(said, image_node):
+    printed = [
+        said(f"{TRAIN} --out run --holdout-share 0.5 --evaluate 4"),
+        said(f"{EVALUATE} --generator run --out run --json"),
+        said(f"{EVALUATE} --generator {min(Path('run/checkpoints').iterdir())} --out early"),
+        said("privacy-report run --data faces --generated 32 --no-verifier --false-match-rate 0.0001 --json"),
+        said("generate --generator run --count 2 --out loose"),
+        said(
+            f"produce --generator run --count 4 --reference faces --false-match-rate 0.0001 --holdout-share 0.5 "
+            f"--publish-model --out batch {SIGNED}"
+        ),
+    ]
+    link = re.search(r"http\S+/statement/(\w+)\S*", printed[-1])
+    checkpoint(image_node)
+    image = min(Path("batch/images").iterdir())
+    printed += [
+        said(f"audit {image} --json --proof image.proof"),
+        said(f"fetch {link[0]} --include-model --out fetched"),
+        said("report run --batch batch --out report.html"),
+    ]
+    assert re.search(r"ε = [\d.]+", said(f"audit {image} --verbose"))
+    page = download(f"statement/{link[1]}")
+    assert re.search(rb"attacks succeeds, in a test with \d+ held-out people.*95% interval", page)
+    assert b"held-out people" not in Path("fetched/README.md").read_bytes()
+
+    faces = open_dataset(Path("faces"), resolution=16)
+    secrets = [bytes.fromhex(plain_digest()), *faces.file_hashes.values()]
+    secrets += [sha256(pixels.tobytes()) for pixels in faces.images]
+    assert len(secrets) == 1 + 2 * len(faces)
+    public = {str(path): path.read_bytes() for path in Path().rglob("*") if path.is_file()}
+    public = {name: data for name, data in public.items() if not name.startswith(SECRET)}
+    public |= {"page": page, "printed": " ".join(printed).encode()}
+    assert {"report.html", "image.proof", "run/evaluation.json", "batch/batch.json"} <= set(public)
+    starts = [form for secret in secrets for form in (secret[:8], secret[:8].hex().encode())]
+    assert [name for name, data in public.items() if any(start in data for start in starts)] == []
+    assert evaluation("run")["data_sha256"] == evaluation("early")["data_sha256"] == commitment()
+
+
+def test_evaluation_on_other_faces_or_without_the_run_has_no_plain_digest(said):
+    said(f"{TRAIN} --out run --holdout-share 0.5")
+    Path("alone").mkdir()
+    shutil.copy("run/generator.safetensors", "alone")
+    said(f"{EVALUATE} --generator alone --out without-run")
+    assert evaluation("without-run")["data_sha256"] == "withheld"
+    min(Path("faces").rglob("*.png")).unlink()
+    said(f"{EVALUATE} --generator run --out fewer")
+    assert re.fullmatch("salted [0-9a-f]{64}", evaluation("fewer")["data_sha256"])
+    assert commitment() not in evaluation("fewer")["data_sha256"]
+
+
+def test_older_evaluation_is_merged_and_passed_on_with_the_commitment(said):
+    said(f"{TRAIN} --out run --holdout-share 0.5")
+    said(f"{EVALUATE} --generator run --out run")
+    make_old("run")
+    said(f"{EVALUATE} --generator run --beside run --out merged")
+    said("report run --out report.html")
+    assert evaluation("merged")["data_sha256"] == commitment()
+    for name in ("merged/stage.json", "report.html"):
+        assert plain_digest() not in Path(name).read_text()
+
+
+def test_evaluate_compares_only_with_people_whom_the_run_held_out(said):
+    said("train --data faces --out run --preset tiny --images 16 --holdout-share 0.3")
+    said(f"{EVALUATE} --generator run --out own")
+    assert evaluation("own")["split"].endswith("share 0.3")
+    assert "lowered to the run's 0.3" in said(f"{EVALUATE} --generator run --holdout-share 0.6 --out more")
+    assert evaluation("more")["split"].endswith("share 0.3")
+    assert "warning" not in said(f"{EVALUATE} --generator run --holdout-share 0.2 --out fewer")
+    assert evaluation("fewer")["split"].endswith("share 0.2")
+
+    write_folder(made_faces(people=40, per_person=2, seed=1), Path("strangers"))
+    other = (
+        "evaluate --data strangers --count 20 --no-distances --generator run --holdout-share 0.6 --out other"
+    )
+    assert "warning" not in said(other)
+    assert evaluation("other")["split"].endswith("share 0.6")
+
+
+def test_count_of_evaluate_is_lowered_or_refused_before_the_training(said):
+    train = "train --data faces --preset tiny --images 16 --evaluate 1000"
+    text = said(f"{train} --out run --holdout-share 0.03 --json")
+    held_out = json.loads(Path("run/dataset.json").read_text())["heldout_images"]
+    assert f"--evaluate is lowered to {held_out} faces" in text
+    assert f'"evaluated_images": {held_out}' in text
+    assert "too few faces to evaluate with" in said(f"{train} --out none --holdout-share 0", 3)
+    assert not Path("none/checkpoints").exists()
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        "--preset ppsa-adapt --from portraits",
+        "--preset ppsa-adapt",
+        "--preset tiny --holdout-share 0 --evaluate 10",
+        "--preset tiny --dp-epsilon 9 --dp-delta 0.009 --set privacy.noise_multiplier=0.1",
+        "--preset tiny --resume",
+        "--preset tiny --compile",
+    ],
+)
+def test_dry_run_refuses_what_the_real_run_refuses(said, options):
+    train = f"train --data faces --out run {options}"
+    refusal = said(f"{train} --dry-run", 3).partition("error: ")[2]
+    assert not Path("run").exists()
+    assert refusal
+    assert said(train, 3).partition("error: ")[2] == refusal
+
+
+def test_dry_run_of_a_good_run_changes_nothing(said):
+    assert '"config"' in said(f"{TRAIN} --out run --dry-run")
+    assert '"config"' in said("train --preset ppsa-adapt --dry-run")
+    assert "shape differs" in said("train --preset ppsa-adapt --from portraits --dry-run", 3)
+    assert not Path("run").exists()
+    said(f"{TRAIN} --out run")
+    before = {path: path.read_bytes() for path in Path("run").rglob("*") if path.is_file()}
+    assert "which is finished" in said(f"{TRAIN} --out run --dry-run", 3)
+    assert '"config"' in said(f"{TRAIN} --out run --resume --dry-run")
+    min(Path("faces").rglob("*.png")).unlink()
+    assert "started on other data" in said(f"{TRAIN} --out run --resume --dry-run", 3)
+    assert {path: path.read_bytes() for path in Path("run").rglob("*") if path.is_file()} == before
