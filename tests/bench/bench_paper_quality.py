@@ -5,6 +5,9 @@
 The real faces are two thirds of the work of `evaluate`, and are the same for every generator. So their features are
 computed once, and kept in the output folder. That folder also gets each generator's `evaluation.json`, and `faces.webp`
 with the first faces of each generator in one row. The last line has the figures.
+
+To repeat the training of the paper's network in the stated time, call `torch.set_flush_denormal(True)` once it slows
+down, after about 600,000 images. That rounds numbers below 10⁻³⁸ to zero.
 """
 
 import argparse
