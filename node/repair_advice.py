@@ -7,10 +7,22 @@ what cannot be made again. `docs/recovery.md` has the same steps at length.
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Final
+from typing import Final, Self
 
 from facechain.consensus.base.steps import Command, Plan, Step
 from facechain.media.system.command_lines import join_words
+
+
+class Notice(str):  # noqa: SLOT000 - a subclass of str cannot have slots with values
+    """A warning with its next steps. As a string it has both, which is how `--json` lists it."""
+
+    found: str
+    advice: str
+
+    def __new__(cls, found: str, advice: str) -> Self:
+        notice = super().__new__(cls, f"{found}; {advice}")
+        notice.found, notice.advice = found, advice
+        return notice
 
 
 def command_in(data_dir: Path | None, *words: str) -> Command:
@@ -44,16 +56,6 @@ FULL_STORE: Final = Step(
 PRUNED_SETS: Final = Plan(
     "send readers to a node that was never pruned", "to hand them out here again, stop the node", FROM_A_PEER
 )
-LOST_FINAL_BLOCKS: Final = (
-    "if another node has them, run `facechain peers add HOST:PORT`; if a backup has them, stop the node and run "
-    "`facechain db restore BACKUP --replace`; if neither has, give them up: add --abandon-final-blocks to that "
-    "command, or without any backup, start the node once with FACECHAIN_NODE_MINING_CATCH_UP=false"
-)
-LOST_VOTES: Final = (
-    "if another node has that block, add it as a peer; if none has, stop the node, and release the key with "
-    "`facechain db backup --out NEW_FOLDER` and `facechain db restore NEW_FOLDER --abandon-final-blocks`, "
-    "which keep the chain as it is"
-)
 COPIED_NODE: Final = Plan(
     "stop the copy, and remove `mine` and `witness_key` from its settings, because no key may mine or vote in two places",
     "then remove its node-key.pem, and start it again",
@@ -67,16 +69,67 @@ PUT_LIST_BACK: Final = Step(
 )
 
 
+def abandon_command(data_dir: Path | None) -> Command:
+    """Return the one command that gives lost blocks up and releases the votes for them."""
+    return command_in(data_dir, "db", "restore", "--abandon-final-blocks")
+
+
+def restore_store(backup: Path | None, data_dir: Path | None) -> Step:
+    """Return the step that brings lost blocks back from a backup. `backup` is one that is known to have some."""
+    command = command_in(data_dir, "db", "restore", str(backup or "BACKUP"), "--replace")
+    if backup is None:
+        return Step("if a backup has them, stop the node and run ", command)
+    return Step("unless a peer brings the blocks, stop the node and run ", command)
+
+
+def lost_blocks(
+    data_dir: Path | None, *, backup: Path | None = None, is_empty: bool = False, is_replaced: bool = False
+) -> Plan:
+    """Return the plan for a store that lacks final blocks. Without `data_dir`, it names no path.
+
+    `is_empty` says that the store has no blocks at all. `is_replaced` says that it has other blocks in their place,
+    as a mirror has that was rebuilt after its server gave those blocks up. Nothing is left to wait for then.
+    """
+    give_up = Step("stop the node and run ", abandon_command(data_dir))
+    if is_replaced:
+        return Plan(Step("once the administrators confirm that they have given those blocks up, ", give_up))
+    return Plan(
+        "if the store's disk is only unmounted, stop the node and mount it" if is_empty else None,
+        _from_a_node("the blocks", data_dir),
+        restore_store(backup, data_dir),
+        Step("if no node and no backup has them, give them up: ", give_up),
+    )
+
+
+def lost_vote(data_dir: Path | None, *, has_node: bool = True) -> Plan:
+    """Return the plan for a key that is bound by its vote for a lost block.
+
+    `has_node` is false for a witness's own directory, where the command asks the running node.
+    """
+    first = "stop the node and run " if has_node else "keep the node running, and run "
+    return Plan(
+        _from_a_node("that block", data_dir if has_node else None),
+        Step("if no node has it, release the key: ", first, abandon_command(data_dir)),
+    )
+
+
+def absent_peers(data_dir: Path | None) -> Plan:
+    """Return the plan for a miner that waits for its peers, because its store was restored or lost."""
+    return Plan(
+        Step("start those peers, or add one with ", command_in(data_dir, "peers", "add", "HOST:PORT")),
+        Step("if no other node has newer blocks, stop this one and run ", abandon_command(data_dir)),
+    )
+
+
+def _from_a_node(what: str, data_dir: Path | None) -> Step:
+    command = command_in(data_dir, "peers", "add", "HOST:PORT")
+    return Step(f"if another node has {what}, connect this node to it while both run: ", command)
+
+
 def restore_uploads(backup: str = "BACKUP", data_dir: Path | None = None) -> Step:
     """Return the step that takes lost files from a backup, and leaves the chain as it is."""
     command = command_in(data_dir, "db", "restore", backup, "--uploads-only")
     return Step("stop the node, run ", command, ", and start it again")
-
-
-def restore_store(backup: str, data_dir: Path) -> Step:
-    """Return the step for a backup that is known to have blocks which the store has lost."""
-    command = command_in(data_dir, "db", "restore", backup, "--replace")
-    return Step("stop the node and run ", command, ", unless a peer brings the blocks")
 
 
 def lost_files(data_dir: Path | None = None, *, put_back: Step = PUT_BACK) -> Plan:

@@ -14,6 +14,7 @@ import time
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
+from functools import partial
 
 from facechain.consensus.base.ed25519 import check_library
 from facechain.consensus.base.signing import LedgerKey, NodeKey
@@ -35,7 +36,7 @@ from .api.handlers.server_config_and_context import ApiConfig
 from .chain.active_chain import ActiveChain, ChainPolicy
 from .chain.block_template import Template
 from .chain.chain_writer import ChainWriter
-from .chain.final_block import FinalBlock, FinalBlockRecord, FinalBlockWatch
+from .chain.final_block import FinalBlockRecord, FinalBlockWatch, LostBlock
 from .chain.protocol_version_watch import VersionWatch
 from .chain.reorg_watch import ReorgWatch
 from .chain.tip_change_types import ChainUpdate
@@ -44,6 +45,7 @@ from .http_server import ApiServer
 from .index.lazy_block import blocks_in_memory
 from .index.removals import DECISIONS, is_removal, is_revocation_in_force
 from .index.role_holders import producers_at
+from .maintenance.backups.loss_plan import plan_for_loss
 from .mempool import Drop, Mempool, Submission
 from .mining.backends import backend_from_setting
 from .mining.catch_up import CatchUp, PeerProgress
@@ -217,13 +219,15 @@ class Node:
             node = cls(config, keys, store, chain, register=register, marking=marking)
             node._witness = witness  # the constructor of a subclass may not take it
             record = FinalBlockRecord(config.layout, chain.network_id)
-            node._final_blocks = FinalBlockWatch(record, store, gives_up=not config.mining_catch_up)
+            node._final_blocks = FinalBlockWatch(
+                record, store, gives_up=not config.mining_catch_up, plan=partial(plan_for_loss, config.layout)
+            )
             node._catch_up = node._build_catch_up()
             yield node
             node._final_blocks.update()
 
     @property
-    def _lost_final_block(self) -> FinalBlock | None:
+    def _lost_final_block(self) -> LostBlock | None:
         return None if self._final_blocks is None else self._final_blocks.lost
 
     def _build_catch_up(self) -> CatchUp:
@@ -233,6 +237,7 @@ class Node:
             has_blocks=self.chain.tree.tip.height > 0,
             holds_miner=self.miner is not None and self.config.mining_catch_up,
             has_lost_blocks=self._lost_final_block is not None,
+            data_dir=self.config.data_dir,
         )
 
     def _build_miner(self) -> MinerController | None:

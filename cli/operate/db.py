@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from facechain.cli.common.concerns import warn_of
+from facechain.cli.common.concerns import advise, warn_of
 from facechain.cli.common.options import (
     examples,
     file_option,
@@ -22,22 +22,44 @@ from facechain.cli.common.options import (
     json_option,
     maintained_data_dir_option,
 )
-from facechain.cli.common.output import columns, emit, facts, say
+from facechain.cli.common.output import columns, emit, emit_report, facts, say
 from facechain.cli.common.path_types import PathType
 from facechain.cli.common.progress import bars
-from facechain.cli.common.questions import confirm_loss, yes_option
-from facechain.cli.errors import CheckFailedError, UsageError
+from facechain.cli.common.questions import confirm, confirm_loss, yes_option
+from facechain.cli.errors import CheckFailedError, RefusedError, UsageError, changed_command
+from facechain.consensus.base.steps import Step
+from facechain.node.repair_advice import Notice, command_in
+from facechain.node.settings.quorum_advice import Concern
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator, Mapping
 
     from facechain.node.maintenance.backups.backup import Backup
     from facechain.node.maintenance.lost_blocks import BeforeDrop, DroppedBlocks
     from facechain.node.maintenance.progress import Progress
     from facechain.node.maintenance.verify_report import Check, VerifyReport
+    from facechain.node.recovery import Loss
     from facechain.node.settings.data_dir import DataDir
 
 MISSING_SHOWN_MAX: Final = 30
+_LABELS: Final = {
+    "tip": "newest block",
+    "bytes": "size",
+    "bodies": "complete blocks",
+    "records": "image records",
+    "runs": "index runs",
+    "base_height": "snapshot height",
+    "schema": "store format",
+    "file_bytes": "file size",
+    "used_bytes": "used",
+    "free_bytes": "free in the file",
+    "map_bytes": "reserved addresses",
+    "dropped_bytes": "deleted",
+    "blocks": "blocks affected",
+    "statements": "statements waiting",
+    "chainwork": "total work",
+}
+"""The labels of the JSON fields whose names do not explain themselves."""
 
 
 @click.group()
@@ -86,7 +108,7 @@ def verify(*, level: int, data_dir: DataDir, as_json: bool, require_uploads: boo
     if report.lost and require_uploads:
         raise CheckFailedError(report.lost.describe(), advice=report.lost.advice())
     if report.lost:
-        say(f"warning: {report.lost.describe()}; {report.lost.advice()}")
+        _warn([Notice(report.lost.describe(), report.lost.advice())])
 
 
 def _verified(report: VerifyReport) -> dict[str, object]:
@@ -108,6 +130,22 @@ def _fields(result: object, *names: str) -> dict[str, object]:
     """Return the attributes `names` of `result` as a JSON object, with bytes in hex."""
     values = {name: getattr(result, name) for name in names}
     return {name: value.hex() if isinstance(value, bytes) else value for name, value in values.items()}
+
+
+def _answer(headline: str, content: Mapping[str, object], *rows: tuple[str, object]) -> list[str]:
+    """Return the lines of an answer: its headline, a labelled row for each JSON field in `content`, and more `rows`."""
+    labelled = [
+        (_LABELS.get(name, name.replace("_", " ")), f"{value:,} bytes" if name.endswith("bytes") else value)
+        for name, value in content.items()
+    ]
+    return [headline, *facts([*labelled, *rows])]
+
+
+def _warn(warnings: Iterable[str]) -> None:
+    """Print each warning, and below it the next steps if it has any."""
+    warn_of(
+        Concern(item.found, item.advice) if isinstance(item, Notice) else Concern(item) for item in warnings
+    )
 
 
 def _in_order(report: VerifyReport) -> list[Check]:
@@ -133,11 +171,9 @@ def _verified_lines(report: VerifyReport) -> list[str]:
     lines += [f"missing upload: {path}" for path in missing[:MISSING_SHOWN_MAX]]
     if len(missing) > MISSING_SHOWN_MAX:
         lines.append(f"{len(missing) - MISSING_SHOWN_MAX:,} more uploads are missing; --json lists all")
-    other = "other " if missing else ""
-    return [
-        *lines,
-        f"no {other}damage found up to level {int(report.level)}; height {report.height}, tip {report.tip.hex()[:16]}…",
-    ]
+    word, other = ("INCOMPLETE", "uploads are missing, but no other") if missing else ("INTACT", "no")
+    headline = f"{word}: {other} damage found up to level {int(report.level)}"
+    return [*_answer(headline, _fields(report, "height", "tip")), "", *lines]
 
 
 @db.command(epilog=examples("facechain db stats", "facechain db stats --json"))
@@ -163,7 +199,10 @@ def stats(*, data_dir: DataDir, as_json: bool) -> None:
     rows = [
         (item.name, f"{item.rows:,}", f"{item.size_bytes:,}", str(item.depth)) for item in store_stats.tables
     ]
-    lines = [*facts(numbers.items()), "", *columns(("TABLE", "ROWS", "BYTES", "DEPTH"), rows)]
+    headline = (
+        f"STORED: the chain up to height {store_stats.height}, in {store_stats.file_bytes / 2**20:,.1f} MiB"
+    )
+    lines = [*_answer(headline, numbers), "", *columns(("TABLE", "ROWS", "BYTES", "DEPTH"), rows)]
     emit({**numbers, "tables": tables}, as_json=as_json, lines=lines)
 
 
@@ -199,14 +238,20 @@ def backup(*, out: Path, data_dir: DataDir, as_json: bool, with_keys: bool = Fal
     take_free_id(data_dir.store)
     with bars() as progress:
         done = back_up(data_dir, out, progress, with_keys=with_keys)
-    content = {"out": str(done.out), "height": done.height, "tip": done.tip.hex(), "bytes": done.size_bytes}
-    _emit_copy(content, done, others="left_out", as_json=as_json)
+    headline = f"BACKED UP: the node's data is in the folder {done.out}"
+    _emit_copy(headline, {"out": str(done.out)}, done, others="left_out", as_json=as_json)
 
 
-def _emit_copy(content: dict[str, object], done: Backup, *, others: str, as_json: bool) -> None:
-    """Print what a backup or a restore copied. The items that it did not copy are listed under the JSON key `others`."""
+def _emit_copy(headline: str, place: dict[str, str], done: Backup, *, others: str, as_json: bool) -> None:
+    """Print what a backup or a restore copied. The items that it did not copy are listed under the JSON key `others`.
+
+    `place` has the JSON field for the backup's folder, which the headline names.
+    """
+    shown: dict[str, object] = {"height": done.height, "tip": done.tip.hex(), "bytes": done.size_bytes}
+    if done.former_store is not None:
+        shown["former_store"] = str(done.former_store)
+    content = {**place, **shown}
     rows = [
-        *content.items(),
         *(
             (item.name, f"{item.files:,} {'file' if item.files == 1 else 'files'}, {item.size_bytes:,} bytes")
             for item in done.files
@@ -221,9 +266,8 @@ def _emit_copy(content: dict[str, object], done: Backup, *, others: str, as_json
         content = {**content, "image_store": done.image_store}
     files = [{"name": item.name, "files": item.files, "bytes": item.size_bytes} for item in done.files]
     content = {**content, "files": files, others: list(done.left_out), "warnings": list(done.warnings)}
-    emit(content, as_json=as_json, lines=facts(rows))
-    for warning in done.warnings:
-        say(f"warning: {warning}")
+    emit_report(content, as_json=as_json, lines=_answer(headline, shown, *rows))
+    _warn(done.warnings)
 
 
 @db.command(
@@ -231,10 +275,10 @@ def _emit_copy(content: dict[str, object], done: Backup, *, others: str, as_json
         "facechain db restore /backup/today",
         "facechain db restore /backup/today --replace",
         "facechain db restore /backup/today --uploads-only",
-        "facechain db restore /backup/today --abandon-final-blocks",
+        "facechain db restore --abandon-final-blocks",
     )
 )
-@click.argument("backup", type=PathType(exists=True, file_okay=False))
+@click.argument("backup", required=False, type=PathType(exists=True, file_okay=False))
 @click.option(
     "--replace",
     is_flag=True,
@@ -251,15 +295,15 @@ def _emit_copy(content: dict[str, object], done: Backup, *, others: str, as_json
 @click.option(
     "--abandon-final-blocks",
     is_flag=True,
-    help="Give up the final blocks that the backup lacks, so that your keys can vote again. Use it only if no "
-    "other node has them. Without --replace, an earlier restore of BACKUP is kept.",
+    help="Give up the final blocks that the chain lacks, so that the node mines and your keys vote again. Use it only if "
+    "no other node has them. BACKUP is optional. Without --replace, an earlier restore of BACKUP is kept.",
 )
 @yes_option
 @maintained_data_dir_option
 @json_option
 def restore(
     *,
-    backup: Path,
+    backup: Path | None,
     replace: bool,
     allow_damaged: bool,
     data_dir: DataDir,
@@ -280,23 +324,32 @@ def restore(
 
     Before final blocks are dropped, the command counts them, and asks at a terminal. The node then waits for
     them, unless you give --abandon-final-blocks. A miner that had peers also waits until it has caught up.
-    """
-    import dataclasses
 
-    from facechain.node.client.witnessing.lost_votes import review_restore
+    Without BACKUP, --abandon-final-blocks restores nothing, and keeps the chain as it is. It names the blocks and votes,
+    and needs your yes or --yes. It refuses if it finds a backup that has some of the blocks. In a witness's own
+    data directory, it compares the votes with the running node that your other commands use.
+    """
     from facechain.node.maintenance.backups.restore import restore as put_back
     from facechain.node.maintenance.backups.restore import restore_only_uploads
-    from facechain.node.maintenance.stored_chain import stored_chain
+    from facechain.node.recovery import review_restore, steps_after
 
-    if uploads_only:
-        if replace or abandon_final_blocks:
+    if uploads_only and (replace or abandon_final_blocks):
+        raise UsageError(
+            "--uploads-only keeps the chain, but --replace and --abandon-final-blocks change it",
+            advice="give only one of them",
+        )
+    if backup is None:
+        if not abandon_final_blocks or replace or allow_damaged:
             raise UsageError(
-                "--uploads-only keeps the chain, but --replace and --abandon-final-blocks change it",
-                advice="give only one of them",
+                "BACKUP is missing", advice=Step("name a folder from ", command_in(None, "db", "backup"))
             )
+        _give_up(data_dir, is_waived=yes, as_json=as_json)
+        return
+    emit_restored = partial(_emit_copy, place={"from": str(backup)}, others="kept", as_json=as_json)
+    if uploads_only:
         with bars() as progress:
             done = restore_only_uploads(backup, data_dir, allow_damaged=allow_damaged, progress=progress)
-        _emit_restored(backup, done, as_json=as_json)
+        emit_restored(f"RESTORED: the uploads from {backup}, and the chain is unchanged", done=done)
         return
     with _bars_until_drop("restore", is_waived=yes or abandon_final_blocks) as (progress, before_drop):
         done = put_back(
@@ -308,11 +361,41 @@ def restore(
             before_drop=before_drop,
             progress=progress,
         )
-    with stored_chain(data_dir) as chain:
-        notes = review_restore(
-            data_dir, chain, abandon=abandon_final_blocks, has_old_votes=done.has_old_votes
-        )
-    _emit_restored(backup, dataclasses.replace(done, warnings=(*done.warnings, *notes)), as_json=as_json)
+    done, loss = review_restore(data_dir, done, abandons=abandon_final_blocks)
+    emit_restored(f"RESTORED: the chain up to height {done.height}, with the backup {backup}", done=done)
+    if loss is not None:
+        advise(steps_after(data_dir, loss) or "")
+
+
+def _give_up(data_dir: DataDir, *, is_waived: bool, as_json: bool) -> None:
+    """Give up the lost final blocks without a backup, after naming them and asking."""
+    from facechain.node.recovery import give_up, steps_after
+
+    def ask(loss: Loss) -> None:
+        say(f"warning: this gives up {', and '.join(loss.describe())}")
+        if loss.node is None and not loss.height:
+            say(
+                "warning: the store has no block, so the whole chain is given up; if its disk is only unmounted, mount it instead"
+            )
+        if not is_waived and not confirm("No other node has these blocks. Give them up for good?"):
+            raise RefusedError(
+                "nothing was given up, because that needs your yes",
+                advice=Step("if no other node has these blocks, ", changed_command({"--yes": None})),
+            )
+
+    loss = give_up(data_dir, ask)
+    shown: dict[str, object] = {"height": loss.height} | ({"node": loss.node} if loss.node else {})
+    content = shown | {
+        "lost_final_height": loss.block.height if loss.block else None,
+        "released_votes": sum(len(votes) for _, votes in loss.votes),
+        "warnings": list(loss.notes),
+    }
+    headline = f"GIVEN UP: {', and '.join(loss.describe())}"
+    if not loss:
+        headline = "UNCHANGED: the chain lacks no final block, and no key has voted for a block that it lacks"
+    lines = [*_answer(headline, shown), *(f"note: {note}" for note in loss.notes)]
+    emit_report(content, as_json=as_json, lines=lines)
+    advise(steps_after(data_dir, loss) or "")
 
 
 @contextmanager
@@ -326,13 +409,6 @@ def _bars_until_drop(action: str, *, is_waived: bool) -> Iterator[tuple[Progress
             confirm_loss("Drop these blocks?", is_waived=is_waived)
 
         yield stack.enter_context(bars()), before_drop
-
-
-def _emit_restored(backup: Path, done: Backup, *, as_json: bool) -> None:
-    content = {"from": str(backup), "height": done.height, "tip": done.tip.hex(), "bytes": done.size_bytes}
-    if done.former_store is not None:
-        content["former_store"] = str(done.former_store)
-    _emit_copy(content, done, others="kept", as_json=as_json)
 
 
 @db.command(epilog=examples("facechain db rollback --to 1200", "facechain db rollback --to 1200 --refuse"))
@@ -351,7 +427,7 @@ def _emit_restored(backup: Path, done: Backup, *, as_json: bool) -> None:
 @click.option(
     "--force",
     is_flag=True,
-    help="Allow going back below an accepted checkpoint, and give up the final blocks above the new tip.",
+    help="Allow going back below an accepted checkpoint, and drop the final blocks above the new tip. This releases no vote.",
 )
 @maintained_data_dir_option
 @json_option
@@ -366,18 +442,18 @@ def rollback(
     Peers that have the refused block are not banned, and switch to this node's chain when it has more work.
     """
     from facechain.cli.common.hexadecimal import read_hash
-    from facechain.node.maintenance.lost_blocks import give_up_lost_blocks
+    from facechain.node.maintenance.lost_blocks import stop_waiting
     from facechain.node.maintenance.rollback import roll_back
 
     ids = [read_hash("--drop", text) for text in drop]
     with bars() as progress:
         done = roll_back(data_dir.store, to, refuse=refuse, force=force, drop=ids, progress=progress)
     if force:
-        give_up_lost_blocks(data_dir)
-        _warn_of_votes(data_dir)
+        stop_waiting(data_dir)
     content = _fields(done, "height", "tip", "blocks", "statements")
     dropped = [item.hex() for item in done.dropped]
-    lines = [*facts(content.items()), *(f"dropped: {item}" for item in dropped)]
+    lines = _answer(f"ROLLED BACK: the chain now ends at height {done.height}", content)
+    lines += [f"dropped: {item}" for item in dropped]
     refused = None if done.refused is None else done.refused.hex()
     lines += [f"refused: {refused}"] if refused else []
     emit({**content, "dropped": dropped, "refused": refused}, as_json=as_json, lines=lines)
@@ -385,16 +461,17 @@ def rollback(
         _say_what_follows_a_refusal(done.height)
     elif refuse:
         say(f"note: block {done.height} was already the tip, so no block was refused")
+    if force:
+        _warn_of_votes(data_dir)
 
 
 def _warn_of_votes(data_dir: DataDir) -> None:
-    """Say how to release the keys that have voted for blocks which were just given up."""
+    """Say how to release the keys that have voted for blocks which were just dropped."""
     from facechain.node.client.witnessing.lost_votes import stored_refusals
     from facechain.node.maintenance.stored_chain import stored_chain
 
     with stored_chain(data_dir) as chain:
-        for found, advice in stored_refusals(data_dir, chain):
-            say(f"warning: {found}; {advice}")
+        _warn(Notice(*refusal) for refusal in stored_refusals(data_dir, chain))
 
 
 def _say_what_follows_a_refusal(height: int) -> None:
@@ -407,11 +484,13 @@ def _say_what_follows_a_refusal(height: int) -> None:
         f"work, unless they have a checkpoint above height {height} or would undo more than max_reorg "
         "blocks; in those cases their operators must run this command too"
     )
-    say("note: if the same key mines this height again, peers list it in 'facechain peers equivocations'")
+    say("note: if the same key mines this height again, peers list it in `facechain peers equivocations`")
 
 
 @db.command(epilog=examples("facechain db reindex"))
-@click.option("--force", is_flag=True, help="Give up the final blocks that cannot be rebuilt.")
+@click.option(
+    "--force", is_flag=True, help="Drop the final blocks that cannot be rebuilt. This releases no vote."
+)
 @yes_option
 @maintained_data_dir_option
 @json_option
@@ -435,11 +514,12 @@ def reindex(*, data_dir: DataDir, as_json: bool, force: bool = False, yes: bool 
     content = _fields(done, "height", "tip", "side_blocks", "left_out")
     if done.former_store is not None:
         content["former_store"] = str(done.former_store)
-        say(f"warning: {describe_former_store(done.former_store)}")
+    lines = _answer(f"REINDEXED: the chain up to height {done.height}", content)
+    lines += [f"left out: {item}" for item in done.named]
+    emit({**content, "named": done.named}, as_json=as_json, lines=lines)
+    _warn([describe_former_store(done.former_store)] if done.former_store else [])
     if force:
         _warn_of_votes(data_dir)
-    lines = [*facts(content.items()), *(f"left out: {item}" for item in done.named)]
-    emit({**content, "named": done.named}, as_json=as_json, lines=lines)
 
 
 @db.command(epilog=examples("facechain db prune --keep 2000", "facechain db prune --keep 2000 --compact"))
@@ -477,7 +557,12 @@ def prune(*, keep: int, compact: bool, data_dir: DataDir, as_json: bool, yes: bo
     with bars() as progress:
         done = drop(data_dir.store, keep, shrink=compact, progress=progress)
     content = _fields(done, "height", "pruned_below", "blocks", "dropped_bytes", "file_bytes")
-    emit(content, as_json=as_json, lines=facts(content.items()))
+    headline = f"PRUNED: the blocks below height {done.pruned_below} have no image records"
+    emit(
+        content,
+        as_json=as_json,
+        lines=_answer(headline if done.blocks else "UNCHANGED: no block was left to prune", content),
+    )
 
 
 @db.group()
@@ -501,14 +586,14 @@ def export_command(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
     with bars() as progress:
         done = export_snapshot(data_dir.store, out, progress)
     content = {
-        "out": str(out),
         "network": done.network.hex(),
         "height": done.height,
         "hash": done.block_hash.hex(),
         "state_root": done.state_root.hex(),
         "bytes": done.size_bytes,
     }
-    emit(content, as_json=as_json, lines=facts(content.items()))
+    lines = _answer(f"EXPORTED: the chain up to height {done.height} is in the file {out}", content)
+    emit({"out": str(out), **content}, as_json=as_json, lines=lines)
 
 
 @snapshot.command(
@@ -544,7 +629,7 @@ def import_command(*, file: Path, expect: str, data_dir: DataDir, as_json: bool)
         "state_root": done.state_root.hex(),
         "chainwork": f"{done.chainwork:x}",
     }
-    emit(content, as_json=as_json, lines=facts(content.items()))
+    emit(content, as_json=as_json, lines=_answer(f"IMPORTED: the chain up to height {done.height}", content))
     warn_of([concern] if concern else [])
 
 

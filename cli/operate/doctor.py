@@ -14,6 +14,7 @@ import click
 from facechain.cli.common.options import examples, json_option, node_settings_options
 from facechain.cli.common.output import columns, emit
 from facechain.cli.errors import CommandError, ExitCode, NotFoundError
+from facechain.consensus.base.steps import Step, step_lines
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -33,12 +34,12 @@ _LOOPBACK_FOR_WILDCARD: Final = {"0.0.0.0": "127.0.0.1", "[::]": "[::1]"}  # noq
 def doctor(*, data_dir: Path | None, config: Path | None, as_json: bool) -> int:
     """Find problems with a node or your installation.
 
-    The command says how to fix each. It reads the same settings as `node start`. If the node is running, the command also queries its
-    API. Without a node, it checks only the installation and your own files. It changes nothing, and exits with 2 if there is a problem.
+    The command says how to fix each. In a node's data directory, it reads the same settings as `node start`, and queries
+    the node's API if the node is running. In a client's or a witness's directory, it checks the installation and your own
+    files, and queries the node that your other commands use. It changes nothing, and exits with 2 if there is a problem.
     """
-    from facechain.node.maintenance.doctor_checks import examine_user_files
     from facechain.node.maintenance.doctor_findings import CheckSeverity
-    from facechain.node.maintenance.doctor_installation import examine_installation, expects_node
+    from facechain.node.maintenance.doctor_installation import expects_node
     from facechain.node.settings.config import load_config
     from facechain.node.settings.run_as_data_dir_owner import acting_for_owner
 
@@ -47,13 +48,67 @@ def doctor(*, data_dir: Path | None, config: Path | None, as_json: bool) -> int:
         if expects_node(settings, is_named=data_dir is not None or config is not None):
             findings = _examine(settings)
         else:
-            findings = [*examine_installation(settings), *examine_user_files(settings)]
-            findings += _examine_batch_folders(settings.layout)
+            findings = _examine_client(settings)
     rows = [(item.name, item.state, item.found) for item in findings]
     lines = columns(("CHECK", "RESULT", "FOUND"), rows)
-    lines += [f"{item.name}: {item.cure}" for item in findings if item.cure]
+    lines += [line for item in findings for line in _cure_lines(item)]
     emit([asdict(item) for item in findings], as_json=as_json, lines=lines)
     return ExitCode.FAILED if any(item.state is CheckSeverity.PROBLEM for item in findings) else ExitCode.OK
+
+
+def _cure_lines(finding: DoctorFinding) -> list[str]:
+    steps = step_lines(finding.cure)
+    if len(steps) <= 1:
+        return [f"{finding.name}: {step}" for step in steps]
+    return [f"{finding.name}:", *(f"  {step}" for step in steps)]
+
+
+def _examine_client(settings: NodeConfig) -> list[DoctorFinding]:
+    """Check a client's or a witness's data directory, and ask the node that its other commands ask."""
+    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.node.client.base.default_node import default_address
+    from facechain.node.client.base.node_url import API_VARIABLE
+    from facechain.node.maintenance.doctor_checks import examine_user_files
+    from facechain.node.maintenance.doctor_findings import good, warning
+    from facechain.node.maintenance.doctor_installation import examine_installation, uses_node
+
+    layout = settings.layout
+    findings = [*examine_installation(), *examine_user_files(settings), *_examine_batch_folders(layout)]
+    if not uses_node(layout) and not os.environ.get(API_VARIABLE):
+        return [*findings, good("node", f"none in {layout.root}, and fetching and verifying need none")]
+    try:
+        findings += ask_node(default_address(layout), layout, partial(_examine_used_node, layout))
+    except CommandError as error:
+        cure = error.advice or f"check the node, and its address in {API_VARIABLE}"
+        findings.append(warning("node", error.without_advice(), cure))
+    return findings
+
+
+async def _examine_used_node(layout: DataDir, client: NodeApi) -> list[DoctorFinding]:
+    """Check what a client or a witness needs from its node. The node's other troubles are for its operator."""
+    from facechain.consensus.base.errors import ConsensusError
+    from facechain.node.client.submitting.statement_signing import check_network
+    from facechain.node.maintenance.doctor_findings import good, warning
+    from facechain.node.maintenance.doctor_installation import uses_node
+    from facechain.node.maintenance.doctor_status_checks import examine_growth
+    from facechain.node.repair_advice import DOCTOR
+    from facechain.node.settings.genesis_file import read_genesis
+
+    network_id = None
+    with suppress(
+        OSError, ConsensusError
+    ):  # a client needs no genesis, and a damaged one has a finding of its own
+        network_id = read_genesis(layout.genesis_file).network_id
+    status = await check_network(client, network_id)
+    findings = [good("node", f"{client.api} answers, at height {status.height}")]
+    on_node = Step("have the node's operator run ", DOCTOR, " in its data directory")
+    if stopped := [warning(item.name, item.found, on_node) for item in examine_growth(status.content)]:
+        return findings + stopped
+    if uses_node(layout):
+        findings += await _examine_outbox(client, layout)
+        with suppress(NotFoundError):  # release 0.1.0 reports no checkpoints
+            findings += await _examine_finality(client, layout)
+    return findings
 
 
 def _examine(settings: NodeConfig) -> list[DoctorFinding]:
@@ -115,18 +170,21 @@ def _examine_stored_votes(layout: DataDir, settings: NodeConfig | None = None) -
     from facechain.node.client.administering.lost_decisions import describe_unstored_decisions
     from facechain.node.client.witnessing.lost_votes import stored_refusals
     from facechain.node.maintenance.doctor_findings import warning
+    from facechain.node.maintenance.doctor_quorum_checks import examine_quorum
     from facechain.node.maintenance.errors import MaintenanceRefused
-    from facechain.node.maintenance.stored_chain import stored_chain
-    from facechain.node.settings.quorum_advice import minority_warning
+    from facechain.node.maintenance.lost_blocks import reading_store, record_of
+    from facechain.node.maintenance.stored_chain import chain_in
     from facechain.node.store.errors import StoreError
 
     with (
         suppress(MaintenanceRefused, ConsensusError, StoreError, OSError),
-        stored_chain(layout, is_exclusive=False) as chain,
+        reading_store(layout.store) as reader,
     ):
-        votes = [warning("votes", *refusal) for refusal in stored_refusals(layout, chain)]
-        quorum = minority_warning(chain.quorum, len(chain.administrators), chain.version)
-        votes += [] if quorum is None else [warning("quorum", *quorum)]
+        chain = chain_in(reader)
+        # The plan for lost final blocks also covers the votes for them.
+        refusals = [] if record_of(layout, reader).lost_in(reader) else stored_refusals(layout, chain)
+        votes = [warning("votes", *refusal) for refusal in refusals]
+        votes += examine_quorum(chain.quorum, len(chain.administrators), chain.version)
         for number, lost in enumerate(describe_unstored_decisions(layout, chain), start=1):
             votes.append(warning(f"lost decision {number}", *lost))
         if settings is not None:
@@ -162,13 +220,14 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     try:
         status, peers, bans, proposals, *checkpoints = ask_node(api, settings.layout, ask)
     except CommandError as error:
-        yield problem("node", f"{user} uses the store, but {error.diagnostics()}", "see node.log")
+        yield problem("node", f"{user} uses the store, but {error.without_advice()}", "see node.log")
         return
-    yield good("node", f"{user} is running, at height {status['height']}")
+    yield good("node", f"{user} answers at {api}, at height {status['height']}")
     for description, remedy in status_problems(status):
         yield problem("node", description, remedy)
     yield from examine_splits(peers["peers"])
-    yield from examine_status(status)
+    for finding in examine_status(status, settings.data_dir):
+        yield _with_backup(finding, settings.layout) if finding.name == "final blocks" else finding
     yield from ask_node(api, settings.layout, lambda client: _examine_outbox(client, settings.layout))
     if status.get("uploads"):
         yield from examine_uploads(status["uploads"])
@@ -178,7 +237,7 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
         yield examine_checkpoint(status["height"], (status.get("checkpoint") or {}).get("height"))
     if checkpoints:
         yield from examine_decisions(proposals, checkpoints[0], status["block_version"])
-        yield from ask_node(api, settings.layout, _examine_proofs_and_protocol)
+        yield from ask_node(api, settings.layout, partial(_examine_proofs_and_protocol, settings.data_dir))
     yield from ask_node(api, settings.layout, partial(_examine_roles, settings))
     yield from examine_peer_versions(status, peers["peers"])
     is_single = is_single_server(status, has_named_peers=bool(peers["named"]))
@@ -189,6 +248,17 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
         is_single_server=is_single,
         mines_alone=bool(status.get("mined_recent_blocks")),
     )
+
+
+def _with_backup(finding: DoctorFinding, layout: DataDir) -> DoctorFinding:
+    """Return a running node's finding on lost final blocks with the plan from its store, which can name a backup."""
+    from facechain.node.maintenance.backups.loss_plan import describe_loss
+    from facechain.node.maintenance.lost_blocks import UNREADABLE, reading_store
+
+    with suppress(*UNREADABLE), reading_store(layout.store) as reader:
+        if loss := describe_loss(layout, reader):
+            return replace(finding, cure=loss.advice)
+    return finding
 
 
 async def _examine_roles(settings: NodeConfig, client: NodeApi) -> list[DoctorFinding]:
@@ -229,6 +299,7 @@ async def _examine_outbox(client: NodeApi, layout: DataDir) -> list[DoctorFindin
     from facechain.node.client.submitting.outbox.lost_batches import describe_lost
     from facechain.node.client.submitting.outbox.store import Outbox
     from facechain.node.maintenance.doctor_findings import warning
+    from facechain.node.repair_advice import command_in
 
     try:
         lost = await describe_lost(client, Outbox.of(layout))
@@ -237,7 +308,9 @@ async def _examine_outbox(client: NodeApi, layout: DataDir) -> list[DoctorFindin
     except (CommandError, OSError) as error:
         return [
             warning(
-                "outbox", f"it could not be compared with the chain: {error}", "see: facechain outbox list"
+                "outbox",
+                f"it could not be compared with the chain: {error}",
+                Step("run ", command_in(layout.root, "outbox", "list")),
             )
         ]
     findings = [] if lost is None else [warning("lost batches", *lost)]
@@ -251,16 +324,19 @@ async def _examine_finality(client: NodeApi, layout: DataDir) -> list[DoctorFind
     """Check that no registration is overdue, and that no witness of this data directory refuses to vote."""
     from facechain.node.client.witnessing.lost_votes import find_refusals
     from facechain.node.client.witnessing.overdue import FIRST_VOTE_ADVICE, explain_overdue
+    from facechain.node.maintenance.doctor_checks import describe_checkpoint
     from facechain.node.maintenance.doctor_findings import good, warning
 
     status, checkpoints = await client.status(), await client.checkpoints()
+    if status.content.get("lost_final_blocks") or status.content.get("mining_waits"):
+        return []  # no witness votes meanwhile, and that wait has a finding of its own
     if checkpoints.overdue is not None:
         return [
             warning("checkpoint", *await explain_overdue(client, layout, checkpoints, checkpoints.overdue))
         ]
     refusals = [] if status.syncing else await find_refusals(client, layout, status.network_id)
     final = checkpoints.final_height
-    found = f"block {final}, {checkpoints.height - final} blocks below the tip" if final else "none yet"
+    found = describe_checkpoint(checkpoints.height, final) if final else "none yet"
     finding = good("checkpoint", f"{found}; no registration is overdue")
     has_witness = checkpoints.blocks or refusals or status.content.get("witness")
     if checkpoints.registrations and not has_witness:
@@ -268,12 +344,15 @@ async def _examine_finality(client: NodeApi, layout: DataDir) -> list[DoctorFind
     return [finding, *(warning("votes", *refusal) for refusal in refusals)]
 
 
-async def _examine_proofs_and_protocol(client: NodeApi) -> list[DoctorFinding]:
+async def _examine_proofs_and_protocol(data_dir: Path, client: NodeApi) -> list[DoctorFinding]:
     from facechain.node.client.administering.proof_reach import check_proof_reach
     from facechain.node.maintenance.doctor_findings import good, warning
     from facechain.node.maintenance.doctor_quorum_checks import examine_protocol
 
-    upgrades, reach = await client.upgrades(), await check_proof_reach(client, await client.checkpoints())
+    upgrades, reach = (
+        await client.upgrades(),
+        await check_proof_reach(client, await client.checkpoints(), data_dir),
+    )
     protocol = examine_protocol(upgrades.block_version, upgrades.scheduled)
     if reach is None:
         return [protocol]

@@ -11,6 +11,7 @@ import click
 from facechain.cli.common.options import api_option, data_dir_option, examples, is_default, json_option
 from facechain.cli.common.output import columns, emit, facts, say
 from facechain.cli.errors import CheckFailedError, ExitCode, NotFoundError
+from facechain.cli.terminal_text import next_lines
 
 if TYPE_CHECKING:
     from facechain.node.settings.data_dir import DataDir
@@ -35,6 +36,7 @@ def status(*, api: str, data_dir: DataDir, as_json: bool, verbose: bool = False)
     """
     from facechain.node.client.base.api_tokens import ask_node
     from facechain.node.client.base.newest_blocks import newest_blocks
+    from facechain.node.client.base.node_url import without_credentials
     from facechain.node.maintenance.doctor_status_checks import examine_status
 
     if is_default("api"):
@@ -46,13 +48,16 @@ def status(*, api: str, data_dir: DataDir, as_json: bool, verbose: bool = False)
         )
     problems = status_problems(content)
     problems_json = [{"found": problem, "cure": remedy} for problem, remedy in problems]
+    warnings = [item for item in examine_status(content) if item.cure]
     lines = [
-        *facts(_status_rows(content)),
-        *(f"problem: {problem}; {remedy}" for problem, remedy in problems),
-        *(f"warning: {item.found}; {item.cure}" for item in examine_status(content) if item.cure),
+        *facts([("node", without_credentials(api)), *_status_rows(content)]),
+        *(line for found, cure in problems for line in (f"problem: {found}", *next_lines(cure))),
+        *(line for item in warnings for line in (f"warning: {item.found}", *next_lines(item.cure))),
         *(_block_lines(content["newest_blocks"]) if verbose else ()),
     ]
-    emit({**content, "problems": problems_json}, as_json=as_json, lines=lines)
+    emit(
+        {**content, "api": without_credentials(api), "problems": problems_json}, as_json=as_json, lines=lines
+    )
     return ExitCode.FAILED if problems else ExitCode.OK
 
 

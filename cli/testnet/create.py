@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from facechain.cli.errors import RefusedError
+from facechain.consensus.base.steps import Command, Step
 from facechain.media.system.processes import ProcessId
 from facechain.media.system.trial_advice import TRIAL_KEY, TRIAL_NETWORK
 
@@ -123,12 +124,17 @@ def _occupied(root: Path) -> RefusedError:
         got = f"other files ({join_names(sorted(path.name for path in root.iterdir()))})"
         advice = "move them away, or choose another --dir"
         if is_exported(root):
-            advice = f"FACECHAIN_DATA_DIR still points into it, so run '{UNSET}'; then " + advice
+            advice = Step(
+                "FACECHAIN_DATA_DIR still points into it, so run ", Command(UNSET), ", and then ", advice
+            )
     elif (owner := NetworkRecord.load(root).owner) is not None and owner.is_running():
         got = f"a test network that process {owner.pid} runs in the foreground"
         advice = "stop it with Ctrl-C there, or choose another --dir"
     else:
-        got, advice = "a test network", f"stop it with: facechain testnet down --dir {shlex.quote(str(root))}"
+        got, advice = (
+            "a test network",
+            Step("stop it with ", Command(f"facechain testnet down --dir {shlex.quote(str(root))}")),
+        )
     return RefusedError(f"{root} already contains {got}", advice=advice)
 
 
@@ -143,7 +149,7 @@ def _new_key() -> LedgerKey:
 def _genesis(keys: Mapping[str, LedgerKey], mining_keys: Mapping[str, LedgerKey]) -> Genesis:
     from facechain.consensus.enums_and_permissions import Role
     from facechain.consensus.params import Genesis, Grant
-    from facechain.node.settings.network_presets import DEFAULT_VERSION, PRESETS
+    from facechain.node.settings.network_presets import PRESETS, RECOMMENDED_VERSION
 
     producers = sorted({key.public for key in (keys[PRODUCER], *mining_keys.values())})
     submitters = sorted(key.public for name, key in keys.items() if name != ADMINISTRATOR)
@@ -156,7 +162,7 @@ def _genesis(keys: Mapping[str, LedgerKey], mining_keys: Mapping[str, LedgerKey]
             *(Grant(role=Role.PRODUCER, subject=public) for public in producers),
             *(Grant(role=Role.SUBMITTER, subject=public) for public in submitters),
         ),
-        version=DEFAULT_VERSION,
+        version=RECOMMENDED_VERSION,
     ).signed_by(keys[ADMINISTRATOR])
 
 

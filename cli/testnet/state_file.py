@@ -15,6 +15,7 @@ from types import MappingProxyType, NoneType
 from typing import Any, Final, Self
 
 from facechain.cli.errors import NotFoundError, UsageError
+from facechain.consensus.base.steps import Command, Step
 from facechain.media.files.atomic_write import Durability, write_file
 from facechain.media.files.locks import FOLDER_FLAGS, acquire
 from facechain.media.system.processes import ProcessId
@@ -287,7 +288,7 @@ def _process(pid: object, started_ticks: object) -> ProcessId | None:
 def _no_network(root: Path) -> NotFoundError:
     return NotFoundError(
         f"no test network in {root}",
-        advice="start one with: facechain testnet up, or name its folder with --dir",
+        advice=Step("start one with ", Command("facechain testnet up"), ", or name its folder with --dir"),
     )
 
 

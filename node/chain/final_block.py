@@ -12,23 +12,23 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, Self
 
+from facechain.consensus.base.steps import step_lines
 from facechain.consensus.params import Genesis
 from facechain.consensus.state import StateView
 from facechain.media.files.atomic_write import write_file
-from facechain.node.repair_advice import LOST_FINAL_BLOCKS
+from facechain.node.repair_advice import abandon_command
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.store.errors import StoreError
 from facechain.node.store.interface import Reader, Store
 from facechain.node.store.meta_keys import CHECKPOINT_KEY, GENESIS_KEY, stored_number
 from facechain.node.store.schema import Table, height_key
 
-FILE_NAME: Final = "final-block.json"
 FORMAT: Final = "facechain-final-block-1"
 _MALFORMED: Final = (ValueError, KeyError, TypeError, RecursionError)
 
@@ -52,10 +52,19 @@ class FinalBlock:
         """Return whether the active chain of a store has this block."""
         return reader.get(Table.ACTIVE, height_key(self.height)) == self.hash
 
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LostBlock(FinalBlock):
+    """The newest final block of a data directory whose store lacks it."""
+
+    is_replaced: bool = False
+    """Whether the store has another block at that height."""
+
     def describe_loss(self) -> str:
+        instead = ", and has other blocks in their place" if self.is_replaced else ""
         return (
-            f"the store has lost final blocks up to {self.height} ({self.hash.hex()[:16]}…), "
-            "so this node is behind, and neither mines nor deletes unregistered uploads"
+            f"the store has lost final blocks up to {self.height}{instead}, "
+            "so this node does not mine, take new statements or delete uploads"
         )
 
 
@@ -63,7 +72,7 @@ class FinalBlockRecord:
     """What a data directory knows of its newest final block, apart from its store."""
 
     def __init__(self, layout: DataDir, network_id: bytes) -> None:
-        self._path, self._network_id = layout.root / FILE_NAME, network_id
+        self.layout, self._path, self._network_id = layout, layout.final_block_file, network_id
         self._recorded = self._read()
         self._votes = {} if self._recorded else dict(_highest_votes(layout, network_id))
 
@@ -75,10 +84,19 @@ class FinalBlockRecord:
                 return FinalBlock.from_json(fields)
         return None
 
-    def lost_in(self, reader: Reader) -> FinalBlock | None:
+    def lost_in(self, reader: Reader) -> LostBlock | None:
         """Return the newest final block if a store lacks it."""
         block = self._recorded or self._voted_final(reader)
-        return None if block is None or block.is_in(reader) else block
+        if block is None or block.is_in(reader):
+            return None
+        is_replaced = reader.get(Table.ACTIVE, height_key(block.height)) is not None
+        return LostBlock(height=block.height, hash=block.hash, is_replaced=is_replaced)
+
+    def has_bound_vote(self, reader: Reader) -> bool:
+        """Return whether a key in `votes/` is bound by its vote for a block that a store lacks."""
+        final = stored_number(reader, CHECKPOINT_KEY)
+        votes = (vote for _, vote in _highest_votes(self.layout, self._network_id))
+        return any(vote.height > final and not vote.is_in(reader) for vote in votes)
 
     def height_in(self, reader: Reader) -> int:
         """Return the height of a store's newest final block. A restored store may have that block without its votes."""
@@ -103,7 +121,7 @@ class FinalBlockRecord:
             self.reset(reader)
 
     def reset(self, reader: Reader) -> None:
-        """Record the store's checkpoint. This gives up any final blocks that the store lacks."""
+        """Record the store's checkpoint. The node then waits for no final block that the store lacks."""
         height = stored_number(reader, CHECKPOINT_KEY)
         if (block_hash := reader.get(Table.ACTIVE, height_key(height))) is not None:
             fields = {"format": FORMAT, "network": self._network_id.hex()}
@@ -133,20 +151,40 @@ def _votes_in(path: Path) -> set[FinalBlock]:
 class FinalBlockWatch:
     """Keeps the record of a running node up to date."""
 
-    def __init__(self, record: FinalBlockRecord, store: Store, *, gives_up: bool) -> None:
-        """Compare the store with the record. With `gives_up`, the node goes on without the blocks that it has lost."""
-        self._record, self._store, self._moved = record, store, asyncio.Event()
+    def __init__(
+        self,
+        record: FinalBlockRecord,
+        store: Store,
+        *,
+        gives_up: bool,
+        plan: Callable[[LostBlock, Reader], str],
+    ) -> None:
+        """Compare the store with the record. With `gives_up`, the node goes on without the blocks that it has lost.
+
+        `plan` returns the steps that the log shows for a loss.
+        """
+        self._record, self._store, self._plan, self._moved = record, store, plan, asyncio.Event()
         with store.read() as reader:
             self.lost = record.lost_in(reader)
             """The newest final block, while the store lacks it."""
             if self.lost and gives_up:
-                record.reset(reader)
-                _log.warning(
-                    "gave up the lost final blocks up to %d, because mining_catch_up is off", self.lost.height
-                )
-                self.lost = None
-        if self.lost:
-            _log.warning("%s; %s", self.lost.describe_loss(), LOST_FINAL_BLOCKS)
+                self._go_on_without(self.lost, reader)
+            elif self.lost:
+                self._log_loss(self.lost, reader)
+
+    def _go_on_without(self, lost: LostBlock, reader: Reader) -> None:
+        self._record.reset(reader)
+        self.lost = None
+        _log.warning("gave up the lost final blocks up to %d, because mining_catch_up is off", lost.height)
+        if self._record.has_bound_vote(reader):
+            _log.warning(
+                "a key in votes/ has voted for those blocks, so it votes for no others; to release it, stop the node and run `%s`",
+                abandon_command(self._record.layout.root),
+            )
+
+    def _log_loss(self, lost: LostBlock, reader: Reader) -> None:
+        for line in (lost.describe_loss(), *step_lines(self._plan(lost, reader))):
+            _log.warning("%s", line)
 
     def on_tip(self) -> None:
         self._moved.set()
@@ -163,12 +201,15 @@ class FinalBlockWatch:
             await self._moved.wait()
 
     def update(self) -> None:
-        """Notice that the lost blocks are back, and record a newer checkpoint. This waits for the disk."""
+        """Notice that the lost blocks are back or replaced, and record a newer checkpoint. This waits for the disk."""
         try:
             with self._store.read() as reader:
-                if self.lost and self._record.lost_in(reader) is None:
-                    _log.info("the final blocks up to %d are back", self.lost.height)
-                    self.lost = None
+                if self.lost and (lost := self._record.lost_in(reader)) != self.lost:
+                    if lost is None:
+                        _log.info("the final blocks up to %d are back", self.lost.height)
+                    else:
+                        self._log_loss(lost, reader)
+                    self.lost = lost
                 self._record.advance(reader)
         except (OSError, StoreError) as error:
             _log.warning("cannot record the newest final block: %s", error)

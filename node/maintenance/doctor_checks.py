@@ -92,10 +92,12 @@ def examine_files(config: NodeConfig) -> Iterator[DoctorFinding]:
 
 
 def examine_user_files(config: NodeConfig) -> Iterator[DoctorFinding]:
-    """Check the keys and certificates in a data directory that has no node."""
+    """Check the keys, the genesis and the certificates in a data directory that has no node."""
     if config.data_dir.is_dir():
         yield from examine_owner(config)
         yield _secrets(config)
+        if config.genesis_file.exists():
+            yield _genesis(config)
         yield from _certificates(config)
 
 
@@ -268,7 +270,7 @@ def _genesis(config: NodeConfig) -> DoctorFinding:
             f"{path}: {error}",
             Step(copy_from_backup(path, "genesis.json"), ", or get it from another node"),
         )
-    return good("genesis", f"network {genesis.name} {genesis.network_id.hex()[:16]}…")
+    return good("genesis", f"network {genesis.name} {genesis.network_id.hex()}")
 
 
 def _disk(config: NodeConfig) -> DoctorFinding:

@@ -8,12 +8,15 @@ from __future__ import annotations
 import platform
 from collections.abc import Iterator
 from importlib import import_module
+from pathlib import Path
 from typing import Final
 
 from facechain.media.errors import MissingPackageError
 from facechain.media.system.install_advice import installed_onnx_runtimes, reinstall_advice
 from facechain.media.system.platforms import IS_POSIX
 from facechain.node.settings.config import NodeConfig
+from facechain.node.settings.data_dir import DataDir
+from facechain.node.settings.last_start import belongs_to_node
 from facechain.node.settings.shipped_units import SERVICE_DATA_DIR
 
 from .doctor_checks import examine_onnx_runtime, examine_opencv
@@ -30,26 +33,39 @@ _COMPILED: Final = {
 
 
 def expects_node(config: NodeConfig, *, is_named: bool) -> bool:
-    """Return whether `doctor` should expect a node in the data directory.
+    """Return whether `doctor` should check the data directory as a node's, and not as a client's or a witness's.
 
     `is_named` says whether the user gave the data directory in an option or an environment variable.
     """
     layout = config.layout
-    traces = (config.genesis_file, layout.config_file, layout.store, layout.log_file, layout.objects)
     try:
-        if any(path.exists() for path in traces):
+        if belongs_to_node(layout):
             return IS_POSIX
-        if layout.fetched.exists() or layout.audits.exists():
+        if any(path.exists() for path in (layout.fetched, layout.audits, *_signing_records(layout))):
             return False
+        has_files = (
+            layout.genesis_file.exists() or layout.api_token_file.exists() or any(layout.keys.glob("*"))
+        )
     except PermissionError:  # it belongs to a service
         return IS_POSIX
-    if config != NodeConfig(data_dir=config.data_dir):
+    # A shell may export the addresses of a node that has another directory.
+    if config != NodeConfig(data_dir=config.data_dir, listen=config.listen, api=config.api):
         return IS_POSIX
     # The operator may have mistyped the directory, or left out that of the service.
-    return (is_named or SERVICE_DATA_DIR.is_dir()) and IS_POSIX
+    return not has_files and (is_named or SERVICE_DATA_DIR.is_dir()) and IS_POSIX
 
 
-def examine_installation(config: NodeConfig) -> Iterator[DoctorFinding]:
+def uses_node(layout: DataDir) -> bool:
+    """Return whether a client's data directory works with a node of its own choice. A reader's asks those of its links."""
+    traces = (layout.genesis_file, layout.api_token_file, *_signing_records(layout))
+    return any(path.exists() for path in traces)
+
+
+def _signing_records(layout: DataDir) -> tuple[Path, Path]:
+    return layout.root / "votes", layout.root / "outbox"
+
+
+def examine_installation() -> Iterator[DoctorFinding]:
     """Check that the packages load. No connection is made."""
     yield good("Python", platform.python_version())
     broken = list(_broken_packages())
@@ -57,7 +73,6 @@ def examine_installation(config: NodeConfig) -> Iterator[DoctorFinding]:
     yield from examine_opencv()
     if not broken:
         yield from list(examine_onnx_runtime()) or [_onnx_runtime()]
-    yield good("node", f"none in {config.data_dir}, and fetching and verifying need none")
 
 
 def _broken_packages() -> Iterator[DoctorFinding]:

@@ -28,7 +28,8 @@ from facechain.node.settings.quorum_advice import (
     revoke_stolen_command,
 )
 
-from .doctor_checks import CHECKPOINT_LAG_BLOCKS, DoctorFinding, good, problem, warning
+from .doctor_checks import CHECKPOINT_LAG_BLOCKS
+from .doctor_findings import DoctorFinding, good, problem, warning
 
 WAITING_BLOCKS: Final = CHECKPOINT_LAG_BLOCKS
 """`facechain doctor` warns about a proposal that still lacks enough administrators' approvals after this many blocks."""

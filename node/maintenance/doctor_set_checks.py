@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
+from pathlib import Path
 from typing import Any, Final
 
 from facechain.consensus.base.steps import Plan, Step
@@ -34,7 +35,7 @@ _CURES: Final = {
 }
 
 
-def examine_sets(sets: Mapping[str, Any]) -> Iterator[DoctorFinding]:
+def examine_sets(sets: Mapping[str, Any], data_dir: Path | None = None) -> Iterator[DoctorFinding]:
     """Check the field `data_sets` of a node's status.
 
     The field is empty until the node has counted its sets, and for nodes up to release 0.9.0.
@@ -45,7 +46,7 @@ def examine_sets(sets: Mapping[str, Any]) -> Iterator[DoctorFinding]:
     by_cure: dict[tuple[str, str], list[str]] = {}
     for item in sets["others"]:
         by_state.setdefault(item["state"], []).append(item["id"])
-        if cure := _cure(item["state"], put_back_step(sets, [item["id"]])):
+        if cure := _cure(item["state"], put_back_step(sets, [item["id"]]), data_dir):
             by_cure.setdefault((item["state"], cure), []).append(item["id"])
     for (state, cure), ids in by_cure.items():
         yield warning("data sets", f"{_summary(sets)}; {_not_whole(state, ids)}", cure)
@@ -53,10 +54,10 @@ def examine_sets(sets: Mapping[str, Any]) -> Iterator[DoctorFinding]:
         yield good("data sets", "; ".join([_summary(sets), *map(_not_whole, by_state, by_state.values())]))
 
 
-def _cure(state: str, put_back: Step) -> str | None:
+def _cure(state: str, put_back: Step, data_dir: Path | None) -> str | None:
     """Return the advice for a set that is not whole, or None if its state is no fault."""
     if state == "lost":
-        return lost_files(put_back=put_back)
+        return lost_files(data_dir, put_back=put_back)
     if state == "unavailable":
         from_peer = "add a peer that has them; if that peer's API is closed to visitors, it must name this node in mirror_peers"
         return Plan(from_peer, Step("otherwise ", put_back))

@@ -16,24 +16,24 @@ from facechain.consensus.params import Genesis
 from facechain.media.files.image_finder import join_names
 from facechain.media.marks.facts.trust_lists import load_trust_lists
 from facechain.node.chain.active_chain import ActiveChain
-from facechain.node.chain.final_block import FinalBlock, FinalBlockRecord
 from facechain.node.keys.keystore import SUFFIX, AnyKey, KeyRefused, inspect_key_file, read_key_file
 from facechain.node.keys.node_key import NODE_KEY_FILE
-from facechain.node.repair_advice import LOST_FINAL_BLOCKS, PRUNED_SETS, damaged_key
+from facechain.node.repair_advice import PRUNED_SETS, Notice, damaged_key
 from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.genesis_file import read_genesis
 from facechain.node.store.backup_marker import check_finished
 from facechain.node.store.interface import Store
 from facechain.node.store.lmdb_file_check import check_pages
-from facechain.node.store.memory import MemoryStore
 from facechain.node.store.meta_keys import PRUNED_KEY, stored_number
 from facechain.node.store.schema import OLDEST_SCHEMA, SCHEMA_KEY, SCHEMA_VERSION
 from facechain.node.wire.tls import open_identity, server_context
 
+from .backups.loss_plan import describe_loss
 from .doctor_findings import DoctorFinding, problem, warning
 from .errors import MaintenanceRefused
-from .open_store import ReadOnlyStore, require_store
+from .lost_blocks import empty_chain
+from .open_store import ReadOnlyStore, check_mounted, require_store
 from .prune import sets_in
 
 
@@ -112,15 +112,15 @@ def examine_store(config: NodeConfig) -> Iterator[DoctorFinding]:
         yield _problem_of("store", error)
         return
     if lost:
-        yield warning("final blocks", lost.describe_loss(), LOST_FINAL_BLOCKS)
+        yield warning("final blocks", lost.found, lost.advice)
     if pruned:
         names = join_names([item.hex() for item in pruned])
         yield warning("data sets", f"this node has pruned the blocks of {names}", PRUNED_SETS)
 
 
-def _read_store(layout: DataDir, genesis: Genesis) -> tuple[FinalBlock | None, list[bytes]]:
-    """Run a node's start-up checks. Return the final block that the store has lost, and its pruned sets."""
-    record = FinalBlockRecord(layout, genesis.network_id)
+def _read_store(layout: DataDir, genesis: Genesis) -> tuple[Notice | None, list[bytes]]:
+    """Run a node's start-up checks. Return the diagnosis if the store has lost final blocks, and its pruned sets."""
+    check_mounted(layout.store)
     check_finished(layout.store)
     with suppress(MaintenanceRefused):
         require_store(layout.store)
@@ -132,8 +132,8 @@ def _read_store(layout: DataDir, genesis: Genesis) -> tuple[FinalBlock | None, l
                 with suppress(_FirstWriteError):
                     ActiveChain.open(cast("Store", store), genesis)
             with store.read() as reader:
-                return record.lost_in(reader), sets_in(reader, range(stored_number(reader, PRUNED_KEY)))
-    with MemoryStore() as empty:  # there is no chain, so the node would begin one
-        ActiveChain.open(empty, genesis)
-        with empty.read() as reader:
-            return record.lost_in(reader), []
+                return describe_loss(layout, reader), sets_in(
+                    reader, range(stored_number(reader, PRUNED_KEY))
+                )
+    with empty_chain(genesis) as reader:
+        return describe_loss(layout, reader), []

@@ -3,35 +3,42 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from pathlib import Path
 from typing import Any
 
-from facechain.consensus.base.steps import Command, Plan, Step
+from facechain.consensus.base.steps import Plan, Step
 from facechain.media.dataset.given_up import given_up_marker
-from facechain.node.repair_advice import lost_files
+from facechain.node.repair_advice import absent_peers, command_in, lost_blocks, lost_files
 
 from .doctor_findings import DoctorFinding, good, warning
 from .doctor_set_checks import examine_sets, put_back_step
 
 
-def examine_status(status: Mapping[str, Any]) -> Iterator[DoctorFinding]:
-    """Check the answer of `GET /v1/status`. Nodes up to release 0.5.0 lack the fields that are read here."""
+def examine_growth(status: Mapping[str, Any], data_dir: Path | None = None) -> Iterator[DoctorFinding]:
+    """Yield the first cause that holds a node's chain back, if there is one. `data_dir` is the node's, if that is known."""
     if blocks := status.get("lost_final_blocks"):
-        yield warning("final blocks", blocks["reason"], blocks["cure"])
+        plan = lost_blocks(data_dir, is_empty=not status["height"], is_replaced=bool(blocks.get("replaced")))
+        yield warning("final blocks", blocks["reason"], plan)
     elif waits := status.get("mining_waits"):
-        yield warning("mining", waits["reason"], waits["cure"])
+        yield warning("mining", waits["reason"], absent_peers(data_dir))
     elif stale := status.get("stale_tip"):
         yield warning("chain", stale["reason"], stale["cure"])
+
+
+def examine_status(status: Mapping[str, Any], data_dir: Path | None = None) -> Iterator[DoctorFinding]:
+    """Check the answer of `GET /v1/status`. Nodes up to release 0.5.0 lack the fields that are read here."""
+    yield from examine_growth(status, data_dir)
     sets = status.get("data_sets") or {}
-    yield from examine_sets(sets)
+    yield from examine_sets(sets, data_dir)
     if missing := status.get("missing_files"):
         if not sets.get("mirror"):  # a mirror reports its sets instead
-            yield _published_files(missing, sets)
-        yield from _labels(missing, sets, mines_alone=bool(status.get("mined_recent_blocks")))
+            yield _published_files(missing, sets, data_dir)
+        yield from _labels(missing, sets, data_dir, mines_alone=bool(status.get("mined_recent_blocks")))
         if lost := missing.get("lost", 0) - missing.get("lost_labels", 0):
             yield warning(
                 "lost uploads",
                 f"this node has lost {lost:,} of its uploads, and fetches them back while it has 1 GiB of free disk space",
-                Plan(lost_files(), "to give them up, stop the node and delete uploads.sqlite"),
+                Plan(lost_files(data_dir), "to give them up, stop the node and delete uploads.sqlite"),
             )
         if missing["damaged"]:
             found = f"objects/damaged has {missing['damaged']:,} of the uploads, for which no good copy was found yet"
@@ -40,14 +47,14 @@ def examine_status(status: Mapping[str, Any]) -> Iterator[DoctorFinding]:
                 found,
                 Plan(
                     "unless the power was cut, check the disk",
-                    lost_files(),
+                    lost_files(data_dir),
                     "to give a file up, move it out of that folder",
                 ),
             )
 
 
 def _labels(
-    missing: Mapping[str, Any], sets: Mapping[str, Any], *, mines_alone: bool
+    missing: Mapping[str, Any], sets: Mapping[str, Any], data_dir: Path | None, *, mines_alone: bool
 ) -> Iterator[DoctorFinding]:
     """Report missing labels and attachments.
 
@@ -58,7 +65,7 @@ def _labels(
     if lost := missing.get("lost_labels"):
         batches = missing["lost_label_batches"]
         found = f"this node's attachments or published labels are lost or damaged for {lost:,} of its batches, such as {', '.join(batches)}"
-        yield warning("lost labels", found, _labels_cure(batches, sets))
+        yield warning("lost labels", found, _labels_cure(batches, sets, data_dir))
     if others := missing.get("labels_elsewhere"):
         batches = missing["labels_elsewhere_batches"]
         found = (
@@ -66,21 +73,26 @@ def _labels(
             "they were uploaded to another node, or lost in a restore"
         )
         if mines_alone:
-            yield warning("labels", found, _labels_cure(batches, sets))
+            yield warning("labels", found, _labels_cure(batches, sets, data_dir))
         elif not sets:
             yield good("labels", found)
 
 
-def _labels_cure(batches: list[str], sets: Mapping[str, Any]) -> Plan:
+def _labels_cure(batches: list[str], sets: Mapping[str, Any], data_dir: Path | None) -> Plan:
     marker = given_up_marker(bytes.fromhex(batches[0])).hex()
     return Plan(
         "start the node with --mirror if they were uploaded to a peer",
-        lost_files(put_back=put_back_step(sets, batches)),
-        Step("to give up those of the first batch, run ", Command(f"facechain node picture hide {marker}")),
+        lost_files(data_dir, put_back=put_back_step(sets, batches)),
+        Step(
+            "to give up those of the first batch, run ",
+            command_in(data_dir, "node", "picture", "hide", marker),
+        ),
     )
 
 
-def _published_files(missing: Mapping[str, Any], sets: Mapping[str, Any]) -> DoctorFinding:
+def _published_files(
+    missing: Mapping[str, Any], sets: Mapping[str, Any], data_dir: Path | None
+) -> DoctorFinding:
     name, found = "published files", f"this node lacks {missing['count']:,} of the published files"
     if not missing["count"]:
         lacks_others = missing.get("lost_labels") or missing.get("labels_elsewhere") or sets.get("others")
@@ -89,7 +101,7 @@ def _published_files(missing: Mapping[str, Any], sets: Mapping[str, Any]) -> Doc
         return warning(
             name,
             f"{found}, and no peer had {missing['unavailable']:,} of them, such as {missing['examples'][0]}",
-            Plan("to fetch files over 4 MiB too, start the node with --mirror", lost_files()),
+            Plan("to fetch files over 4 MiB too, start the node with --mirror", lost_files(data_dir)),
         )
     if missing["cache"] == "off":
         return good(name, f"{found}, because fetched_images_mib is 0")

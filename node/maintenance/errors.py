@@ -51,6 +51,10 @@ class MaintenanceRefused(CodedError):
 
     code = "refused"
 
+    def diagnostics(self) -> str:
+        """Return the message and the advice. The code is left out, because it adds nothing for a person."""
+        return str(self)
+
 
 def short_hex(value: bytes | None) -> str:
     """Format a value as hex for an error message, shortened if it is long. None becomes "nothing"."""

@@ -14,16 +14,20 @@ from typing import Final
 
 from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.base.kv import MissingNode
+from facechain.consensus.base.steps import Step
 from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.params import Genesis
 from facechain.media.files.atomic_write import sync_folder
 from facechain.media.files.synced import make_folders
-from facechain.media.system.command_lines import join_words
-from facechain.node.chain.final_block import FinalBlock, FinalBlockRecord
+from facechain.node.chain.active_chain import ActiveChain
+from facechain.node.chain.final_block import FinalBlockRecord, LostBlock
 from facechain.node.index.chain_index import TIP_KEY, ChainReader
+from facechain.node.repair_advice import Notice, command_in
 from facechain.node.settings.data_dir import PRIVATE_MODE, DataDir
 from facechain.node.store.errors import StoreError
 from facechain.node.store.interface import Reader
 from facechain.node.store.lmdb_file_check import DATA_NAME
+from facechain.node.store.memory import MemoryStore
 from facechain.node.store.meta_keys import NETWORK_KEY
 from facechain.node.store.schema import OLDEST_SCHEMA, Table, height_key
 
@@ -61,13 +65,22 @@ def final_height(folder: Path, reader: Reader) -> int:
     return record_of(DataDir(root=folder.parent), reader).height_in(reader)
 
 
-def lost_final_block(layout: DataDir) -> FinalBlock | None:
+def lost_final_block(layout: DataDir) -> LostBlock | None:
     """Return the newest final block of a data directory, if its store lacks it."""
     with reading_store(layout.store) as reader:
         return record_of(layout, reader).lost_in(reader)
 
 
-def give_up_lost_blocks(layout: DataDir) -> None:
+@contextmanager
+def empty_chain(genesis: Genesis) -> Iterator[Reader]:
+    """Yield the store that a node would begin if it has none. It has only the genesis, and exists only in memory."""
+    with MemoryStore() as empty:
+        ActiveChain.open(empty, genesis)
+        with empty.read() as reader:
+            yield reader
+
+
+def stop_waiting(layout: DataDir) -> None:
     """Let a stopped node go on without the final blocks that its store lacks. Its votes still bind their keys."""
     with reading_store(layout.store) as reader:
         record = record_of(layout, reader)
@@ -158,10 +171,10 @@ def keep_former_store(folder: Path) -> Path:
     return former.root
 
 
-def describe_former_store(former: Path) -> str:
-    """Return the sentence that says where a replaced store is, and how to have it back."""
-    command = ["facechain", "db", "restore", str(former), "--replace", "--data-dir", str(former.parents[2])]
-    return (
-        f"the former store is kept in {former} until you delete it, and is in no backup; "
-        f"if it is readable, `{join_words(command)}` puts it back"
+def describe_former_store(former: Path) -> Notice:
+    """Return the warning that says where a replaced store is, and how to have it back."""
+    command = command_in(former.parents[2], "db", "restore", str(former), "--replace")
+    return Notice(
+        f"the former store is kept in {former} until you delete it, and is in no backup",
+        Step("if it is readable and you want it back, run ", command),
     )

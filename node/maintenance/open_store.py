@@ -11,7 +11,11 @@ from typing import Final, Self
 import lmdb
 
 from facechain.consensus.base.kv import Bucket
+from facechain.consensus.base.steps import Step
 from facechain.media.system.new_file_owner import creating_files
+from facechain.node.repair_advice import command_in
+from facechain.node.settings.data_dir import DataDir
+from facechain.node.settings.last_start import belongs_to_node
 from facechain.node.store.backup_marker import BackupState, read_marker
 from facechain.node.store.errors import StoreCorrupt, StoreSchema
 from facechain.node.store.instance_lock import InstanceLock
@@ -127,9 +131,23 @@ class ReadOnlyStore:
 def require_store(folder: Path) -> Path:
     """Return the path of the store's data file, or raise MaintenanceRefused if there is no store."""
     path = folder / DATA_NAME
-    if not path.is_file() or path.stat().st_size == 0:
-        raise MaintenanceRefused(f"there is no store at {path}", advice="check --data-dir")
-    return path
+    if path.is_file() and path.stat().st_size:
+        return path
+    check_mounted(folder)
+    layout = DataDir(root=folder.parent)
+    advice = Step("no node has run in that directory, so name the node's data directory with --data-dir")
+    if belongs_to_node(layout):
+        advice = Step("run ", command_in(layout.root, "doctor"), ", which says what the node has lost")
+    raise MaintenanceRefused(f"there is no store at {path}", advice=advice)
+
+
+def check_mounted(folder: Path) -> None:
+    """Raise MaintenanceRefused if a folder is a link whose target is missing, as when its disk is not mounted."""
+    if folder.is_symlink() and not folder.exists():
+        raise MaintenanceRefused(
+            f"{folder} is a link to {folder.readlink()}, which does not exist",
+            advice="mount its disk, or remove the link if that disk is lost",
+        )
 
 
 @contextmanager

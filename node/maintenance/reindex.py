@@ -51,10 +51,10 @@ from .lost_blocks import (
     BeforeDrop,
     DroppedBlocks,
     count_dropped,
-    give_up_lost_blocks,
     keep_former_store,
     reading_store,
     record_of,
+    stop_waiting,
 )
 from .open_store import exclusive_access
 from .progress import STEP_ROWS, Progress, silent
@@ -107,7 +107,7 @@ def reindex_node(
 ) -> Reindexed:
     """Rebuild a node's store. Final blocks are dropped only if a peer can bring them back, or with `force`.
 
-    `force` gives them up, so that the node does not wait for them. The errors are those of `reindex`.
+    After `force`, the node does not wait for them. The errors are those of `reindex`.
     """
 
     def check(dropped: DroppedBlocks) -> None:
@@ -116,7 +116,7 @@ def reindex_node(
                 f"nothing was changed, because this node has no configured peer, and a reindex would drop {dropped}",
                 advice=Plan(
                     UNUSABLE_STORE,
-                    f"only if no backup reaches block {dropped.heights[0]}, add --force to give the blocks up",
+                    f"only if no backup reaches block {dropped.heights[0]}, add --force to drop the blocks",
                 ),
             )
         before_drop(dropped)
@@ -125,7 +125,7 @@ def reindex_node(
 
     done = reindex(layout.store, progress, before_drop=check)
     if force:
-        give_up_lost_blocks(layout)
+        stop_waiting(layout)
     return done
 
 

@@ -15,6 +15,7 @@ from facechain.consensus.statement import Statement
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.index.role_holders import producers_at
 from facechain.node.settings.data_dir import DataDir
+from facechain.node.store.interface import Reader
 from facechain.node.store.meta_keys import GENESIS_KEY, NETWORK_KEY
 from facechain.node.store.schema import Table
 
@@ -50,22 +51,27 @@ def stored_chain(layout: DataDir, *, is_exclusive: bool = True) -> Iterator[Stor
     """
     lock = exclusive_access(layout.store) if is_exclusive else nullcontext()
     with lock, ReadOnlyStore.open(layout.store) as store, store.read() as reader:
-        state = StateView(reader)
-        checkpoint = state.checkpoint()
-        chain = ChainReader(reader)
-        pooled = cache(lambda: {Statement.decode(data).id for _, data in reader.scan(Table.MEMPOOL)})
-        yield StoredChain(
-            network_id=reader.get(Table.META, NETWORK_KEY) or b"",
-            height=reader.count(Table.ACTIVE) - 1,
-            final_height=0 if checkpoint is None else checkpoint[0],
-            administrators=tuple(state.administrators()),
-            quorum=state.quorum() or Genesis.decode(reader.get(Table.META, GENESIS_KEY) or b"").params.quorum,
-            version=state.schedule().version_at(reader.count(Table.ACTIVE)),
-            producers=frozenset(producers_at(chain, reader.count(Table.ACTIVE))),
-            block_hash=chain.block_hash,
-            has_statement=lambda statement: chain.place_of(statement) is not None or statement in pooled(),
-            withdrawals_of=partial(_withdrawals_of, chain),
-        )
+        yield chain_in(reader)
+
+
+def chain_in(reader: Reader) -> StoredChain:
+    """Return the chain of a store. It can be used for as long as `reader`."""
+    state = StateView(reader)
+    checkpoint = state.checkpoint()
+    chain = ChainReader(reader)
+    pooled = cache(lambda: {Statement.decode(data).id for _, data in reader.scan(Table.MEMPOOL)})
+    return StoredChain(
+        network_id=reader.get(Table.META, NETWORK_KEY) or b"",
+        height=reader.count(Table.ACTIVE) - 1,
+        final_height=0 if checkpoint is None else checkpoint[0],
+        administrators=tuple(state.administrators()),
+        quorum=state.quorum() or Genesis.decode(reader.get(Table.META, GENESIS_KEY) or b"").params.quorum,
+        version=state.schedule().version_at(reader.count(Table.ACTIVE)),
+        producers=frozenset(producers_at(chain, reader.count(Table.ACTIVE))),
+        block_hash=chain.block_hash,
+        has_statement=lambda statement: chain.place_of(statement) is not None or statement in pooled(),
+        withdrawals_of=partial(_withdrawals_of, chain),
+    )
 
 
 def _withdrawals_of(chain: ChainReader, target: bytes) -> list[Retract]:

@@ -21,6 +21,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from facechain.consensus.base.steps import step_lines
+from facechain.node.repair_advice import absent_peers
+
 from .recent_peers import RecentPeers
 
 POLL_SECONDS: Final = 0.1
@@ -31,11 +34,6 @@ REDIAL_SECONDS: Final = 10.0
 DAY_SECONDS: Final = 86_400
 
 WAITING: Final = "mining waits until the node has caught up with its peers, so that it signs no height twice"
-OVERRIDE: Final = (
-    "start those peers, or add one with 'facechain peers add HOST:PORT'; "
-    "if no other node has newer blocks, restart this one with "
-    "FACECHAIN_NODE_MINING_CATCH_UP=false"
-)
 
 _log = logging.getLogger(__name__)
 
@@ -68,12 +66,15 @@ class CatchUp:
         has_blocks: bool,
         holds_miner: bool = False,
         has_lost_blocks: bool = False,
+        data_dir: Path | None = None,
     ) -> None:
         """`marker` is the file that exists while the node may have forgotten blocks.
 
         `holds_miner` says that `before_mining` will be called and enabled. `has_lost_blocks` counts like the marker.
+        `data_dir` is named in the commands that the log advises.
         """
         self._marker, self._progress, self._has_blocks = marker, progress, has_blocks
+        self._data_dir = data_dir
         self._has_forgotten = has_lost_blocks or marker.exists()
         self.is_waiting = holds_miner and self._has_forgotten
         """Whether a miner is being held back. It is set before the API opens, because witnesses wait too."""
@@ -91,9 +92,12 @@ class CatchUp:
 
     async def _after_forgetting(self) -> None:
         self.is_waiting, start = True, time.monotonic()
-        if (found := self._progress()).has_peers:
-            _log.warning("%s; %s", WAITING, OVERRIDE)
-        elif not found.lacks_final_block:
+        found = self._progress()
+        if found.lacks_final_block:  # that loss is logged with its own plan
+            _log.info("mining waits until the lost final blocks are back or given up")
+        elif found.has_peers:
+            self._log_wait()
+        else:
             _log.info("mining waits %g s, in case a node with newer blocks connects", REDIAL_SECONDS)
         while True:
             found = self._progress()
@@ -113,8 +117,12 @@ class CatchUp:
                 return
             if found.is_answered and not self.is_waiting:
                 self.is_waiting = True
-                _log.warning("%s; %s", WAITING, OVERRIDE)
+                self._log_wait()
             await asyncio.sleep(POLL_SECONDS)
+
+    def _log_wait(self) -> None:
+        for line in (WAITING, *step_lines(absent_peers(self._data_dir))):
+            _log.warning("%s", line)
 
     async def remember_peers(self, recent: RecentPeers, connected: Callable[[], Iterable[bytes]]) -> None:
         """Keep `recent` up to date with the node keys of the `connected` peers, except while the miner waits."""

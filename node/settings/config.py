@@ -250,7 +250,7 @@ class NodeConfig:
     mining_catch_up: bool = _setting(
         default=True,
         kind=FLAG,
-        about="whether a miner with `peers` waits until it has caught up with one of them, after a restore or the loss of its store; `false` also gives up the final blocks that the store has lost",
+        about="whether a miner with `peers` waits until it has caught up with one of them, after a restore or the loss of its store; `false` also ends the wait for lost final blocks, but only `db restore --abandon-final-blocks` releases the votes for them",
     )
     witness_key: str | None = _setting(
         None,

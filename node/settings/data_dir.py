@@ -129,6 +129,11 @@ class DataDir:
         return self.root / "last-start.json"
 
     @property
+    def final_block_file(self) -> Path:
+        """The record of the node's newest final block, by which it notices that its store has lost blocks."""
+        return self.root / "final-block.json"
+
+    @property
     def tls_certificate(self) -> Path:
         """The file with the node's TLS certificate for its peers, which its first start creates."""
         return self.root / "p2p-tls.pem"

@@ -59,6 +59,16 @@ def has_node(layout: DataDir) -> bool:
     return any(map(os.path.exists, (layout.last_start_file, layout.run_file, layout.tls_certificate)))
 
 
+def belongs_to_node(layout: DataDir) -> bool:
+    """Return whether a data directory is a node's, even if that node has not started yet or has lost its store.
+
+    Any other directory is a client's or a witness's. An empty `store/` does not count, because every directory gets one.
+    """
+    store = layout.store
+    traces = (layout.config_file, store / "data.mdb", layout.root / "node-key.pem", layout.final_block_file)
+    return has_node(layout) or store.is_symlink() or any(map(os.path.exists, traces))
+
+
 def has_opened_ports(layout: DataDir) -> bool:
     """Return whether a node has ever opened its ports in this data directory."""
     last = _read(layout.last_start_file)

@@ -82,9 +82,6 @@ def quorum_concern(quorum: int, administrators: int, version: int) -> Concern | 
     )
 
 
-minority_warning = quorum_concern
-
-
 def _minority_advice(quorum: int, administrators: int, version: int) -> Plan:
     """Return the steps to a majority with a key to spare.
 

@@ -11,6 +11,7 @@ from typing import Final
 from facechain.consensus.base.steps import Command, Step
 
 SERVICE_DATA_DIR: Final = Path("/var/lib/facechain")
+SERVICE_BACKUPS: Final = Path("/var/backups/facechain")
 SERVICE_UNIT: Final = Path("/etc/systemd/system/facechain.service")
 
 ORIGINAL_VARIABLE: Final = "FACECHAIN_PASSPHRASE_ORIGINAL"

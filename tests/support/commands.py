@@ -24,7 +24,7 @@ def failure(capsys: Capture, *arguments: str) -> tuple[int, str]:
     code = run(list(arguments))
     out, err = capsys.readouterr()
     assert out == ""
-    assert re.fullmatch(r"error: .*\n(next: .*\n)?", err), err
+    assert re.fullmatch(r"error: .*\n(next: .*\n(      \d\. .*\n)*)?", err), err
     return code, joined(err)
 
 

@@ -10,6 +10,7 @@ How a page is read:
 - A `python` block is saved under the name in its first line.
 """
 
+import json
 import os
 import re
 import signal
@@ -111,6 +112,32 @@ class Terminal:
         assert find(step.shown, output), f"$ {commands}{output}\nThe page shows:\n{step.shown}"
         self.printed += output
         return output
+
+    def doctor(self, data_dir: Path) -> dict[str, str]:
+        """Run `doctor` on a data directory, which must have no problem. Return its warnings, by the check's name.
+
+        Those about this machine's disk and limits are left out.
+        """
+        printed = self.follow(Step(f"facechain doctor --data-dir '{data_dir}' --json\n"))
+        rows = (row for row in json.loads(printed) if row["name"] not in {"disk", "inodes", "open files"})
+        return {row["name"]: row["found"] for row in rows if row["state"] != "good"}
+
+    def warnings(self, home: Path) -> dict[str, dict[str, str]]:
+        """Return the warnings of `doctor` for every data directory below `home` that has any. Backups are left out."""
+        marks = ("keys", "genesis.json", "audits", "fetched")
+        folders = {path.parent for mark in marks for path in home.rglob(mark)}
+        folders = {
+            folder
+            for folder in folders
+            if folder != home and folder.name != "objects" and not (folder / "testnet.json").exists()
+        }
+        found = {
+            str(folder.relative_to(home)): self.doctor(folder)
+            for folder in sorted(folders)
+            if not (folder / "backup-contents.jsonl").exists()
+        }
+        assert found, f"there is no data directory in {home}"
+        return {name: rows for name, rows in found.items() if rows}
 
 
 @contextmanager

@@ -14,7 +14,7 @@ from typing import Any, Protocol
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.statement import Statement
 from facechain.node.chain.active_chain import ActiveChain
-from facechain.node.chain.final_block import FinalBlock
+from facechain.node.chain.final_block import LostBlock
 from facechain.node.chain.reorg_watch import ReorgWatch
 from facechain.node.clock_health import ClockTrouble
 from facechain.node.image_store.due.holdings import SetHoldings
@@ -121,7 +121,7 @@ class RuntimeStatus:
     """False if the miner found that its key may not sign the next block."""
     mining_waits: bool = False
     """Whether the miner waits for the node to catch up with a peer, after a restore or the loss of its store."""
-    lost_final_block: FinalBlock | None = None
+    lost_final_block: LostBlock | None = None
     """The node's newest final block, while its store lacks it. The node then also counts as `syncing`."""
     hash_rate: float
     """Mining speed in hashes per second, or 0 when not mining."""

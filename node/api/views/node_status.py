@@ -10,17 +10,15 @@ from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.base.image_not_found_response import has_waiting_batches
 from facechain.node.api.base.node_interface import NodePort, PeerInfo, RuntimeStatus, StoreTrouble
-from facechain.node.chain.final_block import FinalBlock
 from facechain.node.chain.reorg_watch import ReorgAlarm, ReorgWatch
 from facechain.node.clock_health import ClockTrouble
-from facechain.node.mining.catch_up import OVERRIDE, WAITING
-from facechain.node.repair_advice import LOST_FINAL_BLOCKS
+from facechain.node.mining.catch_up import WAITING
 from facechain.node.settings.genesis_file import GenesisDocument
 
 from .blocks import JsonObject
 from .equivocations import counts_view
 from .image_registrations import checkpoint_view
-from .stale_tip import stale_tip_view
+from .stale_tip import stale_tip_view, waiting_cure
 from .upgrades import live_upgrade
 
 
@@ -70,8 +68,10 @@ def live_status(node: NodePort) -> JsonObject:
         "recent_peers": status.recent_peers,
         "witness": status.witness,
         "hash_rate": status.hash_rate,
-        "mining_waits": {"reason": WAITING, "cure": OVERRIDE} if status.mining_waits else None,
-        "lost_final_blocks": lost_blocks_view(status.lost_final_block),
+        "mining_waits": {"reason": WAITING, "cure": waiting_cure(node, status)}
+        if status.mining_waits
+        else None,
+        "lost_final_blocks": lost_blocks_view(node, status),
         "mining_failure": status.mining_failure,
         "uptime_seconds": round(status.uptime_seconds, 3),
         "height": tree.tip.height,
@@ -87,11 +87,16 @@ def live_status(node: NodePort) -> JsonObject:
     }
 
 
-def lost_blocks_view(lost: FinalBlock | None) -> JsonObject | None:
+def lost_blocks_view(node: NodePort, status: RuntimeStatus) -> JsonObject | None:
     """Return the JSON for the newest final block that the store has lost, with the remedy, or None."""
-    if lost is None:
+    if (lost := status.lost_final_block) is None:
         return None
-    return {"height": lost.height, "reason": lost.describe_loss(), "cure": LOST_FINAL_BLOCKS}
+    return {
+        "height": lost.height,
+        "replaced": lost.is_replaced,
+        "reason": lost.describe_loss(),
+        "cure": waiting_cure(node, status),
+    }
 
 
 def images_view(objects: ImageFileStore | None) -> JsonObject | None:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
+from facechain.consensus.base.steps import Step
 from facechain.consensus.proof_of_work import block_work
 from facechain.node.api.base.node_interface import NodePort, RuntimeStatus
-from facechain.node.mining.catch_up import OVERRIDE
-from facechain.node.repair_advice import LOST_FINAL_BLOCKS
+from facechain.node.repair_advice import ADD_PEER, DOCTOR, absent_peers, lost_blocks
 
 from .blocks import JsonObject
 
@@ -31,6 +31,13 @@ def stale_tip_view(node: NodePort, status: RuntimeStatus) -> JsonObject | None:
     return {"reason": f"the newest block is {_duration(age_ms / 1_000)} old: {cause}", "cure": cure}
 
 
+def waiting_cure(node: NodePort, status: RuntimeStatus) -> Step:
+    """Return the one plan for a node that waits for its lost final blocks, or else for its peers. It names no path."""
+    if (lost := status.lost_final_block) is None:
+        return absent_peers(None)
+    return lost_blocks(None, is_empty=not node.chain.tree.tip.height, is_replaced=lost.is_replaced)
+
+
 def _own_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str] | None:
     """Return what keeps this node from following the chain, with the remedy, or None if nothing does."""
     if node.store_trouble() is not None:
@@ -38,23 +45,23 @@ def _own_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str] | None:
     if (clock := node.clock_trouble()) is not None:
         return "a clock seems wrong", clock.cure
     if status.lost_final_block is not None:
-        return "this node has lost final blocks", LOST_FINAL_BLOCKS
+        return "this node has lost final blocks", waiting_cure(node, status)
     if status.syncing:
         return "this node is still catching up", "if its height does not rise, add an archive node as a peer"
     if not status.mining and any(peer.split for peer in node.peers()):
         return (
             "a peer is on another branch, which this node refuses",
-            "see the check 'fork' of: facechain doctor",
+            Step("see the check 'fork' of ", DOCTOR),
         )
     if not status.mining and not node.peers():
-        return "this node has no peers and does not mine", "add a peer with: facechain peers add HOST:PORT"
+        return "this node has no peers and does not mine", Step("add a peer with ", ADD_PEER)
     return None
 
 
 def _mining_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str]:
     """Return the likely reason why no producer finds a block, with the remedy."""
     if status.mining_waits:
-        return "this node's miner waits for a peer", OVERRIDE
+        return "this node's miner waits for a peer", waiting_cure(node, status)
     if status.mining and not status.may_mine:
         return (
             "this node's key may not sign the next block",

@@ -102,7 +102,7 @@ class CheckpointSigner:
         """
         with self._file.held() as votes:
             checkpoint_status = await self._compare(client, votes, height)
-            block_hash = _uncontradicted_hash(checkpoint_status, height, votes)
+            block_hash = _uncontradicted_hash(checkpoint_status, height, votes, self._file.data_dir)
             # Only now, so that a higher vote on this chain cannot hide a conflicting one in the file.
             self._learn(votes, self._votes_on_chain(checkpoint_status))
             vote = votes.at(height)
@@ -304,7 +304,9 @@ def _conflicting_vote(status: Checkpoints, height: int, votes: VoteLog) -> Vote 
     return next((vote for vote in above if status.chain.get(vote.height) != vote.hash), None)
 
 
-def _uncontradicted_hash(checkpoint_status: Checkpoints, height: int, votes: VoteLog) -> bytes:
+def _uncontradicted_hash(
+    checkpoint_status: Checkpoints, height: int, votes: VoteLog, data_dir: DataDir
+) -> bytes:
     """Return the hash of the node's block at `height`, for an administrator to vote for.
 
     Raise Contradiction if the node's chain conflicts with one of that administrator's earlier `votes`.
@@ -319,7 +321,11 @@ def _uncontradicted_hash(checkpoint_status: Checkpoints, height: int, votes: Vot
         return found
     here = checkpoint_status.chain.get(vote.height)
     found_text, advice = describe_lost_vote(
-        vote, here, tip=checkpoint_status.height, is_alone=len(checkpoint_status.administrators) == 1
+        vote,
+        here,
+        tip=checkpoint_status.height,
+        is_alone=len(checkpoint_status.administrators) == 1,
+        data_dir=data_dir,
     )
     raise Contradiction(
         f"this key {found_text}",

@@ -1,48 +1,52 @@
 """Compares the recorded checkpoint votes with a chain that may be older, as after `db restore`.
 
 A key that has voted for a block which the chain lacks does not vote again. The block comes back if any other
-node has it. Otherwise the operator must abandon it, and with it the promise that it was final.
+node has it. Otherwise the operator must give it up (`node.recovery`), and with it the promise that it was final.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, Protocol
 
-from facechain.media.files.synced import sync_files
-from facechain.node.client.auditing.trust.trust_store import TrustStore
+from facechain.consensus.base.steps import Command, Plan, Step
 from facechain.node.client.base.errors import CheckFailedError
-from facechain.node.client.submitting.outbox.lost_batches import forget_finality
-from facechain.node.client.submitting.outbox.store import Outbox
-from facechain.node.repair_advice import LOST_VOTES
+from facechain.node.repair_advice import lost_vote
+from facechain.node.settings.last_start import belongs_to_node
 
 from .vote_file import VoteFile
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator
+    from collections.abc import Collection, Iterator, Mapping
 
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.settings.data_dir import DataDir
 
     from .vote_file import Vote
 
+HEIGHTS_PER_REQUEST: Final = 150
+"""How many block hashes are asked for at once. A node limits that number."""
 
-def describe_lost_vote(vote: Vote, here: bytes | None, *, tip: int, is_alone: bool) -> tuple[str, str]:
+
+def describe_lost_vote(
+    vote: Vote, here: bytes | None, *, tip: int, is_alone: bool, data_dir: DataDir
+) -> tuple[str, Plan]:
     """Return what a key did, as a clause without its subject, and the advice. `here` is the chain's block instead.
 
-    `is_alone` says that the network has no other administrator, so that no partition can be the cause.
+    `is_alone` says that the network has no other administrator, so that no partition can be the cause. `data_dir`
+    has the key's votes.
     """
     instead = f"ends at height {tip}" if here is None else f"has {here.hex()} there"
     found = f"signed block {vote.height} {vote.hash.hex()} as a checkpoint, but the node's chain {instead}"
+    plan = lost_vote(data_dir.root, has_node=belongs_to_node(data_dir))
     if is_alone:
-        return f"{found}: votes/ is newer than the store, as after restoring an older backup", LOST_VOTES
-    return found, (
-        f"after a partition, ask the other administrators to run `facechain checkpoint create {vote.height}`; "
-        f"after restoring an older backup, votes/ is newer than the store: {LOST_VOTES}"
-    )
+        return f"{found}: votes/ is newer than the store, as after restoring an older backup", plan
+    vote_there = Command(f"facechain checkpoint create {vote.height}")
+    return found, Plan(Step("after a partition, ask the other administrators to run ", vote_there), plan)
 
 
 class Chain(Protocol):
-    """The chain of a node that is not running."""
+    """A node's chain, with which the votes are compared."""
 
     @property
     def network_id(self) -> bytes: ...
@@ -59,7 +63,38 @@ class Chain(Protocol):
     def block_hash(self, height: int) -> bytes | None: ...
 
 
-def _lost_votes(data_dir: DataDir, chain: Chain) -> Iterator[tuple[VoteFile, list[Vote]]]:
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NodeChain:
+    """The chain of a running node, with its blocks at the heights for which a data directory has voted."""
+
+    network_id: bytes
+    height: int
+    final_height: int
+    administrators: tuple[bytes, ...]
+    hashes: Mapping[int, bytes]
+
+    def block_hash(self, height: int) -> bytes | None:
+        return self.hashes.get(height)
+
+
+async def ask_for_chain(client: NodeApi, data_dir: DataDir, network_id: bytes) -> NodeChain:
+    """Ask a node for the blocks that `lost_votes` needs."""
+    status = await client.checkpoints()
+    voted = {vote.height for file in VoteFile.all_of(data_dir, network_id) for vote in file.read()}
+    heights = sorted(height for height in voted if status.final_height < height <= status.height)
+    hashes: dict[int, bytes] = {}
+    for start in range(0, len(heights), HEIGHTS_PER_REQUEST):
+        hashes |= (await client.checkpoints(at=heights[start : start + HEIGHTS_PER_REQUEST])).chain
+    return NodeChain(
+        network_id=network_id,
+        height=status.height,
+        final_height=status.final_height,
+        administrators=tuple(status.administrators),
+        hashes=hashes,
+    )
+
+
+def lost_votes(data_dir: DataDir, chain: Chain) -> Iterator[tuple[VoteFile, list[Vote]]]:
     """Yield each key's file with its votes above the checkpoint for blocks that the chain lacks, lowest first.
 
     A key whose highest vote is for this chain has left the others behind by the usual rules, and is skipped.
@@ -78,7 +113,9 @@ def _refusal(
 ) -> Iterator[tuple[str, str]]:
     """Yield why the key of `file` does not vote, with the advice, unless it is no longer an administrator's."""
     if any(key.hex().startswith(file.key_prefix) for key in administrators):
-        text, advice = describe_lost_vote(vote, here, tip=tip, is_alone=len(administrators) == 1)
+        text, advice = describe_lost_vote(
+            vote, here, tip=tip, is_alone=len(administrators) == 1, data_dir=file.data_dir
+        )
         yield f"the witness of key {file.key_prefix} refuses to vote: it {text}", advice
 
 
@@ -86,79 +123,12 @@ def stored_refusals(data_dir: DataDir, chain: Chain) -> list[tuple[str, str]]:
     """Return what `find_refusals` does, for a node that is not running."""
     found: list[tuple[str, str]] = []
     try:
-        for file, (*_, vote) in _lost_votes(data_dir, chain):
+        for file, (*_, vote) in lost_votes(data_dir, chain):
             here = chain.block_hash(vote.height)
             found += _refusal(file, vote, here, tip=chain.height, administrators=chain.administrators)
     except CheckFailedError as error:
         found.append((error.message, error.advice or ""))
     return found
-
-
-def review_restore(data_dir: DataDir, chain: Chain, *, abandon: bool, has_old_votes: bool) -> list[str]:
-    """Bring the client's files into line with a restored chain, and return what the operator must know about votes.
-
-    With `abandon`, the keys are released from their votes for lost blocks. `has_old_votes` says that the votes, or
-    the keys without any, came from the backup too, so that later votes are unknown.
-    """
-    forget_finality(Outbox.of(data_dir))
-    try:
-        lost = list(_lost_votes(data_dir, chain))
-    except CheckFailedError as error:
-        if abandon:
-            raise
-        return [error.diagnostics()]
-    if abandon:
-        return [*_abandon(data_dir, chain, lost), *_unknown_votes(chain, has_old_votes=has_old_votes)]
-    if lost:
-        return [
-            f"votes/ is newer than the backup: key {file.key_prefix} has voted for block {votes[-1].height}, which the "
-            "restored chain lacks, so it will not vote until that block is back. If another node has it, start this "
-            "one with --peers HOST:PORT. If none has, run this command again with --abandon-final-blocks"
-            for file, votes in lost
-        ]
-    return _unknown_votes(chain, has_old_votes=has_old_votes)
-
-
-def _unknown_votes(chain: Chain, *, has_old_votes: bool) -> list[str]:
-    if not has_old_votes:
-        return []
-    warning = (
-        f"votes/ is as old as the backup, so this server cannot know whether its keys made blocks above {chain.height} "
-        "final. If another node may have such blocks, start this one with --peers HOST:PORT. If it mines without "
-        "them, they are abandoned, and other blocks become final in their place. Never start the old server again"
-    )
-    return [warning]
-
-
-def _abandon(data_dir: DataDir, chain: Chain, lost: list[tuple[VoteFile, list[Vote]]]) -> list[str]:
-    notes = _forget_audits(data_dir, chain)
-    for file, votes in lost:
-        file.abandon(frozenset(votes).__contains__)
-        notes.append(
-            f"abandoned the lost blocks up to {votes[-1].height}, for which key {file.key_prefix} had voted; "
-            f"{file.abandoned_path} keeps those votes as a record"
-        )
-    if not lost:
-        return [*notes, "votes/ has no vote for a block that the chain lacks, so none was abandoned"]
-    notes.append(
-        "start the node and run `facechain submit --resume` before you publish anything else, so that lost batches "
-        "keep their links; it also names the lost withdrawals, erasures and role changes"
-    )
-    return notes
-
-
-def _forget_audits(data_dir: DataDir, chain: Chain) -> list[str]:
-    """Set aside what this data directory's own audits remember of the lost blocks."""
-    seen = TrustStore(data_dir.audits, chain.network_id).own().seen
-    headers = data_dir.audits / f"{chain.network_id.hex()}.headers"
-    headers.unlink(missing_ok=True)
-    sync_files([headers])
-    if seen is None or chain.block_hash(seen.height) == seen.block_hash:
-        return []
-    link = data_dir.audits / f"{chain.network_id.hex()}.link"
-    record = link.replace(link.with_suffix(f".abandoned-{seen.height}"))
-    sync_files([record])
-    return [f"your own audits remembered the lost checkpoint {seen.height}, which is now in {record}"]
 
 
 async def find_refusals(client: NodeApi, data_dir: DataDir, network_id: bytes) -> list[tuple[str, str]]:

@@ -25,6 +25,7 @@ from facechain.node.client.base.errors import UsageError
 from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.client.submitting.confusable_key_names import note_with_key_name
 from facechain.node.client.submitting.outbox.store import Outbox
+from facechain.node.repair_advice import lost_vote
 
 from .witness import Witness, WitnessReport
 
@@ -57,7 +58,7 @@ class NodeWitness:
             naming=(publisher, publisher_name) if publisher and publisher_name else None,
         )
         self.status = {"state": "waiting", "text": "the node is starting"}
-        """The state and the text of the last report."""
+        """The state and the text of the last report, for the node's status."""
 
     @asynccontextmanager
     async def running(self, api: str, token: str) -> AsyncIterator[None]:
@@ -89,7 +90,9 @@ class NodeWitness:
             await asyncio.sleep(RESTART_SECONDS)
 
     def _on_report(self, report: WitnessReport) -> None:
-        self.status = {"state": report.state, "text": report.text}
+        # Anybody can read the status, so only the log gets the advice with this machine's paths.
+        text = report.text if report.cause is None else f"{report.cause}; {lost_vote(None)}"
+        self.status = {"state": report.state, "text": text}
         level = logging.WARNING if report.state == "refused" else logging.INFO
         _log.log(level, "%s: %s", report.state, report.text)
 

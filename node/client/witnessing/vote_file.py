@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO, Final, Self
+from typing import BinaryIO, Final, Self
 
 from facechain.media.files.atomic_write import sync_folder, write_durably
 from facechain.media.files.synced import make_folders
@@ -24,9 +24,7 @@ from facechain.media.system.file_locks import lock
 from facechain.node.client.base.errors import CheckFailedError
 from facechain.node.client.base.responses import AnswerError, Fields
 from facechain.node.repair_advice import damaged_vote
-
-if TYPE_CHECKING:
-    from facechain.node.settings.data_dir import DataDir
+from facechain.node.settings.data_dir import DataDir
 
 FOLDER: Final = "votes"
 ABANDONED_FOLDER: Final = "abandoned"
@@ -158,6 +156,11 @@ class VoteFile:
         """Return the vote files of all keys that have voted on a network from a data directory."""
         paths = (data_dir.root / FOLDER).glob(f"*-{network_id[:NAME_BYTES].hex()}.jsonl")
         return [cls(path) for path in sorted(paths)]
+
+    @property
+    def data_dir(self) -> DataDir:
+        """The data directory that has this file."""
+        return DataDir(root=self.path.parent.parent)
 
     @property
     def key_prefix(self) -> str:

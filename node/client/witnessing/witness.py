@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from contextlib import AsyncExitStack, aclosing
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.media.system.role_advice import cautious_grant_advice
@@ -56,9 +56,11 @@ class WitnessReport:
     text: str
     height: int | None = None
     hash: str | None = None
+    cause: str | None = None
+    """For a refusal, `text` without its advice, which names paths of this machine."""
 
     def to_json(self) -> dict[str, Any]:
-        return asdict(self)
+        return {"state": self.state, "text": self.text, "height": self.height, "hash": self.hash}
 
 
 class Witness:
@@ -130,7 +132,8 @@ class Witness:
             except Contradiction as error:  # a higher block may be above the vote for a stale one
                 refusal = refusal or (height, error)
         if refusal is not None:
-            return self._report("refused", refusal[1].diagnostics(), height=refusal[0])
+            height, reason = refusal
+            return self._report("refused", reason.diagnostics(), height=height, cause=reason.without_advice())
         return self._report_progress(checkpoint_status, key)
 
     def _report_progress(self, checkpoint_status: Checkpoints, key: bytes) -> None:
@@ -154,8 +157,8 @@ class Witness:
             hash=mine.hash.hex(),
         )
 
-    def _report(self, state: str, text: str, *, height: int | None = None, hash: str | None = None) -> None:  # noqa: A002 - named as the field
-        report = WitnessReport(state=state, text=text, height=height, hash=hash)
+    def _report(self, state: str, text: str, **details: Any) -> None:
+        report = WitnessReport(state=state, text=text, **details)
         if report != self._last_report:
             self._last_report = report
             self._on_report(report)

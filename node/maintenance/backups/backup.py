@@ -25,26 +25,24 @@ from facechain.media.files.temporary import is_temporary
 from facechain.node.index.chain_index import TIP_KEY
 from facechain.node.maintenance.errors import MaintenanceRefused, StoreDamage
 from facechain.node.maintenance.lost_blocks import (
-    UNREADABLE,
-    heights_missing,
-    lost_final_block,
     reading_store,
+    record_of,
 )
 from facechain.node.maintenance.open_store import ReadOnlyStore, require_store
 from facechain.node.maintenance.progress import Progress, silent
 from facechain.node.maintenance.replace_data_file import require_disk_space, sync_file
-from facechain.node.repair_advice import LOST_FINAL_BLOCKS, restore_store
+from facechain.node.repair_advice import Notice, restore_store
 from facechain.node.settings.data_dir import PRIVATE_MODE, DataDir
 from facechain.node.settings.run_as_data_dir_owner import Access, access_to, current_access
 from facechain.node.store.backup_marker import BackupMarker, BackupState, read_marker, write_marker
 from facechain.node.store.errors import INTACT
 from facechain.node.store.instance_lock import LOCK_NAME, InstanceLock
 from facechain.node.store.lmdb_file_check import DATA_NAME, find_damage
-from facechain.node.store.meta_keys import NETWORK_KEY
 from facechain.node.store.schema import Table, height_key
 
 from .contents import SAVED_NAMES, SECRET_NAMES, finish_backup, inspect_backup
-from .earlier_backups import NAMES, EarlierBackups
+from .earlier_backups import EarlierBackups
+from .loss_plan import TIMER_BACKUPS, find_backup, plan_for_loss
 from .lost_uploads import LostUploads
 from .named_files import files_named_elsewhere
 from .non_store_files import (
@@ -151,25 +149,16 @@ def _check_lost_blocks(layout: DataDir, out: Path) -> list[str]:
 
     Raises MaintenanceRefused if a backup beside `out` has any of the lost blocks, because the timer would replace it.
     """
-    if (lost := lost_final_block(layout)) is None:
-        return []
     with reading_store(layout.store) as own:
-        for folder in (out.absolute().parent / name for name in NAMES):
-            has_them = False
-            with (
-                access_to(folder)(),
-                suppress(*UNREADABLE),
-                reading_store(DataDir(root=folder).store) as saved,
-            ):
-                is_ours = saved.get(Table.META, NETWORK_KEY) == own.get(Table.META, NETWORK_KEY)
-                has_them = is_ours and bool(heights_missing(saved, own))
-            if has_them:
-                raise MaintenanceRefused(
-                    f"no backup was made, because {folder} has blocks that the store has lost, and must not be "
-                    "replaced",
-                    advice=restore_store(str(folder), layout.root),
-                )
-    return [f"{lost.describe_loss()}; {LOST_FINAL_BLOCKS}"]
+        if (lost := record_of(layout, own).lost_in(own)) is None:
+            return []
+        plan = plan_for_loss(layout, lost, own)
+        if folder := find_backup(lost, own, (out.absolute().parent / name for name in TIMER_BACKUPS)):
+            raise MaintenanceRefused(
+                f"no backup was made, because {folder} has blocks that the store has lost, and must not be replaced",
+                advice=plan if lost.is_replaced else restore_store(folder, layout.root),
+            )
+    return [Notice(lost.describe_loss(), plan)]
 
 
 def _other_names(copy: DataDir) -> tuple[str, ...]:
@@ -241,7 +230,7 @@ def _fill(copy: DataDir, layout: DataDir, reading: Access, progress: Progress, *
             replace_damaged=earlier.replace_damaged,
         )
     lost = LostUploads.find(copy, taken=earlier.taken, damaged=damaged, node=layout.root)
-    warnings = [f"{lost.describe()}; {lost.advice()}"] if lost else []
+    warnings: list[str] = [Notice(lost.describe(), lost.advice())] if lost else []
     if damaged:
         note = f"{len(damaged):,} images were already damaged in {layout.root}, and were copied as they are"
         warnings.insert(0, f"{note}: {join_names(damaged)}")

@@ -158,6 +158,16 @@ def is_backup(layout: DataDir) -> bool:
     return (layout.root / CONTENTS_NAME).exists() or not layout.keys.exists()
 
 
+def is_backup_of(folder: Path, layout: DataDir) -> bool:
+    """Return whether a folder is a finished backup of a data directory. Its files are not checked."""
+    marker = read_marker(DataDir(root=folder).store)
+    if marker is None or marker.state is not BackupState.COMPLETE:
+        return False
+    with (folder / CONTENTS_NAME).open("rb") as lines:
+        heading = json.loads(lines.readline())
+    return isinstance(heading, dict) and str(layout.root.resolve()) in heading.get("data_dirs", ())
+
+
 def has_keys(layout: DataDir) -> bool:
     """Return whether the keys in a folder, if any, belong to a backup. Raises BackupUnusable."""
     marker = read_marker(layout.store)

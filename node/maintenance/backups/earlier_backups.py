@@ -13,7 +13,7 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Final, Self
+from typing import Self
 
 from facechain.media.files.synced import sync_files, sync_tree
 from facechain.node.image_store.storage.attached_files import FOLDER as ATTACHED_FOLDER
@@ -22,6 +22,7 @@ from facechain.node.index.erasure_requests import ErasureIndex
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.run_as_data_dir_owner import access_to
 
+from .loss_plan import TIMER_BACKUPS
 from .non_store_files import copy_upload, files_in
 from .uploads import (
     UnreadableListError,
@@ -31,8 +32,6 @@ from .uploads import (
     is_list_replaced,
     uploads_in_bucket,
 )
-
-NAMES: Final = ("latest", "previous")
 
 
 class EarlierBackups:
@@ -124,7 +123,7 @@ class EarlierBackups:
 
 def _folders_beside(out: Path) -> list[Path]:
     folders = []
-    for folder in (out.absolute().parent / name for name in NAMES):
+    for folder in (out.absolute().parent / name for name in TIMER_BACKUPS):
         with access_to(folder)(), suppress(OSError):  # it is missing, or belongs to another user
             os.scandir(folder / "objects").close()
             if not folder.samefile(out):

@@ -27,7 +27,7 @@ from facechain.node.image_store.storage.attached_files import has_hash
 from facechain.node.image_store.storage.combined_store import FETCHED
 from facechain.node.image_store.storage.damaged_uploads import DamagedUploads
 from facechain.node.keys.node_key import NODE_KEY_FILE
-from facechain.node.maintenance.errors import MaintenanceRefused
+from facechain.node.maintenance.open_store import check_mounted
 from facechain.node.mining import recent_peers
 from facechain.node.settings.data_dir import PRIVATE_MODE, DataDir
 from facechain.node.settings.run_as_data_dir_owner import Access
@@ -158,11 +158,7 @@ def check_links(root: Path, *, with_keys: bool = False) -> list[str]:
     """
     items = items_of(with_keys=with_keys)
     for folder in (root / item.name for item in items if item.is_merged):
-        if _is_broken_link(folder):
-            raise MaintenanceRefused(
-                f"{folder} is a link to {folder.readlink()}, which does not exist",
-                advice="mount its disk, or remove the link",
-            )
+        check_mounted(folder)
     tops = (DataDir(root=root).genesis_file, *(root / item.name for item in items))
     paths = (path for top in tops for path in (files_in(top) if top.is_dir() else (top,)))
     return [path.relative_to(root).as_posix() for path in paths if _is_broken_link(path)]

@@ -16,7 +16,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from facechain.consensus.base.steps import Plan
+from facechain.consensus.base.steps import Plan, Step
 from facechain.media.files.atomic_write import sync_folder, write_file
 from facechain.node.maintenance.errors import MaintenanceRefused
 from facechain.node.maintenance.lost_blocks import (
@@ -25,9 +25,7 @@ from facechain.node.maintenance.lost_blocks import (
     DroppedBlocks,
     count_dropped,
     describe_former_store,
-    give_up_lost_blocks,
     keep_former_store,
-    lost_final_block,
     reading_store,
     record_of,
 )
@@ -35,9 +33,7 @@ from facechain.node.maintenance.open_store import require_store
 from facechain.node.maintenance.progress import Progress, silent
 from facechain.node.maintenance.replace_data_file import new_file
 from facechain.node.maintenance.stored_chain import stored_chain
-from facechain.node.mining.catch_up import OVERRIDE
-from facechain.node.mining.recent_peers import RecentPeers
-from facechain.node.repair_advice import LOST_FINAL_BLOCKS
+from facechain.node.repair_advice import Notice, command_in
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.genesis_file import read_genesis
 from facechain.node.settings.run_as_data_dir_owner import Access, access_to
@@ -73,8 +69,8 @@ def restore(
     With `allow_damaged`, an unfinished or damaged backup is restored too, without its damaged files. Its store
     must still be intact. No key is ever overwritten, and a store with other blocks is kept (see `lost_blocks`).
 
-    `abandons` is the operator's word that no other node has newer blocks, so the miner will not wait for its former
-    peers. A store that has the backup's last block, as after an earlier restore, is then kept without `replace`.
+    `abandons` says that the caller will give the lost blocks up. A store that has the backup's last block, as after
+    an earlier restore, is then kept without `replace`.
 
     Raises MaintenanceRefused (no backup, another network, an existing store), StoreLocked, StoreError,
     BackupDamage or StoreDamage.
@@ -99,7 +95,6 @@ def restore(
     was_interrupted = (layout.store / RESTORING_NAME).exists()
     if (layout.store / DATA_NAME).exists() and not replace:
         if abandons and not (was_interrupted and is_new_server) and _continues(layout, saved):
-            _abandon(layout)
             return dataclasses.replace(check_copy(layout), left_out=(layout.store.name,))
         if not _has_store_of(source, layout, reading):
             raise _store_exists(source, layout, reading)
@@ -109,29 +104,23 @@ def restore(
         done = dataclasses.replace(
             done, restored_earlier=(*done.left_out, *(item.name for item in done.files))
         )
-    if abandons:
-        _abandon(layout)
-    return dataclasses.replace(done, warnings=(*done.warnings, *_consequences(layout, done)))
+    return dataclasses.replace(done, warnings=(*done.warnings, *_restored_tokens(layout, done)))
 
 
-def _consequences(layout: DataDir, done: Backup) -> Iterator[str]:
-    """Yield what the operator must know before starting the restored node."""
+def _restored_tokens(layout: DataDir, done: Backup) -> Iterator[str]:
+    """Yield a warning for the tokens that work again."""
     restored = {item.name for item in done.files if item.files}.union(done.restored_earlier)
     names = sorted(path.stem for path in layout.tokens.glob("*.json"))
     if names and layout.tokens.name in restored:
-        yield (
-            f"these API tokens are back from the backup, and work even if you have dropped them since: {', '.join(names)}; "
-            "to drop one again, run `facechain node token drop NAME`"
+        yield Notice(
+            f"these API tokens are back from the backup, and work even if you have dropped them since: {', '.join(names)}",
+            Step("to drop one again, run ", command_in(layout.root, "node", "token", "drop", "NAME")),
         )
     if files := sorted(restored & {layout.api_token_file.name, layout.admin_token_file.name}):
-        yield (
-            f"these token files are back from the backup: {', '.join(files)}; "
-            "if you have replaced one since, remove it, and the next start makes a new token"
+        yield Notice(
+            f"these token files are back from the backup: {', '.join(files)}",
+            "if you have replaced one since, remove it, and the next start makes a new token",
         )
-    if lost := lost_final_block(layout):
-        yield f"{lost.describe_loss()}; {LOST_FINAL_BLOCKS}"
-    elif RecentPeers(layout.root).keys:
-        yield f"this node had peers, so it mines only once they have connected again; {OVERRIDE}"
 
 
 def _store_exists(source: DataDir, layout: DataDir, reading: Access) -> MaintenanceRefused:
@@ -257,12 +246,6 @@ def _has_store_of(source: DataDir, layout: DataDir, reading: Access) -> bool:
         return filecmp.cmp(source.store / DATA_NAME, layout.store / DATA_NAME, shallow=False)
 
 
-def _abandon(layout: DataDir) -> None:
-    give_up_lost_blocks(layout)
-    RecentPeers(layout.root).forget()
-    sync_folder(layout.root)
-
-
 def _check_network(source: DataDir, layout: DataDir, genesis: bytes | None, reading: Access) -> None:
     """Raise MaintenanceRefused if the data directory belongs to another network than the backup with this `genesis`."""
     # Equal files need not be understood, so the backup of a newer release can be restored too.
@@ -286,7 +269,10 @@ def _added_keys(layout: DataDir, before: set[str]) -> list[str]:
     """Return a warning for each restored key if the data directory had keys `before`, since it may have left on purpose."""
     added = (path for path in sorted(layout.keys.glob("*.pem")) if before and path.name not in before)
     return [
-        f"{path} is back from the backup; if that key now works elsewhere and has a backup there, delete this file"
+        Notice(
+            f"{path} is back from the backup",
+            "if that key now works elsewhere and has a backup there, delete this file",
+        )
         for path in added
     ]
 
@@ -297,8 +283,13 @@ def _other_keys(source: DataDir, layout: DataDir, reading: Access) -> list[str]:
         saved = {path.name: path.read_bytes() for path in source.keys.glob("*.pem") if path.is_file()}
     present = {name: layout.keys / name for name in sorted(saved)}
     return [
-        f"{path} differs from the backup's key of that name, and was kept; to add the backup's, run: "
-        f"facechain key import NEW_NAME {source.keys / name}"
+        Notice(
+            f"{path} differs from the backup's key of that name, and was kept",
+            Step(
+                "to add the backup's, run ",
+                command_in(layout.root, "key", "import", "NEW_NAME", str(source.keys / name)),
+            ),
+        )
         for name, path in present.items()
         if path.is_file() and path.read_bytes() != saved[name]
     ]

@@ -29,6 +29,16 @@ def provide_detector(cache: Path) -> bool:
     return True
 
 
+def follow_and_examine(reader: Terminal, steps: list[Step], home: Path) -> None:
+    """Follow a page that uses a test network. Before the page stops it, `doctor` must be content everywhere."""
+    end = next((place for place, step in enumerate(steps) if "testnet down" in step.commands), len(steps))
+    for step in steps[:end]:
+        reader.follow(step)
+    assert reader.warnings(home) == {}
+    for step in steps[end:]:
+        reader.follow(step)
+
+
 def checkpoint_finding(reader: Terminal) -> dict[str, str]:
     findings = json.loads(reader.follow(Step("facechain doctor --data-dir alice --json\n")))
     return next(finding for finding in findings if finding["name"] == "checkpoint")
@@ -51,20 +61,20 @@ def test_network(tmp_path: Path) -> None:
         assert "checkpoint witness" in checkpoint_finding(reader)["cure"]
         reader.follow(steps[checkpoint])
         assert checkpoint_finding(reader)["state"] == "good"
+        assert reader.warnings(tmp_path) == {}
         for step in steps[checkpoint + 1 :]:
             assert "checkpoint create" not in reader.follow(step)
+        assert reader.warnings(tmp_path) == {}
 
 
 def test_mark(tmp_path: Path) -> None:
     with terminal(tmp_path, is_warm=True) as reader:
-        for step in steps_of("mark"):
-            reader.follow(step)
+        follow_and_examine(reader, steps_of("mark"), tmp_path)
 
 
 def test_produce(tmp_path: Path) -> None:
     with terminal(tmp_path, is_warm=True) as reader:
-        for step in shell_steps_of("producer"):
-            reader.follow(step)
+        follow_and_examine(reader, shell_steps_of("producer"), tmp_path)
 
 
 @pytest.mark.skipif(
@@ -97,8 +107,7 @@ def test_anonymize(tmp_path: Path) -> None:
 
 def test_readme(tmp_path: Path) -> None:
     with terminal(tmp_path) as reader:
-        for step in steps_of("README", ROOT):
-            reader.follow(step)
+        follow_and_examine(reader, steps_of("README", ROOT), tmp_path)
     assert len(list(tmp_path.glob("test-people/images/*.png"))) == 24
     assert not (tmp_path / "data/facechain-testnet").exists()
 

@@ -110,14 +110,14 @@ def test_an_emptied_store_waits_until_a_peer_brings_its_final_blocks(lab, caplog
             status = live_status(server.node)
             assert (status["syncing"], status["sync"]["behind_by"], status["height"]) == (True, FINAL, 0)
             assert status["mining_waits"]
-            assert next(examine_status(status)).cure == repair_advice.LOST_FINAL_BLOCKS
+            assert next(examine_status(status)).cure == status["lost_final_blocks"]["cure"]
             await server.node.peer_control.add("127.0.0.1", second.addresses.peer.port)
             await server.until(lambda: not server.node.status().mining_waits)
             assert server.node.status().lost_final_block is None
             assert server.node.chain.tree.active[TIP].hash == second.node.chain.tree.active[TIP].hash
 
     asyncio.run(recover())
-    assert repair_advice.LOST_FINAL_BLOCKS in caplog.text
+    assert f"`facechain peers add HOST:PORT --data-dir {lab.layout.root}`" in caplog.text
 
 
 def test_abandoned_votes_prove_no_loss_even_if_a_backup_brings_them_back(lab):
@@ -139,18 +139,21 @@ def test_a_vote_proves_a_loss_only_if_it_is_a_quorum(tmp_path, capsys, monkeypat
 
 
 @pytest.mark.parametrize("way", ["db rollback --to 0 --force", "db reindex --force", "setting"])
-def test_a_server_without_a_backup_can_give_its_blocks_up_and_vote_again(lab, way):
+def test_a_server_without_a_backup_can_give_its_blocks_up_and_vote_again(lab, caplog, way):
     start_once(lab)
     shutil.rmtree(lab.layout.store)
     assert start_once(lab)["lost_final_blocks"]["height"] == FINAL
     if way == "setting":
         start_once(lab, mining_catch_up=False)
+        said = next(line for line in caplog.messages if "to release it" in line)
     else:
-        lab.json(way)
-    assert start_once(lab)["lost_final_blocks"] is None
-    advice = findings(lab)["votes"]
-    for command in ("facechain db backup", "facechain db restore"):
-        repair(lab, advice, command, NEW_FOLDER="new")
+        assert run(way.split()) == 0
+        said = lab.capsys.readouterr().err
+    assert (start_once(lab)["lost_final_blocks"], lab.votes.abandoned()) == (None, [])
+    command = f"`facechain db restore --abandon-final-blocks --data-dir {lab.layout.root}`"
+    assert (command in said, command in findings(lab)["votes"]) == (True, True)
+    lab.monkeypatch.setattr("facechain.cli.operate.db.confirm", lambda _: True)
+    repair(lab, said, "facechain db restore")
     assert findings(lab) == {}
 
 

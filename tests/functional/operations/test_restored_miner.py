@@ -1,9 +1,11 @@
 """A miner that has forgotten its newest blocks signs no height twice."""
 
+import asyncio
 import shutil
 
 import pytest
 
+from facechain.cli.main import run
 from facechain.node.api.views.node_status import live_status
 from facechain.node.maintenance.backups.backup import back_up
 from facechain.node.maintenance.backups.restore import restore
@@ -48,7 +50,7 @@ async def test_miner_waits_for_a_peer_also_after_a_restart(tmp_path, nobody: End
         async with live_node(tmp_path / "miner", GENESIS, mining=PRODUCER, peers=[nobody]) as miner:
             await miner.until(lambda: miner.node.status().mining_waits)
             (finding,) = (item for item in examine_status(live_status(miner.node)) if item.name == "mining")
-            assert "FACECHAIN_NODE_MINING_CATCH_UP=false" in finding.cure
+            assert finding.cure.commands[-1] == "facechain db restore --abandon-final-blocks"
             assert not miner.node.miner.blocks_sealed
     async with (
         live_node(tmp_path / "peer", GENESIS) as peer,
@@ -58,6 +60,14 @@ async def test_miner_waits_for_a_peer_also_after_a_restart(tmp_path, nobody: End
         assert miner.node.chain.tree.active[last.header.height].hash == last.hash
         assert len(miner.node.chain.tree.nodes) == miner.height + 1
     assert not (tmp_path / "miner" / "store" / CATCH_UP_NAME).exists()
+
+
+async def test_the_advised_command_ends_the_wait_for_a_peer_that_is_gone(tmp_path, nobody):
+    await forget(tmp_path, "restored")
+    line = "db restore --abandon-final-blocks --yes --data-dir"
+    assert await asyncio.to_thread(run, [*line.split(), str(tmp_path / "miner")]) == 0
+    async with live_node(tmp_path / "miner", GENESIS, mining=PRODUCER, peers=[nobody]) as miner:
+        await miner.until(lambda: miner.node.miner.blocks_sealed)
 
 
 @pytest.mark.parametrize("case", ["alone", "overridden", "new network"])

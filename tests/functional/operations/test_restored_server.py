@@ -55,9 +55,9 @@ def resumed(lab):
 
 def test_restore_older_than_the_votes_says_so_and_a_second_run_abandons_them(lab, capsys):
     votes = lab.votes.read()
-    assert "votes/ is newer than the backup" in lab.restore()
-    (finding,) = _examine_stored_votes(lab.layout)
-    assert ("older backup" in finding.found, "--abandon-final-blocks" in finding.cure) == (True, True)
+    said = lab.restore()
+    assert (said.count("lost final blocks up to 5"), said.count("--abandon-final-blocks")) == (1, 1)
+    assert _examine_stored_votes(lab.layout) == [], "the finding on the lost blocks covers the votes"
     with lab.running():
         lab.node.seal(8)
         code, text = failure(capsys, *lab.vote)
@@ -66,7 +66,7 @@ def test_restore_older_than_the_votes_says_so_and_a_second_run_abandons_them(lab
 
     assert "abandoned the lost blocks up to 5" in lab.restore("--abandon-final-blocks")
     assert (lab.votes.read(), lab.votes.abandoned()) == (votes[:1], votes[1:])
-    assert "none was abandoned" in lab.restore("--abandon-final-blocks")
+    assert lab.restore("--abandon-final-blocks") == ""
     with lab.running():
         assert lab.node.node.chain.tree.tip.height == 10
         assert resumed(lab) == lab.lost

@@ -24,8 +24,8 @@ def _follow(world, at, line):
     intact = {digest for path in at.uploads for digest in hashes_of([path]) if digest.hex() == path.name}
     answer = world.run(line.replace("BACKUP", str(at.backup and at.backup.folder)), at)
     world.check("repair-loses-nothing", intact <= hashes_of(at.uploads), line, answer)
-    if answer.code == 0 and "BACKUP --replace" in line:
-        at.is_pruned = at.backup.is_pruned
+    if answer.code == 0 and "--replace" in line:
+        at.is_pruned = bool(world.run("db stats --json", at).json["pruned_below"])
     return answer
 
 
@@ -48,14 +48,18 @@ def _rejoin(world, at):
     """Take the blocks of the peer, and give up the final blocks that no server has."""
     world.heal()
     for server in world.genuine:
-        if "--abandon-final-blocks" in _findings(world, server):
-            now, tip = f"now-{next(world.numbers)}", server.tip
+        if lines := advised(_findings(world, server), "db restore --abandon-final-blocks"):
+            tip = server.tip
             with server.stopped():
-                _follow(world, server, f"db backup --out {now}")
-                answer = _follow(world, server, f"db restore {now} --abandon-final-blocks")
-            world.check(
-                "advice-works", server.tip == tip and not server.status()["lost_final_blocks"], answer
-            )
+                answer = _follow(world, server, lines[0])
+                if newer := advised(answer.err, "db restore /"):  # a backup has some of the blocks
+                    _follow(world, server, newer[0])
+                    tip = None
+                    answer = _follow(world, server, lines[0])
+                if confirmed := advised(answer.err, "db restore --abandon-final-blocks"):
+                    answer = _follow(world, server, confirmed[0])
+            is_kept = tip in {None, server.tip}
+            world.check("advice-works", is_kept and not server.status()["lost_final_blocks"], answer)
     check_serving(world, at)
     return True
 

@@ -1,0 +1,266 @@
+"""Gives lost blocks up, and says what a restored node still waits for.
+
+A node that has lost final blocks is held back in three ways. Its record of the newest final block stops mining and new
+statements (`chain.final_block`). Its miner waits for its former peers (`mining.catch_up`). And each key that has voted
+for a lost block refuses to vote for another (`client.witnessing.lost_votes`). `give_up` ends all of that, and nothing
+else releases a vote. The chain itself stays as it is.
+
+A witness may have a data directory of its own, without a store. There, the votes are compared with the running node.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, replace
+from functools import partial
+
+from facechain.consensus.base.steps import Plan, Step, StepKind
+from facechain.media.files.atomic_write import sync_folder
+from facechain.media.files.synced import sync_files
+
+from .chain.final_block import LostBlock
+from .client.auditing.trust.trust_store import TrustStore
+from .client.base.api_tokens import ask_node
+from .client.base.default_node import default_address
+from .client.base.errors import UnreachableError
+from .client.base.low_level_client import NodeApi
+from .client.submitting.outbox.lost_batches import forget_finality
+from .client.submitting.outbox.store import Outbox
+from .client.submitting.statement_signing import check_network
+from .client.witnessing.lost_votes import Chain, NodeChain, ask_for_chain, lost_votes, stored_refusals
+from .client.witnessing.vote_file import FOLDER, Vote, VoteFile
+from .maintenance.backups.backup import Backup
+from .maintenance.backups.loss_plan import backups_near, describe_loss, find_backup
+from .maintenance.errors import MaintenanceRefused
+from .maintenance.lost_blocks import (
+    empty_chain,
+    reading_store,
+    record_of,
+)
+from .maintenance.open_store import check_mounted, exclusive_access
+from .maintenance.stored_chain import chain_in
+from .mining.recent_peers import RecentPeers
+from .repair_advice import DOCTOR, Notice, absent_peers, command_in, restore_store
+from .settings.data_dir import DataDir
+from .settings.genesis_file import read_genesis
+from .settings.last_start import belongs_to_node
+from .store.catch_up_marker import CATCH_UP_NAME
+from .store.interface import Reader
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Loss:
+    """What giving up costs a data directory. It is falsy if there is nothing to give up."""
+
+    height: int
+    """The height of the chain, which stays."""
+    block: LostBlock | None = None
+    votes: tuple[tuple[VoteFile, list[Vote]], ...] = ()
+    """Each key's votes for blocks that the chain lacks, lowest first."""
+    waits_for_peers: bool = False
+    node: str | None = None
+    """In a witness's directory, the URL of the node whose chain the votes were compared with."""
+    notes: tuple[str, ...] = ()
+    """What the operator must know afterwards."""
+
+    def __bool__(self) -> bool:
+        return bool(self.block or self.votes or self.waits_for_peers)
+
+    def describe(self) -> list[str]:
+        """Return a phrase for each thing that is given up."""
+        phrases = []
+        if self.block is not None:
+            phrases.append(f"the final blocks up to {self.block.height} ({self.block.hash.hex()})")
+        for file, votes in self.votes:
+            first, last = votes[0].height, votes[-1].height
+            blocks = f"block {last}" if first == last else f"blocks {first} to {last}"
+            count = "the vote" if len(votes) == 1 else f"the {len(votes):,} votes"
+            phrases.append(f"{count} of key {file.key_prefix} for {blocks}")
+        if self.waits_for_peers and not phrases:
+            phrases.append(f"any blocks above {self.height} that the node's peers may have")
+        return phrases
+
+
+Confirm = Callable[[Loss], object]
+"""Called before anything is given up. If it raises, nothing is changed."""
+
+
+def give_up(layout: DataDir, confirm: Confirm | None = None) -> Loss:
+    """Give up the final blocks that a data directory's chain lacks, and release its keys from their votes for them.
+
+    Pass None for `confirm` only after the operator has named the backup to go on from. No other backup is looked for
+    then, and the miner still waits for its configured peers. An interrupted call is finished by the next one.
+
+    Raises:
+        MaintenanceRefused: a backup has some of the blocks, the store's disk is not mounted, or the witness's node
+            may still get them.
+        StoreLocked: the directory's node is running.
+        UnreachableError: the directory is a witness's, and no node answers.
+    """
+    if not belongs_to_node(layout):
+        loss = _loss_of_witness(layout)
+        if loss and confirm is not None:
+            confirm(loss)
+        return replace(loss, notes=_release(loss))
+    with _stopped_store(layout) as reader:
+        chain, record, marker = chain_in(reader), record_of(layout, reader), layout.store / CATCH_UP_NAME
+        loss = Loss(
+            height=chain.height,
+            block=record.lost_in(reader),
+            votes=tuple(lost_votes(layout, chain)),
+            waits_for_peers=marker.exists(),
+        )
+        if confirm is not None:
+            if not loss:
+                return loss
+            _check_backups(layout, loss.block, reader)
+            confirm(loss)
+        forget_finality(Outbox.of(layout))
+        notes = _forget_audits(layout, chain)
+        RecentPeers(layout.root).forget()
+        if loss.block is not None:
+            record.reset(reader)
+        sync_folder(layout.root)
+        notes += _release(loss)
+        if confirm is not None and loss.waits_for_peers:
+            marker.unlink()
+            sync_folder(layout.store)
+    return replace(loss, notes=notes)
+
+
+@contextmanager
+def _stopped_store(layout: DataDir) -> Iterator[Reader]:
+    """Yield a stopped node's store, or an empty chain if the store is lost. No store is created, because a disk may be mounted there again."""
+    check_mounted(layout.store)
+    with ExitStack() as stack:
+        try:
+            stack.enter_context(exclusive_access(layout.store))
+            reader = stack.enter_context(reading_store(layout.store))
+        except MaintenanceRefused:
+            reader = stack.enter_context(empty_chain(read_genesis(layout.genesis_file)))
+        yield reader
+
+
+def _check_backups(layout: DataDir, lost: LostBlock | None, reader: Reader) -> None:
+    """Raise MaintenanceRefused if a backup can bring lost blocks back. Blocks that others have replaced stay lost."""
+    if lost is None or lost.is_replaced:
+        return
+    if backup := find_backup(lost, reader, backups_near(layout)):
+        raise MaintenanceRefused(
+            f"nothing was given up, because the backup {backup} has final blocks that the store has lost",
+            advice=Plan(
+                restore_store(backup, layout.root),
+                "if that backup cannot be restored, move it into a new subfolder, and repeat this command",
+            ),
+        )
+
+
+def _loss_of_witness(layout: DataDir) -> Loss:
+    if not (layout.root / FOLDER).is_dir():
+        raise MaintenanceRefused(
+            f"{layout.root} has neither a node's files nor votes",
+            advice="check --data-dir, and mount its disk if that is not mounted",
+        )
+    api = default_address(layout)
+    try:
+        chain = ask_node(api, layout, partial(_settled_chain, layout))
+    except UnreachableError as error:
+        raise UnreachableError(
+            f"nothing was changed, because the witness's node could not be asked: {error.without_advice()}",
+            advice=Step(
+                "start that node, or set FACECHAIN_API to its address, and repeat this command",
+                kind=StepKind.REPEATS,
+            ),
+        ) from error
+    return Loss(height=chain.height, votes=tuple(lost_votes(layout, chain)), node=api)
+
+
+async def _settled_chain(layout: DataDir, client: NodeApi) -> NodeChain:
+    """Return the node's chain. Raises MaintenanceRefused if the blocks that it lacks may still arrive."""
+    network_id = read_genesis(layout.genesis_file).network_id if layout.genesis_file.exists() else None
+    status = await check_network(client, network_id)
+    if status.syncing:
+        raise MaintenanceRefused(
+            f"nothing was changed, because the node at {client.api} is behind, and may still get the blocks",
+            advice=Plan(
+                Step("run ", DOCTOR, " on the node"), "once the node is up to date, repeat this command"
+            ),
+        )
+    return await ask_for_chain(client, layout, status.network_id)
+
+
+def _release(loss: Loss) -> tuple[str, ...]:
+    for file, votes in loss.votes:
+        file.abandon(frozenset(votes).__contains__)
+    return tuple(
+        f"abandoned the lost blocks up to {votes[-1].height}, for which key {file.key_prefix} had voted, "
+        f"and kept those votes in {file.abandoned_path}"
+        for file, votes in loss.votes
+    )
+
+
+def _forget_audits(layout: DataDir, chain: Chain) -> tuple[str, ...]:
+    """Set aside what this data directory's own audits remember of the lost blocks."""
+    seen = TrustStore(layout.audits, chain.network_id).own().seen
+    headers = layout.audits / f"{chain.network_id.hex()}.headers"
+    headers.unlink(missing_ok=True)
+    sync_files([headers])
+    if seen is None or chain.block_hash(seen.height) == seen.block_hash:
+        return ()
+    link = layout.audits / f"{chain.network_id.hex()}.link"
+    record = link.replace(link.with_suffix(f".abandoned-{seen.height}"))
+    sync_files([record])
+    return (f"your own audits remembered the lost checkpoint {seen.height}, which is now in {record}",)
+
+
+def steps_after(layout: DataDir, loss: Loss) -> Plan | None:
+    """Return what the operator of a node does after giving blocks up. A witness goes on by itself."""
+    if loss.node is not None or not loss:
+        return None
+    if not Outbox.of(layout).groups():
+        return Plan("start the node")
+    resume = Step(
+        "before you publish anything else, run ",
+        command_in(layout.root, "submit", "--resume"),
+        ", which sends the lost batches under their old links, and names the lost withdrawals, erasures and role changes",
+        kind=StepKind.RESUMES,
+    )
+    return Plan("start the node", resume)
+
+
+def review_restore(layout: DataDir, done: Backup, *, abandons: bool) -> tuple[Backup, Loss | None]:
+    """Bring the other files of a data directory into line with its restored store.
+
+    Return `done` with what the operator must know before starting the node, and what was given up with `abandons`.
+    """
+    loss = give_up(layout) if abandons else None
+    if loss is None:
+        forget_finality(Outbox.of(layout))
+    notes = [*(loss.notes if loss else ()), *_waits(layout, has_old_votes=done.has_old_votes)]
+    return replace(done, warnings=(*done.warnings, *notes)), loss
+
+
+def _waits(layout: DataDir, *, has_old_votes: bool) -> list[Notice]:
+    """Return what a restored node will wait for. Lost final blocks explain the rest, so they are named alone."""
+    with _stopped_store(layout) as reader:
+        if lost := describe_loss(layout, reader):
+            return [lost]
+        chain = chain_in(reader)
+        if refusals := stored_refusals(layout, chain):
+            return [Notice(*refusal) for refusal in refusals]
+    notices = []
+    if RecentPeers(layout.root).keys:
+        found = "this node had peers, so it mines only once they have connected again"
+        notices.append(Notice(found, absent_peers(layout.root)))
+    if has_old_votes:
+        found = (
+            f"votes/ is as old as the backup, so this server cannot know whether its keys made blocks above {chain.height} "
+            "final. If it mines without such blocks, other blocks become final in their place"
+        )
+        advice = Plan(
+            "never start the old server again",
+            "if another node may have newer blocks, start that node first, and this one with --peers HOST:PORT",
+        )
+        notices.append(Notice(found, advice))
+    return notices
