@@ -30,7 +30,7 @@ def failure(capsys: Capture, *arguments: str) -> tuple[int, str]:
 
 def joined(err: str) -> str:
     """Return what a command printed on stderr, with an error's next step after its cause."""
-    return err.replace("\nnext: ", "; ")
+    return re.sub(r"\n(next: (1\. )?|      \d\. )", "; ", err)
 
 
 def report(capsys: Capture) -> str:

@@ -25,7 +25,7 @@ def test_doctor_checks_the_installation_and_asks_for_no_network(root, capsys, mo
     assert not root.exists()
     monkeypatch.setitem(sys.modules, "PIL.Image", None)
     (cure,) = filter(None, (item["cure"] for item in output(capsys, "doctor", code=2)))
-    assert cure.endswith("--force-reinstall Pillow")
+    assert cure.endswith("--force-reinstall Pillow`")
 
 
 def test_empty_folder_in_the_variable_is_checked_as_a_node(root, monkeypatch):
