@@ -6,11 +6,19 @@ Programs can still import them by their old paths, which are listed in `facechai
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.cli.common.options import path_option
+from facechain.cli.common.submit_image_batch import (
+    SubmissionReporter,
+    open_author,
+    say_skipped,
+    submit_request,
+)
 from facechain.node.client.base.hash_parsing import HASH_DIGITS
+from facechain.node.client.submitting.request import SubmitRequest
 
 if TYPE_CHECKING:
     from facechain.cli.common.options import Command
@@ -21,6 +29,7 @@ if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
     from facechain.media.watermark.trustmark_reader import TrustMarkReader
     from facechain.node.client.auditing.image.audit import Audit
+    from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.batch.batch_reader import BatchFolder
     from facechain.node.client.detecting import Detected
     from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
@@ -113,23 +122,39 @@ def deliver(
     author: LedgerKey | None = None,
 ) -> SubmissionReceipt:
     """Send a batch that is waiting in the outbox, the local folder of signed batches, to the node."""
-    from facechain.cli.common.submit_image_batch import SubmissionReporter, open_author
     from facechain.node.client.base.api_tokens import ask_node
-    from facechain.node.client.submitting.submitter import Submitter
 
     reporter = SubmissionReporter(target, progress, on_receipt)
-    return reporter.finish(
-        ask_node(
-            target.api,
-            target.data_dir,
-            lambda client: Submitter(
-                client=client,
-                outbox=outbox,
-                open_key=lambda: author or open_author(target, key),
-                **reporter.options,
-            ).deliver(group, wait=wait, folder=folder, upload=with_objects),
+
+    async def send(client: NodeApi) -> SubmissionReceipt:
+        submitter = reporter.submitter(client, lambda: author or open_author(target, key))
+        return await replace(submitter, outbox=outbox).deliver(
+            group, wait=wait, folder=folder, upload=with_objects
         )
-    )
+
+    return reporter.finish(ask_node(target.api, target.data_dir, send))
+
+
+def submit_batch_folder(
+    path: Path,
+    *,
+    key: str,
+    target: SubmissionTarget,
+    with_objects: bool = True,
+    on_receipt: Callable[[SubmissionReceipt], object] = lambda _: None,
+    **choices: Any,
+) -> SubmissionReceipt:
+    """Register the batch of images at `path`, and return the receipt. `choices` are fields of `SubmitRequest`."""
+    request = SubmitRequest(images=path, key_name=key, upload=with_objects, **choices)
+    return submit_request(request, target, on_receipt=on_receipt)
+
+
+def read_folder(path: Path, progress: Progress, **choices: Any) -> BatchFolder:
+    """Read a batch's images, and report on stderr which files were skipped."""
+    from facechain.node.client.submitting.planning import read_request
+
+    say_skipped(folder := read_request(SubmitRequest(images=path, **choices), progress))
+    return folder
 
 
 def audit_many(

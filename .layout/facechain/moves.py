@@ -987,7 +987,12 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "rendering_options": "regeneration_options",
         "regenerates_identically": "cli._compat:regenerates_identically",
     },
-    "cli.common.submit_image_batch": {"Target": "SubmissionTarget", "deliver": "cli._compat:deliver"},
+    "cli.common.submit_image_batch": {
+        "Target": "SubmissionTarget",
+        "deliver": "cli._compat:deliver",
+        "read_folder": "cli._compat:read_folder",
+        "submit_batch_folder": "cli._compat:submit_batch_folder",
+    },
     "cli.common.submit_statement": {"say_and_report": "submit_statement_and_report"},
     "cli.common.watermark_options": {"TrustMarkReader": "media.watermark.trustmark_reader:TrustMarkReader"},
     "cli.demo.sample_images": {"Registered": "DemoBatch"},
@@ -1034,7 +1039,11 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "cli.registry.download_block_headers": {
         "check_network": "node.client.auditing.trust.header_chain:check_network"
     },
-    "cli.registry.submit": {"Target": "SubmissionTarget", "Progress": "cli.common.progress:Progress"},
+    "cli.registry.submit": {
+        "Target": "SubmissionTarget",
+        "Progress": "cli.common.progress:Progress",
+        "submit_batch_folder": "cli._compat:submit_batch_folder",
+    },
     "cli.role_proof": {"RoleAnswer": "RoleProofReport"},
     "cli.testnet.control_nodes": {"NodeView": "NodeSnapshot"},
     "cli.testnet.create": {"found_testnet": "create_testnet"},
@@ -1645,12 +1654,16 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "Limits": "BacklogLimits",
     },
     "node.client.marking.queue_delivery": {"Courier": "QueueSender"},
-    "node.client.submitting.batch_splitting_and_receipts": {"Item": "StatementProgress"},
+    "node.client.submitting.batch_splitting_and_receipts": {
+        "Item": "StatementProgress",
+        "make_draft": "node.client._compat:make_draft",
+    },
     "node.client.submitting.confusable_key_names": {"named_note": "note_with_key_name"},
     "node.client.submitting.delivery": {
         "Delivery": "BatchDelivery",
         "KEPT": "RESUME_ADVICE",
-        "TAKEN": "SEQUENCE_REFUSALS",
+        "SIGNINGS_MAX": "node.client.submitting.statement_sender:SIGNINGS_MAX",
+        "TAKEN": "node.client.submitting.statement_sender:SEQUENCE_REFUSALS",
         "kept_in_outbox": "add_resume_advice",
     },
     "node.client.submitting.uploads.file_upload": {

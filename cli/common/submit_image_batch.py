@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
-from functools import partial
+import signal
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, replace
+from functools import cache, partial
 from itertools import pairwise
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
 from facechain.cli.errors import ARGUMENTS, CommandError, RefusedError, UsageError, changed_command
+from facechain.node.settings.data_dir import known_network
 
 from .key_files_and_passphrases import Passphrases, ledger_key_info, open_key
 from .options import bundle_options
@@ -23,14 +26,15 @@ from .questions import can_ask, confirm_signing, is_script
 if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
     from facechain.media.dataset.folder_listing import Counted
-    from facechain.media.marks.generator_model import Model
+    from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.batch.batch_reader import BatchFolder
     from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
     from facechain.node.client.submitting.checks.likely_mistakes import LikelyMistake
-    from facechain.node.client.submitting.planning import DraftOptions
-    from facechain.node.client.submitting.submitter import DeliveryOptions
+    from facechain.node.client.submitting.request import SubmitRequest
+    from facechain.node.client.submitting.submitter import RunBlocking, Submitter
     from facechain.node.settings.data_dir import DataDir
 
+T = TypeVar("T")
 ROWS_ON_SCREEN = 15
 
 
@@ -54,38 +58,25 @@ class SubmissionTarget:
 target_options = bundle_options("target", SubmissionTarget.of)
 
 
-def submit_batch_folder(
-    path: Path,
-    *,
-    key: str,
+def for_target(request: SubmitRequest, target: SubmissionTarget) -> SubmitRequest:
+    """Return a request with the data directory and the network of `target`."""
+    network, data_dir = known_network(target.data_dir), target.data_dir
+    return replace(request, network=network, data_dir=data_dir, node_options=_typed_node_options())
+
+
+def submit_request(
+    request: SubmitRequest,
     target: SubmissionTarget,
-    wait: int = 0,
-    private: bool = False,
-    encrypt: bool = False,
-    unpublished: bool = False,
-    with_objects: bool = True,
-    skip_damaged: bool = False,
-    model: Model | str | None = None,
-    title: str | None = None,
-    replaces: bytes | None = None,
-    terms: str | None = None,
-    publish_folder: bool = False,
-    attach: Sequence[str] = (),
-    register: Sequence[str] = (),
-    warn_of_model: bool = False,
+    *,
     may_ask: bool = False,
     must_ask: bool = False,
-    accepted: Sequence[LikelyMistake] = (),
+    said: Collection[str] = (),
     on_receipt: Callable[[SubmissionReceipt], object] = lambda _: None,
 ) -> SubmissionReceipt:
-    """Register the batch of images at `path` through a node, and return the receipt.
-
-    With `encrypt` the batch is private, and its images are uploaded encrypted. With `warn_of_model`, the
-    risks of a published model are printed first.
+    """Register a batch of images with the key `request.key_name`, and return the receipt.
 
     A warning is printed for each likely mistake. `warn_and_ask` explains `may_ask` and `must_ask`.
-    `accepted` lists the mistakes that the user has already been warned about. Their warnings appear
-    only in the receipt.
+    `said` has the warnings that the user has already seen, which appear only in the receipt.
 
     `on_receipt` is called with the receipt on success. It is also called after a failure, if the node had
     already acknowledged a part of the batch. That receipt lists what is missing.
@@ -95,61 +86,46 @@ def submit_batch_folder(
         CommandError: the submission failed. The batch stays in the outbox, the local folder of signed
             batches.
     """
-    options: DraftOptions = {"wait": wait, "private": private, "encrypt": encrypt, "unpublished": unpublished}
-    options |= {"key_name": key}
-    options |= {"upload": with_objects, "model": model, "title": title, "terms": terms, "replaces": replaces}
+    from facechain.media.dataset.published_model import RISKS, PublishedModel
+    from facechain.node.client.base.api_tokens import ask_node
+
+    def ask(folder: BatchFolder, mistakes: Sequence[LikelyMistake]) -> None:
+        say_skipped(folder)
+        has_model = any(PublishedModel.in_stage(stage.details) for stage in folder.stages)
+        if has_model and request.upload and not request.is_private and RISKS not in said:
+            say(f"warning: {RISKS}")
+        new = [mistake for mistake in mistakes if mistake.warning not in said]
+        warn_and_ask(new, may_ask=may_ask, must_ask=must_ask, folder=folder)
+
+    author = ledger_key_info(target.data_dir, request.key_name).public
+    request, run_blocking = for_target(replace(request, author=author), target), in_this_thread()
+
+    async def send(client: NodeApi) -> SubmissionReceipt:
+        submitter = reporter.submitter(client, cache(partial(open_author, target, request.key_name)))
+        return await replace(submitter, ask=ask, run_blocking=run_blocking).send(request)
+
     with bars() as progress:
-        folder = read_folder(
-            path,
-            progress,
-            skip_damaged=skip_damaged,
-            publish_folder=publish_folder,
-            attach=attach,
-            register=register,
-            upload=with_objects,
-            data_dir=target.data_dir,
-        )
-        if warn_of_model:
-            _warn_of_published_model(folder)
         reporter = SubmissionReporter(target, progress, on_receipt)
-        author = ledger_key_info(target.data_dir, key).public
-        mistakes = find_mistakes(folder, target, options, author, attach=attach, register=register)
-        folder = _despite(mistakes, accepted, folder, may_ask=may_ask, must_ask=must_ask)
-        receipt = reporter.finish(_submit(folder, key, target, reporter.options, options))
+        receipt = reporter.finish(ask_node(target.api, target.data_dir, send))
     if reporter.failed_uploads:
         raise reporter.failed_uploads[0]
     return receipt
 
 
-def find_mistakes(
-    folder: BatchFolder,
-    target: SubmissionTarget,
-    options: DraftOptions,
-    author: bytes | None,
-    *,
-    attach: Sequence[str],
-    register: Sequence[str],
-) -> list[LikelyMistake]:
-    """Return the mistakes that `author` has probably made in preparing this batch."""
-    from facechain.node.client.base.api_tokens import ask_node
-    from facechain.node.client.submitting.checks.likely_mistakes import likely_mistakes
-    from facechain.node.client.submitting.outbox.store import Outbox
-    from facechain.node.settings.data_dir import known_network
+def in_this_thread() -> RunBlocking:
+    """Return a replacement for `in_thread` whose function Ctrl-C interrupts at once. Call this outside the event loop.
 
-    options = options | {"author": author or b"", "network": known_network(target.data_dir)}
-    outbox = Outbox.of(target.data_dir)
-    check = partial(
-        likely_mistakes,
-        outbox=outbox,
-        folder=folder,
-        options=options,
-        has_chosen=bool(attach or register),
-        register=register,
-    )
-    try:
-        return ask_node(target.api, target.data_dir, partial(check, node_options=_typed_node_options()))
-    except (CommandError, OSError, UnicodeError):  # a dry run needs no valid address or token
-        return []
+    While a loop runs, Ctrl-C only cancels its task, which cannot end a long read or a question.
+    """
+    outside = signal.getsignal(signal.SIGINT)
+
+    async def run(function: Callable[..., T], /, *given: Any) -> T:
+        with ExitStack() as stack:
+            with suppress(ValueError):  # only the main thread gets signals
+                stack.callback(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, outside))
+            return function(*given)
+
+    return run
 
 
 def _typed_node_options() -> list[str]:
@@ -221,44 +197,6 @@ def listing_rows(registered: Counted, attached: Counted) -> Iterator[tuple[str, 
         yield from ((label, f"{pattern} ({count:,})") for pattern, count in counted)
 
 
-def _despite(
-    mistakes: Sequence[LikelyMistake], accepted: Sequence[LikelyMistake], folder: BatchFolder, **asking: bool
-) -> BatchFolder:
-    """Return `folder` with the warnings of `mistakes`. Those not in `accepted` first go to `warn_and_ask`."""
-    from facechain.node.client.submitting.checks.likely_mistakes import with_warnings
-
-    known = {mistake.warning for mistake in accepted}
-    warn_and_ask([mistake for mistake in mistakes if mistake.warning not in known], folder=folder, **asking)
-    return with_warnings(folder, mistakes)
-
-
-def _warn_of_published_model(folder: BatchFolder) -> None:
-    from facechain.media.dataset.published_model import RISKS, PublishedModel
-
-    if any(PublishedModel.in_stage(stage.details) for stage in folder.stages):
-        say(f"warning: {RISKS}")
-
-
-def _submit(
-    folder: BatchFolder, key: str, target: SubmissionTarget, delivery: DeliveryOptions, options: DraftOptions
-) -> SubmissionReceipt:
-    from facechain.node.client.base.api_tokens import ask_node
-    from facechain.node.client.submitting.outbox.store import Outbox
-    from facechain.node.client.submitting.submitter import submit_batch
-    from facechain.node.settings.data_dir import known_network
-
-    opened, outbox = open_author(target, key) if options["encrypt"] else None, Outbox.of(target.data_dir)
-    author, network = ledger_key_info(target.data_dir, key).public, known_network(target.data_dir)
-    options |= {"author": author, "network": network, "key_name": key}
-    return ask_node(
-        target.api,
-        target.data_dir,
-        lambda client: submit_batch(
-            client, outbox, folder, lambda: opened or open_author(target, key), delivery, **options
-        ),
-    )
-
-
 def read_predecessor(text: str | None, target: SubmissionTarget) -> bytes | None:
     """Return the id of the batch that `--replaces` names, or None without that option.
 
@@ -275,35 +213,13 @@ def read_predecessor(text: str | None, target: SubmissionTarget) -> bytes | None
     )
 
 
-def read_folder(
-    path: Path,
-    progress: Progress,
-    *,
-    skip_damaged: bool,
-    publish_folder: bool = False,
-    attach: Sequence[str] = (),
-    register: Sequence[str] = (),
-    upload: bool = True,
-    data_dir: DataDir | None = None,
-) -> BatchFolder:
-    """Read a batch's images, and report on stderr which files were skipped."""
+def say_skipped(folder: BatchFolder) -> None:
+    """Report on stderr which files were left out of a batch."""
     from facechain.media.files.image_finder import LeftOut
-    from facechain.node.client.submitting.planning import load_batch
 
-    folder = load_batch(
-        path,
-        progress,
-        skip_damaged=skip_damaged,
-        publish_folder=publish_folder,
-        attach=attach,
-        register=register,
-        upload=upload,
-        data_dir=data_dir,
-    )
-    say_left_out(LeftOut(path=path, others=folder.left_out, litter=folder.litter))
+    say_left_out(LeftOut(path=folder.path, others=folder.left_out, litter=folder.litter))
     for item in folder.damaged:
         say(f"skipped: {item.diagnostics()}")
-    return folder
 
 
 def open_author(target: SubmissionTarget, name: str) -> LedgerKey:
@@ -330,16 +246,26 @@ class SubmissionReporter:
     def __init__(
         self, target: SubmissionTarget, progress: Progress, on_receipt: Callable[[SubmissionReceipt], object]
     ) -> None:
-        self._progress, self._on_receipt = progress, on_receipt
+        self._target, self._progress, self._on_receipt = target, progress, on_receipt
         self._warned: set[str] = set()
         self.failed_uploads: list[CommandError] = []
         """The errors of failed uploads. The command ends by raising the first of them."""
-        self.options: DeliveryOptions = {
-            "timeout_seconds": target.timeout,
-            "on_progress": progress,
-            "on_failure": self._fail,
-            "on_warning": self.warn,
-        }
+
+    def submitter(self, client: NodeApi, open_key: Callable[[], LedgerKey]) -> Submitter:
+        """Return a submitter for the data directory's outbox, which reports here."""
+        from facechain.node.client.base.node_requests import persistent_for
+        from facechain.node.client.submitting.outbox.store import Outbox
+        from facechain.node.client.submitting.submitter import Submitter
+
+        return Submitter(
+            client=persistent_for(client, self._target.timeout),
+            outbox=Outbox.of(self._target.data_dir),
+            open_key=open_key,
+            timeout_seconds=self._target.timeout,
+            on_progress=self._progress,
+            on_failure=self._fail,
+            on_warning=self.warn,
+        )
 
     def warn(self, warning: str) -> None:
         """Print a warning, unless it was printed before."""
@@ -355,8 +281,11 @@ class SubmissionReporter:
             self._progress("", 1, 1)
             self._on_receipt(receipt)
 
-    def finish(self, receipt: SubmissionReceipt) -> SubmissionReceipt:
-        """Print the warnings about a submitted batch, pass its receipt to the callback, and return the receipt."""
+    def finish(self, receipt: SubmissionReceipt, *, can_resume: bool = True) -> SubmissionReceipt:
+        """Print the warnings about a submitted batch, pass its receipt to the callback, and return the receipt.
+
+        `can_resume` says whether the files are still where a later upload would read them.
+        """
         if (error := receipt.upload.failure()) is not None:
             self.failed_uploads.append(error)
             self._fail(error, receipt)
@@ -367,10 +296,7 @@ class SubmissionReporter:
         self._on_receipt(receipt)
         upload = receipt.upload
         if upload.failed:
-            from facechain.node.client.submitting.uploads.file_upload import SUBMIT_LIST_AGAIN
-
-            has_advice = SUBMIT_LIST_AGAIN in (upload.skipped or "")
-            retry = "" if has_advice else ". To try again, run `facechain submit --resume`"
+            retry = ". To try again, run `facechain submit --resume`" if can_resume else ""
             say(
                 f"warning: {upload.failed} of the files were not uploaded: {upload.skipped}. "
                 f"Their registration is not affected{retry}"

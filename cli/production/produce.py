@@ -1,7 +1,7 @@
 """`facechain produce` generates or reads, filters, clusters, stores and registers a batch of faces."""
 
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -37,7 +37,7 @@ from facechain.cli.common.stop_signals import until_stopped
 from facechain.cli.common.submit_image_batch import (
     SubmissionTarget,
     read_predecessor,
-    submit_batch_folder,
+    submit_request,
     target_options,
     warn_and_ask,
 )
@@ -48,6 +48,7 @@ from facechain.cli.errors import UsageError, changed_command
 from facechain.cli.help_pages import USUAL
 from facechain.cli.output_formatting.short_texts import images_text
 from facechain.cli.output_formatting.submission import brief_receipt_lines, receipt_lines
+from facechain.node.client.submitting.request import SubmitRequest
 from facechain.node.interpreter_tuning import tuned_interpreter
 
 from .image_source import SourceOptions
@@ -76,7 +77,6 @@ if TYPE_CHECKING:
     from facechain.media.watermark.interface import Watermarks
     from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
     from facechain.node.client.submitting.checks.likely_mistakes import LikelyMistake
-    from facechain.node.client.submitting.planning import DraftOptions
     from facechain.node.settings.data_dir import DataDir
 
 STORE_FOLDER = "images"
@@ -142,13 +142,15 @@ class _BatchOptions:
     no_objects: bool
     replaces: str | None = None
 
-    def for_delivery(self) -> "DraftOptions":
-        return {
-            "private": self.private,
-            "encrypt": self.encrypt,
-            "upload": not self.no_objects,
-            "title": self.title,
-        }
+    def request(self, key: str, wait: int) -> SubmitRequest:
+        return SubmitRequest(
+            key_name=key,
+            wait=int(wait),
+            encrypt=self.encrypt,
+            private=self.private,
+            upload=not self.no_objects,
+            title=self.title,
+        )
 
     def options(self, source: "BatchSource", choice: GeneratorChoice) -> "ProduceOptions":
         """Convert these options to `ProduceOptions`. Of a folder they take all images, unless --count is lower."""
@@ -472,7 +474,7 @@ def produce(
     schedule.check(submit=submit, of_one_batch=making.of_one_batch())
     predecessor = read_predecessor(asked.replaces, target)
     if schedule.repeats:
-        deliver = open_delivery(target, key, asked.for_delivery(), wait=wait) if submit and key else None
+        deliver = open_delivery(target, asked.request(key, wait), wait=wait) if submit and key else None
         with until_stopped(), _open_producer(making, target.data_dir, key, out, schedule) as producer:
             _warn(producer)
             run_rounds(producer, out, schedule, deliver, as_json=as_json, verbose=verbose)
@@ -488,17 +490,11 @@ def produce(
             write_predecessor(out, predecessor)
             _say_seed_file(producer, batch)
             if submit and key:
-                receipt = submit_batch_folder(
-                    out,
-                    key=key,
-                    target=target,
-                    wait=int(wait),
-                    encrypt=asked.encrypt,
-                    with_objects=not asked.no_objects,
-                    title=asked.title,
-                    may_ask=may_ask,
-                    accepted=mistakes,
-                )
+                request = replace(
+                    asked.request(key, wait), images=out, private=False
+                )  # the folder records it
+                said = [*warnings, *(mistake.warning for mistake in mistakes)]
+                receipt = submit_request(request, target, may_ask=may_ask, said=said)
         _report(producer, batch, receipt, warnings, as_json=as_json, verbose=verbose)
         if receipt is not None and wait is Wait.FINAL:
             await_final(target, [receipt])

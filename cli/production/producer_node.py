@@ -17,7 +17,7 @@ from facechain.cli.common.durations import duration_seconds
 from facechain.cli.common.final_wait import await_final
 from facechain.cli.common.options import Wait, add_options, bundle_options
 from facechain.cli.common.output import emit, say
-from facechain.cli.common.submit_image_batch import SubmissionTarget, open_author
+from facechain.cli.common.submit_image_batch import SubmissionTarget, for_target, open_author
 from facechain.cli.errors import (
     CheckFailedError,
     NotFoundError,
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from facechain.gan.batch.rounds import Round
     from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
     from facechain.node.client.submitting.checks.likely_mistakes import LikelyMistake
-    from facechain.node.client.submitting.planning import DraftOptions
+    from facechain.node.client.submitting.request import SubmitRequest
     from facechain.node.client.submitting.unattended import UnattendedSubmitter
 
 EVERY_DAYS_MAX: Final = 366
@@ -188,19 +188,17 @@ def find_version_mistakes(
     return ask_node(target.api, target.data_dir, find)
 
 
-def open_delivery(target: SubmissionTarget, key: str, options: DraftOptions, *, wait: int) -> RoundDelivery:
+def open_delivery(target: SubmissionTarget, request: SubmitRequest, *, wait: int) -> RoundDelivery:
     """Return the function that registers a round's folder. The key's passphrase is asked for now, and only once."""
     from facechain.node.client.submitting.outbox.store import Outbox
     from facechain.node.client.submitting.unattended import UnattendedSubmitter
-    from facechain.node.settings.data_dir import known_network
 
-    network = known_network(target.data_dir)
     submitter = UnattendedSubmitter(
         outbox=Outbox.of(target.data_dir),
-        key=open_author(target, key),
-        options={**options, "network": network, "key_name": key, "wait": int(wait)},
+        key=open_author(target, request.key_name),
+        request=for_target(request, target),
         timeout_seconds=target.timeout,
-        on_warning=lambda warning: _log(f"warning: {warning}"),
+        on_warning=lambda warning: _log(f"warning: {warning}", is_warning=True),
     )
     return RoundDelivery(target, submitter, wait is Wait.FINAL)
 
@@ -230,7 +228,7 @@ def run_rounds(
         batches=schedule.batches,
         keep=schedule.keep,
         passing_errors=(CheckFailedError, NotFoundError, RefusedError, UnreachableError),
-        on_wait=lambda error: _log(f"waiting, and trying again: {describe(error)}"),
+        on_wait=lambda error: _log(f"waiting, and trying again: {describe(error)}", is_warning=True),
     )
     if deliver is not None:
         target, outbox = deliver.target, deliver.submitter.outbox
@@ -278,9 +276,9 @@ def _print_round(finished: Round[SubmissionReceipt], *, as_json: bool, verbose: 
     emit({}, as_json=False, lines=[f"{_now()} {finished.folder}: {made}, {where}", *details])
 
 
-def _log(text: str) -> None:
+def _log(text: str, *, is_warning: bool = False) -> None:
     with suppress(OSError):
-        say(f"{_now()} {text}", is_warning=text.startswith(("warning: ", "waiting, ")))
+        say(f"{_now()} {text}", is_warning=is_warning)
 
 
 def _now() -> str:

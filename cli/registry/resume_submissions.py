@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import asdict
 from functools import cache, partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from facechain.cli.common.final_wait import await_final
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.marking.manage_queued_images import Backlog
     from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
+    from facechain.node.client.submitting.outbox.store import Draft
 
 
 def resume_all(
@@ -36,7 +38,6 @@ def resume_all(
     """
     from facechain.node.client.base.api_tokens import ask_node
     from facechain.node.client.marking.manage_queued_images import backlogs
-    from facechain.node.client.submitting.outbox.store import Outbox
     from facechain.node.client.submitting.submitter import resume_batches
     from facechain.node.keys.keystore import Keystore
 
@@ -46,22 +47,20 @@ def resume_all(
     failures: list[CommandError] = []
     lost: list[LostDecision] = []
     opened = cache(partial(open_author, target))
+    names = Keystore(target.data_dir.keys).names_by_key()
+
+    def key_of(draft: Draft) -> LedgerKey:
+        return opened(key or (names.get(draft.author, "") if draft.is_from_marking_client else draft.key))
 
     async def run(client: NodeApi) -> None:
-        outbox, signer = Outbox.of(target.data_dir), _public_key(target, key)
+        submitter = reporter.submitter(client, partial(opened, key or ""))
         async for batch in resume_batches(
-            client,
-            outbox,
-            lambda name: opened(key or name),
-            reporter.options,
-            wait=wait,
-            signer=signer,
-            key_names=Keystore(target.data_dir.keys).names_by_key(),
+            submitter, wait=wait, signer=_public_key(target, key), key_of=key_of
         ):
             if batch.error is not None:
                 failures.append(batch.error)
             elif batch.receipt is not None:
-                receipt = reporter.finish(batch.receipt)
+                receipt = reporter.finish(batch.receipt, can_resume=Path(batch.path).exists())
                 say_detail(f"{receipt.images} images of {batch.source}: {receipt.level}")
         for backlog in backlogs(target.data_dir.root):
             try:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
@@ -32,12 +33,12 @@ from facechain.cli.common.progress import bars
 from facechain.cli.common.questions import yes_option
 from facechain.cli.common.submit_image_batch import (
     SubmissionTarget,
-    find_mistakes,
+    for_target,
     listing_rows,
-    read_folder,
     read_predecessor,
     say_meant_command,
-    submit_batch_folder,
+    say_skipped,
+    submit_request,
     target_options,
 )
 from facechain.cli.common.submit_options import replaces_option, title_option, verbose_receipt_option
@@ -45,6 +46,8 @@ from facechain.cli.errors import CommandError, ExitCode, UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.cli.output_formatting.submission import public_folder_rows, receipt_lines, registered_row
 from facechain.consensus.base.exit_codes import ReportedError
+from facechain.consensus.base.steps import Command, Step
+from facechain.node.client.submitting.request import SubmitRequest
 
 from .resume_submissions import resume_all
 from .upload_copy import upload_files
@@ -53,13 +56,23 @@ if TYPE_CHECKING:
     from collections.abc import Coroutine
 
     from facechain.consensus.params import Genesis
-    from facechain.media.marks.generator_model import Model
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.batch.batch_reader import BatchFolder
     from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
-    from facechain.node.client.submitting.planning import BatchPlan, DraftOptions
+    from facechain.node.client.submitting.checks.likely_mistakes import LikelyMistake
+    from facechain.node.client.submitting.planning import BatchPlan
 
 T = TypeVar("T")
+_SHOWN_OTHERWISE = (
+    "width",
+    "height",
+    "left_out",
+    "warnings",
+    "folder",
+    "registered",
+    "attached",
+    "likely_mistakes",
+)
 
 
 @click.command(
@@ -182,26 +195,17 @@ def submit(
     batch: Path | None,
     resume: bool,
     key: str | None,
-    unpublished: bool,
-    private: bool,
-    encrypt: bool,
-    skip_damaged: bool,
     no_objects: bool,
     dry_run: bool,
-    model: Model | None,
     target: SubmissionTarget,
     wait: int,
     as_json: bool,
-    title: str | None = None,
     replaces: str | None = None,
-    terms: str | None = None,
-    publish_folder: bool = False,
-    attach: tuple[str, ...] = (),
     verbose: bool = False,
     upload_only: bool = False,
-    register: tuple[str, ...] = (),
     yes: bool = False,
     ask: bool = False,
+    **choices: Any,
 ) -> ExitCode | None:
     """Register a batch of images on the chain.
 
@@ -215,82 +219,31 @@ def submit(
 
     The node requires its API token, which is read from FACECHAIN_API_TOKEN or from the data directory.
     """
-    options: DraftOptions = {"private": private or encrypt, "unpublished": unpublished}
-    options |= {"upload": not no_objects, "model": model, "title": title, "terms": terms}
-    reading = _Reading(
-        skip_damaged=skip_damaged, publish_folder=publish_folder, attach=attach, register=register
-    )
+    request = SubmitRequest(images=batch or (), upload=not no_objects, wait=int(wait), **choices)
     if upload_only:
-        copy = _check_upload_only(batch, options, resume=resume)
-        send = partial(upload_files, copy, target, attach=attach, register=register)
-        return send(dry_run=dry_run, as_json=as_json, list_only=no_objects, yes=yes)
-    _check_mode(batch, options, reading, resume=resume, dry_run=dry_run, replaces=replaces)
-    options["replaces"] = read_predecessor(replaces, target)
-    if batch is None:
+        copy = _check_upload_only(batch, request, resume=resume)
+        return upload_files(copy, request, target, dry_run=dry_run, as_json=as_json, yes=yes)
+    _check_mode(batch, request, resume=resume, dry_run=dry_run, replaces=replaces)
+    request = replace(request, replaces=read_predecessor(replaces, target))
+    if resume:
         resume_all(target, wait=wait, key=key, as_json=as_json, verbose=verbose)
     elif dry_run:
-        plan, folder = _plan(batch, key, target, options, reading)
-        _emit_plan(plan, folder, is_uploaded=not no_objects, as_json=as_json, verbose=verbose)
+        plan, folder = _plan(for_target(replace(request, author=_author(key, target)), target), target)
+        _emit_plan(plan, folder, is_uploaded=request.upload, as_json=as_json, verbose=verbose)
     else:
-        options |= {"encrypt": encrypt, "wait": wait}
-        show = partial(_emit, as_json=as_json, verbose=verbose)
-        _send(
-            batch,
-            key,
+        receipt = submit_request(
+            replace(request, key_name=default_key(target.data_dir) if key is None else key),
             target,
-            options,
-            reading,
-            show=show,
             may_ask=not yes and (ask or not as_json),
             must_ask=ask,
+            on_receipt=partial(_emit, as_json=as_json, verbose=verbose),
         )
+        if wait is Wait.FINAL:
+            await_final(target, [receipt])
     return None
 
 
-class _Reading(TypedDict):
-    """The options that say how a folder is read."""
-
-    skip_damaged: bool
-    publish_folder: bool
-    attach: tuple[str, ...]
-    register: tuple[str, ...]
-
-
-def _send(
-    batch: Path,
-    key: str | None,
-    target: SubmissionTarget,
-    options: DraftOptions,
-    reading: _Reading,
-    *,
-    show: Callable[[SubmissionReceipt], object],
-    may_ask: bool,
-    must_ask: bool,
-) -> None:
-    submitted = submit_batch_folder(
-        batch,
-        key=default_key(target.data_dir) if key is None else key,
-        target=target,
-        wait=int(options["wait"]),
-        private=options["private"],
-        encrypt=options["encrypt"],
-        unpublished=options["unpublished"],
-        with_objects=options["upload"],
-        model=options["model"],
-        title=options["title"],
-        replaces=options["replaces"],
-        terms=options["terms"],
-        warn_of_model=options["upload"] and not (options["private"] or options["encrypt"]),
-        on_receipt=show,
-        may_ask=may_ask,
-        must_ask=must_ask,
-        **reading,
-    )
-    if options["wait"] is Wait.FINAL:
-        await_final(target, [submitted])
-
-
-def _check_upload_only(batch: Path | None, options: DraftOptions, *, resume: bool) -> Path:
+def _check_upload_only(batch: Path | None, request: SubmitRequest, *, resume: bool) -> Path:
     """Check the options given with `--upload-only`, and return the path of the copy to upload.
 
     Options that describe a batch, such as `--title`, are accepted and ignored, so that the user can reuse the
@@ -300,7 +253,7 @@ def _check_upload_only(batch: Path | None, options: DraftOptions, *, resume: boo
         raise UsageError(
             "--upload-only needs --batch with a copy of the files, and cannot be used with --resume"
         )
-    if options["private"] or options["unpublished"]:
+    if request.is_private or request.unpublished:
         raise UsageError(
             "--upload-only makes files public, so it cannot be used with --private, --unpublished or --encrypt",
             advice="to send the files of an encrypted or unpublished batch again, leave out --upload-only",
@@ -311,74 +264,56 @@ def _check_upload_only(batch: Path | None, options: DraftOptions, *, resume: boo
 
 
 def _check_mode(
-    batch: Path | None,
-    options: DraftOptions,
-    reading: _Reading,
-    *,
-    resume: bool,
-    dry_run: bool,
-    replaces: str | None,
+    batch: Path | None, request: SubmitRequest, *, resume: bool, dry_run: bool, replaces: str | None
 ) -> None:
     """Require exactly one of --batch and --resume, and reject the options that do not go together."""
     from facechain.node.client.submitting.planning import check_folder_is_public
 
-    check_folder_is_public(
-        publish_folder=reading["publish_folder"], is_withheld=options["private"] or options["unpublished"]
-    )
-    if resume and (reading["publish_folder"] or reading["attach"] or reading["register"]):
+    is_withheld = request.is_private or request.unpublished
+    check_folder_is_public(publish_folder=request.publish_folder, is_withheld=is_withheld)
+    if resume and (request.publish_folder or request.attach or request.register):
         raise UsageError(
             "--publish-folder, --register and --attach cannot be used with --resume: a batch keeps its file list"
         )
     if resume == (batch is not None):
         raise UsageError(f"give either --batch PATH or --resume{', not both' if resume else ''}")
-    if resume and is_typed("ask"):
+    if resume and (dry_run or is_typed("ask")):
         raise UsageError(
-            "--ask cannot be used with --resume",
-            advice="to see what would be sent, run `facechain outbox list`",
+            f"{'--ask' if is_typed('ask') else '--dry-run'} cannot be used with --resume",
+            advice=Step("to see what would be sent, run ", Command("facechain outbox list")),
         )
-    if resume and dry_run:
-        raise UsageError(
-            "--dry-run cannot be used with --resume",
-            advice="to see what would be sent, run `facechain outbox list`",
-        )
-    if resume and replaces is not None:
-        raise UsageError(
-            "--replaces cannot be used with --resume, which sends the batches in the outbox as they were prepared",
-            advice="leave out --replaces, or use it with --batch instead of --resume",
-        )
-    for name in ("model", "title", "terms"):
-        if resume and options.get(name) is not None:
+    given = {"replaces": replaces, "model": request.model, "title": request.title, "terms": request.terms}
+    for name, value in given.items():
+        if resume and value is not None:
             raise UsageError(
                 f"--{name} cannot be used with --resume, which sends the batches in the outbox as they were prepared",
                 advice=f"leave out --{name}, or use it with --batch instead of --resume",
             )
 
 
-def _plan(
-    batch: Path, key: str | None, target: SubmissionTarget, options: DraftOptions, reading: _Reading
-) -> tuple[BatchPlan, BatchFolder]:
-    from facechain.node.client.submitting.checks.daily_quota import dry_run_warnings
-    from facechain.node.client.submitting.checks.likely_mistakes import with_warnings
-    from facechain.node.client.submitting.checks.produced_batch_checks import check_planned_batch
+def _plan(request: SubmitRequest, target: SubmissionTarget) -> tuple[BatchPlan, BatchFolder]:
+    """Make a dry run. With the data directory's genesis, it needs neither a valid address nor a valid token."""
+    from facechain.node.client.submitting.checks.likely_mistakes import likely_mistakes, with_warnings
     from facechain.node.client.submitting.outbox.store import Outbox
-    from facechain.node.client.submitting.planning import draft_batch, plan_batch
+    from facechain.node.client.submitting.planning import plan_batch, read_request
+    from facechain.node.settings.genesis_file import read_genesis
 
     with bars() as progress:
-        folder = read_folder(batch, progress, upload=options["upload"], data_dir=target.data_dir, **reading)
-    mistakes = find_mistakes(
-        folder, target, options, _author(key, target), attach=reading["attach"], register=reading["register"]
-    )
-    folder, draft = draft_batch(with_warnings(folder, mistakes), **options)
-    if draft.seed is not None:
-        outbox = Outbox.of(target.data_dir)
-        _with_optional_node(target, lambda client: check_planned_batch(client, outbox, draft, folder.records))
-    genesis = _genesis(target)
-    plan = plan_batch(folder, draft, genesis)
-    if genesis.params.max_author_day_bytes:
-        check = partial(
-            dry_run_warnings, author=_author(key, target), folder=folder, draft=draft, params=genesis.params
-        )
-        plan = plan.with_warnings(_with_optional_node(target, check))
+        folder = read_request(request, progress)
+    say_skipped(folder)
+    outbox, genesis_file = Outbox.of(target.data_dir), target.data_dir.genesis_file
+    mistakes: list[LikelyMistake] = []
+
+    async def check(client: NodeApi | None) -> BatchPlan:
+        async def genesis() -> Genesis:
+            return (
+                await client.genesis() if client and request.network is None else read_genesis(genesis_file)
+            )
+
+        mistakes.extend(() if client is None else await likely_mistakes(client, outbox, folder, request))
+        return await plan_batch(client, outbox, with_warnings(folder, mistakes), request, genesis)
+
+    plan = _with_optional_node(target, check, needs_node=request.network is None)
     for warning in (*plan.warnings, *plan.likely_mistakes):
         say(f"warning: {warning}")
     say_meant_command(mistakes, folder)
@@ -386,9 +321,9 @@ def _plan(
 
 
 def _with_optional_node(
-    target: SubmissionTarget, check: Callable[[NodeApi | None], Coroutine[Any, Any, T]]
+    target: SubmissionTarget, check: Callable[[NodeApi | None], Coroutine[Any, Any, T]], *, needs_node: bool
 ) -> T:
-    """Run a check of a dry run. It gets no client if the address or the token is invalid, since a dry run needs neither."""
+    """Run a check of a dry run. It gets no client if the address or the token is invalid."""
     from facechain.node.client.base.api_tokens import ask_node
     from facechain.node.client.base.asyncio_bridge import run_offline
 
@@ -402,17 +337,17 @@ def _with_optional_node(
     try:
         return ask_node(target.api, target.data_dir, begin)
     except (CommandError, OSError, UnicodeError):
-        if has_begun:
+        if has_begun or needs_node:
             raise
     return run_offline(check(None))
 
 
-def _author(key: str | None, target: SubmissionTarget) -> bytes | None:
-    """Return the public key that would sign the batch, or None. A dry run works without a key."""
+def _author(key: str | None, target: SubmissionTarget) -> bytes:
+    """Return the public key that would sign the batch, or nothing. A dry run works without a key."""
     with suppress(ReportedError, OSError):
         if (name := key or usual_key(target.data_dir)) is not None:
             return ledger_key_info(target.data_dir, name).public
-    return None
+    return b""
 
 
 def _emit_plan(
@@ -434,16 +369,7 @@ def _emit_plan(
         shown |= [registered_row(plan.registered)]
     if plan.folder is not None:
         shown |= public_folder_rows(plan.folder, is_uploaded=is_uploaded)
-    for name in (
-        "width",
-        "height",
-        "left_out",
-        "warnings",
-        "folder",
-        "registered",
-        "attached",
-        "likely_mistakes",
-    ):
+    for name in _SHOWN_OTHERWISE:
         del shown[name]
     listed = list(
         each_path(folder)
@@ -457,16 +383,6 @@ def _emit_plan(
         as_json=as_json,
         lines=facts((name, plain(value)) for name, value in (*shown.items(), *listed)),
     )
-
-
-def _genesis(target: SubmissionTarget) -> Genesis:
-    from facechain.node.client.base.api_tokens import ask_node
-    from facechain.node.settings.genesis_file import read_genesis
-
-    try:
-        return read_genesis(target.data_dir.genesis_file)
-    except FileNotFoundError:
-        return ask_node(target.api, target.data_dir, lambda client: client.genesis())
 
 
 def _emit(receipt: SubmissionReceipt, *, as_json: bool, verbose: bool) -> None:

@@ -14,19 +14,12 @@ from facechain.cli.errors import ExitCode, RefusedError
 if TYPE_CHECKING:
     from facechain.cli.common.submit_image_batch import SubmissionTarget
     from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.submitting.request import SubmitRequest
     from facechain.node.client.submitting.uploads.copy_upload import UploadedBatch, UploadedCopy
 
 
 def upload_files(
-    path: Path,
-    target: SubmissionTarget,
-    *,
-    attach: Sequence[str],
-    register: Sequence[str],
-    dry_run: bool,
-    as_json: bool,
-    list_only: bool,
-    yes: bool,
+    path: Path, request: SubmitRequest, target: SubmissionTarget, *, dry_run: bool, as_json: bool, yes: bool
 ) -> ExitCode:
     """Upload the files of the copy at `path`, print what the node has of each batch, and return the exit code."""
     from facechain.node.client.base.api_tokens import ask_node
@@ -50,15 +43,7 @@ def upload_files(
     async def upload(client: NodeApi) -> UploadedCopy:
         client, outbox = persistent_for(client, target.timeout), Outbox.of(target.data_dir)
         return await upload_copy(
-            client,
-            outbox,
-            path,
-            attach=attach,
-            register=register,
-            dry_run=dry_run,
-            on_progress=progress,
-            list_only=list_only,
-            before_publishing=ask,
+            client, outbox, path, request, dry_run=dry_run, on_progress=progress, before_publishing=ask
         )
 
     with bars() as progress:
@@ -73,7 +58,7 @@ def upload_files(
             say(
                 f"note: another batch with these images {'would get' if dry_run else 'got'} files too: {other.link}"
             )
-    what = "the file list" if list_only else "the whole batch"
+    what = "the whole batch" if request.upload else "the file list"
     lines = [line for batch in result.batches for line in ("", *_lines(batch, path, what, dry_run=dry_run))]
     emit(result.to_json() | {"dry_run": dry_run}, as_json=as_json, lines=lines[1:])
     return result.exit_code

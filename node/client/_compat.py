@@ -7,13 +7,15 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
     from facechain.media.files.file_sources import Source
     from facechain.media.verdict.registry_search import Candidate
     from facechain.node.client.auditing.image.image_reading import AuditedImage
     from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.batch.batch_reader import BatchFolder
+    from facechain.node.client.submitting.outbox.store import Draft
 
 KEY_CHARACTERS_MAX: Final = 255
 """The length up to which release 0.4.0 accepts a key. facechain has no limit now, but other programs may import this."""
@@ -67,3 +69,13 @@ def numbered(path: Path, source: Source, names: Sequence[str]) -> tuple[bytes, l
         ).with_values(expected=f"one {NUMBERING_FILE}", got=str(len(sidecars)))
     numbers = {name: split_code(entry.code)[1] for name, entry in entries.items() if entry.code is not None}
     return (sidecars[0].seed, indices_of(names, numbers)) if numbers else None
+
+
+def make_draft(
+    folder: BatchFolder, *, key: str, with_objects: bool, sealed: bool = False, **choices: Any
+) -> Draft:
+    """Build the unsigned description of the batch of images in `folder`. `choices` are fields of `SubmitRequest`."""
+    from facechain.node.client.submitting.planning import draft_of
+    from facechain.node.client.submitting.request import SubmitRequest
+
+    return draft_of(folder, SubmitRequest(key_name=key, upload=with_objects, encrypt=sealed, **choices))

@@ -10,7 +10,6 @@ import asyncio
 from collections.abc import AsyncGenerator, Callable, Iterable
 from contextlib import AsyncExitStack
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Self, TypeAlias
 
@@ -31,12 +30,12 @@ from .base.errors import CheckFailedError
 from .base.events import follow
 from .base.hash_parsing import read_digest
 from .base.low_level_client import NodeApi
+from .base.node_requests import persistent_for
 from .compliance import SAMPLE_IMAGES
 from .detecting import Detected, MarkDetector
-from .submitting.checks.daily_quota import dry_run_warnings
 from .submitting.outbox.store import Outbox
-from .submitting.planning import BatchPlan, draft_batch, load_batch, plan_batch
 from .submitting.removals.shared_images import LossGuard
+from .submitting.request import SubmitRequest
 from .submitting.statement_signing import Author
 
 if TYPE_CHECKING:
@@ -58,15 +57,14 @@ if TYPE_CHECKING:
     from .base.events import Event
     from .base.image_responses import Registration
     from .base.responses import NodeStatus, StatementStatus
-    from .batch.batch_reader import BatchFolder
     from .compliance.report import Compliance
     from .decrypting import DecryptionKey, SavedImages
     from .fetching.results import FetchedBatch
     from .submitting.batch_splitting_and_receipts import SubmissionReceipt
     from .submitting.delivery import Progress
-    from .submitting.planning import DraftOptions
+    from .submitting.planning import BatchPlan
     from .submitting.removals.erasure import ErasureReceipt
-    from .submitting.submitter import DeliveryOptions, ResumedBatch
+    from .submitting.submitter import ResumedBatch, Submitter
     from .submitting.uploads.copy_upload import UploadedCopy
 
 PATIENCE_SECONDS: Final = 60.0
@@ -518,25 +516,26 @@ class AsyncNodeClient:
             on_progress: called with the step's name, the count done and the total. While images are read, it
                 is called from another thread.
         """
-        from .submitting.submitter import submit_batch
-
-        predecessor = await self._replaced_id(replaces)
-        read = partial(
-            load_batch,
+        request = SubmitRequest(
+            images=images,
+            private=private,
+            encrypt=encrypt,
+            unpublished=unpublished,
+            upload=upload,
             skip_damaged=skip_damaged,
+            model=model,
+            title=title,
+            replaces=await self._replaced_id(replaces),
+            terms=terms,
             publish_folder=publish_folder,
             attach=attach,
             register=register,
-            upload=upload,
-            data_dir=self._kept_files() if publish_folder else None,
+            network=self._trusted,
+            data_dir=self._kept_files(),
+            author=key.public,
+            wait=wait,
         )
-        folder = await in_thread(read, images, on_progress)
-        options: DraftOptions = {"author": key.public, "network": self._trusted, "wait": wait}
-        options |= {"private": private, "encrypt": encrypt, "unpublished": unpublished, "upload": upload}
-        options |= {"model": model, "title": title, "terms": terms, "replaces": predecessor}
-        folder = await self._with_likely_mistakes(folder, options, attach, register)
-        delivery: DeliveryOptions = {"timeout_seconds": timeout_seconds, "on_progress": on_progress}
-        return await submit_batch(self.api, self._outbox(), folder, lambda: key, delivery, **options)
+        return await self._submitter(key, timeout_seconds, on_progress).send(request)
 
     async def dry_run(
         self,
@@ -562,28 +561,30 @@ class AsyncNodeClient:
         `author` to include what that key has used today. If neither `author` nor `replaces` is given, the
         node is only asked for the genesis file, and about a produced batch's seed commitment.
         """
-        from .submitting.checks.produced_batch_checks import check_planned_batch
+        from .submitting.checks.likely_mistakes import likely_mistakes, with_warnings
+        from .submitting.planning import plan_batch, read_request
 
-        folder = await in_thread(
-            load_batch,
-            images,
-            lambda *_: None,
+        request = SubmitRequest(
+            images=images,
+            private=private,
+            encrypt=encrypt,
+            unpublished=unpublished,
+            upload=upload,
             skip_damaged=skip_damaged,
+            model=model,
+            title=title,
+            replaces=await self._replaced_id(replaces),
+            terms=terms,
             publish_folder=publish_folder,
             attach=attach,
             register=register,
-            upload=upload,
-            data_dir=self._kept_files() if publish_folder else None,
+            network=self._trusted,
+            data_dir=self._kept_files(),
+            author=author or b"",
         )
-        options: DraftOptions = {"author": author or b"", "network": self._trusted, "upload": upload}
-        options |= {"private": private, "encrypt": encrypt, "unpublished": unpublished, "model": model}
-        options |= {"title": title, "terms": terms, "replaces": await self._replaced_id(replaces)}
-        folder = await self._with_likely_mistakes(folder, options, attach, register)
-        folder, draft = draft_batch(folder, **options)
-        await check_planned_batch(self.api, self._outbox(), draft, folder.records)
-        genesis = await self.api.genesis()
-        plan = await in_thread(plan_batch, folder, draft, genesis)
-        return plan.with_warnings(await dry_run_warnings(self.api, author, folder, draft, genesis.params))
+        folder = await in_thread(read_request, request, lambda *_: None)
+        folder = with_warnings(folder, await likely_mistakes(self.api, self._outbox(), folder, request))
+        return await plan_batch(self.api, self._outbox(), folder, request, self.api.genesis)
 
     async def resume(
         self, *, key: LedgerKey, wait: int = 0, timeout_seconds: float = WAIT_SECONDS
@@ -594,10 +595,7 @@ class AsyncNodeClient:
         """
         from .submitting.submitter import resume_batches
 
-        delivery: DeliveryOptions = {"timeout_seconds": timeout_seconds, "on_progress": lambda *_: None}
-        batches = resume_batches(
-            self.api, self._outbox(), lambda _name: key, delivery, wait=wait, author=key.public
-        )
+        batches = resume_batches(self._submitter(key, timeout_seconds), wait=wait, author=key.public)
         return [batch async for batch in batches]
 
     async def upload(
@@ -624,33 +622,26 @@ class AsyncNodeClient:
         from .submitting.uploads.copy_upload import upload_copy
 
         client, outbox = self.api.persistent(), self._outbox()
+        request = SubmitRequest(attach=attach, register=register)
         return await upload_copy(
-            client,
-            outbox,
-            Path(copy),
-            attach=attach,
-            register=register,
-            dry_run=dry_run,
+            client, outbox, Path(copy), request, dry_run=dry_run, on_progress=on_progress
+        )
+
+    def _submitter(
+        self, key: LedgerKey, timeout_seconds: float, on_progress: Progress = lambda *_: None
+    ) -> Submitter:
+        from .submitting.submitter import Submitter
+
+        return Submitter(
+            client=persistent_for(self.api, timeout_seconds),
+            outbox=self._outbox(),
+            open_key=lambda: key,
+            timeout_seconds=timeout_seconds,
             on_progress=on_progress,
         )
 
-    async def _with_likely_mistakes(
-        self, folder: BatchFolder, options: DraftOptions, attach: Sequence[str], register: Sequence[str]
-    ) -> BatchFolder:
-        """Return the batch with the warnings that the command `submit` would ask the user to confirm."""
-        from .submitting.checks.likely_mistakes import likely_mistakes, with_warnings
-
-        return with_warnings(
-            folder,
-            await likely_mistakes(
-                self.api,
-                self._outbox(),
-                folder,
-                options,
-                has_chosen=bool(attach or register),
-                register=register,
-            ),
-        )
+    def _author(self, key: LedgerKey) -> Author:
+        return Author(key=key, network_id=self._trusted, outbox=self._outbox().root)
 
     async def _replaced_id(self, given: BatchLink | Id | None) -> bytes | None:
         from .submitting.predecessor import replaced_id
@@ -726,7 +717,7 @@ class AsyncNodeClient:
             keep_attached=keep_attached,
             guard=LossGuard(force=force),
         )
-        author = Author(key=key, network_id=self._trusted, outbox=self._outbox().root)
+        author = self._author(key)
         sent = await send_retractions(
             self.api, outbox, author, plan.payloads, wait=wait, timeout_seconds=timeout_seconds
         )
@@ -753,10 +744,7 @@ class AsyncNodeClient:
         from .marking.manage_queued_images import queued_images
         from .submitting.removals.erasure import erase
 
-        author, wanted = (
-            Author(key=key, network_id=self._trusted, outbox=self._outbox().root),
-            await in_thread(read_target, target),
-        )
+        author, wanted = self._author(key), await in_thread(read_target, target)
         queued = await in_thread(queued_images, self._outbox(), wanted)
         return await erase(
             self.api,
@@ -778,7 +766,7 @@ class AsyncNodeClient:
         """
         from .submitting.removals.attachment_erasure import erase_attachments
 
-        author = Author(key=key, network_id=self._trusted, outbox=self._outbox().root)
+        author = self._author(key)
         return await erase_attachments(
             self.api, self._outbox(), author, read_target(batch), wait=wait, timeout_seconds=timeout_seconds
         )
@@ -809,7 +797,7 @@ class AsyncNodeClient:
             until_height=until_height,
             trusted=self._trusted,
         )
-        author = Author(key=key, network_id=self._trusted, outbox=self._outbox().root)
+        author = self._author(key)
         return await author.say(self.api, Kind.VIEW_GRANT, payload, wait=wait, timeout=timeout_seconds)
 
     async def save_images(self, subject: Id | Path, folder: Path, *, key: DecryptionKey) -> SavedImages:

@@ -23,8 +23,9 @@ from facechain.node.client.base.api_tokens import ask_node
 from facechain.node.client.base.attachment_download import download_list
 from facechain.node.client.keys import read_key
 from facechain.node.client.submitting.outbox.store import Outbox
-from facechain.node.client.submitting.planning import load_batch
-from facechain.node.client.submitting.submitter import submit_batch
+from facechain.node.client.submitting.planning import read_request
+from facechain.node.client.submitting.request import SubmitRequest
+from facechain.node.client.submitting.submitter import Submitter
 from facechain.node.settings.config import publishing_key
 from facechain.node.settings.data_dir import DataDir
 
@@ -39,13 +40,11 @@ def peak_megabytes(pid):
 
 async def round_trip(client, lab, faces, count):
     key = read_key(lab.keys / f"{publishing_key(lab)}.pem")
-    folder = load_batch(faces, lambda *_: None, skip_damaged=False, publish_folder=True)
+    folder = read_request(SubmitRequest(images=faces, publish_folder=True), lambda *_: None)
     real = list(FileList.of(folder.file_list))
     folder = replace(folder, file_list=encode_list(chain(real, map(attachment, range(len(real), count)))))
-    delivery, options = {"timeout_seconds": 600, "on_progress": lambda *_: None}, {"upload": False, "wait": 1}
-    receipt = await submit_batch(
-        client, Outbox.of(lab), folder, lambda: key, delivery, author=key.public, **options
-    )
+    submitter = Submitter(client=client, outbox=Outbox.of(lab), open_key=lambda: key, timeout_seconds=600)
+    receipt = await submitter.send(SubmitRequest(images=folder, author=key.public, upload=False, wait=1))
     last = attachment(count - 1).content
     assert await client.missing_attachments(receipt.batch, [last]) == {last.digest: 0}
     data = await download_list(client, receipt.batch, RecordedFile.of(folder.file_list))

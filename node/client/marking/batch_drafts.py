@@ -2,22 +2,20 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from facechain.consensus.base.hashing import sha256
+from facechain.consensus.image_records import Record, Records
 from facechain.consensus.withhold_or_erase_requests import Publication
-from facechain.node.client.batch.provenance_stages import (
-    MODEL_LABEL,
-    StageDraft,
-    mark_composite,
-    mark_unpublished,
-    model_stage,
-)
+from facechain.node.client.batch.batch_reader import BatchFolder
+from facechain.node.client.batch.provenance_stages import MODEL_LABEL, model_stage
+from facechain.node.client.submitting import planning
 from facechain.node.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
+from facechain.node.client.submitting.request import SubmitRequest
 
 if TYPE_CHECKING:
-    from facechain.consensus.image_records import Record, Records
-
     from .queue import ImageQueue, PendingBatch
 
 
@@ -29,37 +27,30 @@ def draft_of(
     `images` has each image's record (its exact hashes) and perceptual hash. `author` is the public key that
     will sign.
     """
-    from facechain.consensus.image_records import Records
-    from facechain.consensus.statement import seed_commitment
-
-    records = Records.of(record for record, _ in images)
-    publication = batch.kind.publication
-    public = publication is not Publication.PRIVATE
-    stages: tuple[StageDraft, ...] = (model_stage(batch.kind.model),)
-    if batch.kind.is_composite:
-        stages, _ = mark_composite(stages, MODEL_LABEL)
-    if publication is Publication.UNPUBLISHED:
-        stages, _ = mark_unpublished(stages, MODEL_LABEL)
-    draft = Draft(
-        author=author,
-        network=None,
-        key="",
-        path="",
+    records, kind = Records.of(record for record, _ in images), batch.kind
+    folder = BatchFolder(
+        path=Path(),
+        names=(),
         width=batch.size[0],
         height=batch.size[1],
-        public=public,
-        seed=batch.seed if public else None,
-        seed_commitment=seed_commitment(batch.seed),
+        records=records,
+        looks=tuple(look for _, look in images),
+        public=kind.publication is not Publication.PRIVATE,
+        seed=batch.seed,
+        seed_commitment=None,
         micro_batch=0,
         manifest_hash=sha256(records.packed),
-        stages=stages,
+        stages=(model_stage(kind.model),),
         model=MODEL_LABEL,
         clustering=None,
         filter=None,
-        wait=0,
-        with_objects=False,
+        composites=((len(records), kind.is_composite),),
     )
-    return draft, records, tuple(look for _, look in images)
+    # The queue uploads the files itself, and has no folder from which they could be read again.
+    request = SubmitRequest(
+        author=author, unpublished=kind.publication is Publication.UNPUBLISHED, upload=False
+    )
+    return replace(planning.draft_of(folder, request), path=""), records, folder.looks
 
 
 def keep_in_outbox(queue: ImageQueue, batch: PendingBatch, author: bytes) -> OutboxBatch:

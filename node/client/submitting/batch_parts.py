@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 from facechain.consensus.audit.batch_versions import version_key
 from facechain.node.client.base.asyncio_bridge import in_thread
@@ -77,7 +77,7 @@ async def is_split_version(client: NodeApi, batch: bytes) -> bool:
         content = (await client.statement(batch)).content
         header = content.get("batch")
         if isinstance(header, dict) and header.get("part_count") != 1 and header.get("part_index") == 0:
-            return bool(version_key(await clustering_details(client, header)))
+            return bool(version_key(await stage_details(client, header, "clustering")))
         if "author" not in content and len(await all_parts(client, batch)) > 1:  # it was pruned
             # A second registration of the same images also goes by its first part, and is no version.
             versions = await versions_of(client, batch)
@@ -93,9 +93,14 @@ async def author_of_pruned(client: NodeApi, batch: bytes) -> str | None:
     return None
 
 
-async def clustering_details(client: NodeApi, header: Mapping[str, Any]) -> tuple[tuple[str, str], ...]:
-    """Return the details of the clustering stage that a batch's header names, as a node gives both in JSON."""
-    clustering = Fields.of("batch", header).optional_hash("clustering")
-    stage = None if clustering is None else (await client.statement(clustering)).content.get("payload")
-    details = stage.get("details") if isinstance(stage, dict) else None
+async def stage_details(
+    client: NodeApi, header: Mapping[str, Any], stage: Literal["model", "clustering"]
+) -> tuple[tuple[str, str], ...]:
+    """Return the details of a stage that a batch's header names, as a node gives both in JSON.
+
+    The result is empty if the header names no such stage, or if the node has pruned it.
+    """
+    named = Fields.of("batch", header).optional_hash(stage)
+    payload = None if named is None else (await client.statement(named)).content.get("payload")
+    details = payload.get("details") if isinstance(payload, dict) else None
     return tuple((name, str(value)) for name, value in details.items()) if isinstance(details, dict) else ()

@@ -1,6 +1,6 @@
 """Splits a large batch of images into "parts", each small enough for one statement, and defines the receipt.
 
-The receipt tells the submitter how far each statement has got. This module does no I/O; `delivery` signs and
+The receipt tells the submitter how far each statement has got. This module does no I/O; `statement_sender` signs and
 sends the statements.
 """
 
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from bisect import bisect
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass
 from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING, Any, Final
 
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from facechain.consensus.payloads import ImageBatch
     from facechain.consensus.statement import BatchHeader
     from facechain.media.dataset.file_list import FolderSummary
-    from facechain.node.client.batch.batch_reader import BatchFolder
     from facechain.node.client.submitting.outbox.store import Draft
 
 STATEMENT_OVERHEAD_BYTES: Final = 704
@@ -38,68 +37,6 @@ A batch has the state of its least advanced statement.
 
 MISSING: Final = "missing"
 """The state that a receipt shows for a statement that no node has acknowledged."""
-
-
-def make_draft(
-    folder: BatchFolder,
-    *,
-    author: bytes,
-    network: bytes | None,
-    key: str,
-    private: bool,
-    wait: int,
-    with_objects: bool,
-    sealed: bool = False,
-    unpublished: bool = False,
-) -> Draft:
-    """Build the unsigned description of the batch of images in `folder`, which is saved to disk before submitting.
-
-    The batch is private if the folder declares it so, or if `private` or `sealed` (upload encrypted) is set.
-    """
-    from facechain.consensus.statement import seed_commitment
-    from facechain.media.dataset.label_digest import without_digest
-    from facechain.node.client.batch.provenance_stages import mark_composite, mark_unpublished
-    from facechain.node.client.submitting.outbox.store import Draft
-
-    public = folder.public and not private and not sealed
-    stages, model = folder.stages, folder.model
-    if public and unpublished:
-        stages, model = mark_unpublished(stages, model)
-    if unpublished or not public:
-        stages = tuple(replace(stage, details=without_digest(stage.details)) for stage in stages)
-    models: tuple[tuple[int, str | None], ...] = folder.models
-    if len(folder.composites) > 1:
-        stages, flagged = mark_composite(stages, model, keep_original=True)
-        models = tuple(
-            (count, flagged if is_composite else model) for count, is_composite in folder.composites
-        )
-    elif any(is_composite for _, is_composite in folder.composites):
-        stages, model = mark_composite(stages, model)
-    commitment = folder.seed_commitment if folder.seed is None else seed_commitment(folder.seed)
-    return Draft(
-        author=author,
-        network=network,
-        key=key,
-        path=str(folder.path.absolute()),
-        width=folder.width,
-        height=folder.height,
-        public=public,
-        seed=folder.seed if public else None,
-        # A public batch may commit only to a seed that it reveals.
-        seed_commitment=commitment if folder.seed is not None or not public else None,
-        micro_batch=folder.micro_batch,
-        manifest_hash=folder.manifest_hash,
-        stages=stages,
-        model=model,
-        clustering=folder.clustering,
-        filter=folder.filter,
-        wait=wait,
-        with_objects=with_objects,
-        sizes=tuple((run.count, run.width, run.height) for run in folder.sizes),
-        sealed=sealed,
-        seeds=folder.seeds,
-        models=models,
-    )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

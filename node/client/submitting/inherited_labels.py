@@ -19,7 +19,7 @@ from facechain.node.client.base.errors import ClientError
 from facechain.node.client.submitting.uploads.label_upload import labels_at_node, state_of
 from facechain.node.client.submitting.uploads.upload_result import UploadState
 
-from .batch_parts import all_parts
+from .batch_parts import all_parts, stage_details
 from .batch_splitting_and_receipts import split
 from .key_rotation_lookup import predecessors, stolen_since
 
@@ -32,8 +32,10 @@ if TYPE_CHECKING:
 async def keys_back_to_author(client: NodeApi, folder: BatchFolder, draft: Draft) -> tuple[bytes, ...]:
     """Return the draft's key and its predecessors, up to the oldest one that registered this batch with these labels.
 
-    The result is empty if no predecessor did, or if the node cannot be asked.
+    The result is empty if the batch publishes no such files, if no predecessor registered it, or if the node cannot be asked.
     """
+    if not (draft.published_labels or draft.file_list or draft.published_model):
+        return ()
     keys = [draft.author]
     with suppress(ClientError):
         keys += await predecessors(client, draft.author)
@@ -52,11 +54,9 @@ async def keys_back_to_author(client: NodeApi, folder: BatchFolder, draft: Draft
 async def _can_continue(client: NodeApi, author: bytes, part: bytes, draft: Draft) -> bool:
     """Return whether a registration has the draft's files, title and predecessor, and is neither disputed nor withdrawn."""
     status = await client.statement(part)
-    clustering = (status.content.get("batch") or {}).get("clustering")
-    if status.height is None or not isinstance(clustering, str):
+    if status.height is None:
         return False
-    stage = (await client.statement(bytes.fromhex(clustering))).content.get("payload") or {}
-    details = stage.get("details", {}).items()
+    details = await stage_details(client, status.content.get("batch") or {}, "clustering")
     if recorded_files(details) != recorded_files(draft.batch_details):
         return False
     replaced = () if draft.replaces is None else await all_parts(client, draft.replaces)

@@ -2,42 +2,44 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Awaitable, Callable
 from dataclasses import asdict, dataclass, replace
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypedDict
+from typing import TYPE_CHECKING, Any
 
 from facechain.consensus.audit.batch_versions import NUMBER_DETAIL, REPLACES_DETAIL
+from facechain.consensus.statement import seed_commitment
+from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
+from facechain.media.dataset.file_list import FileList, FolderSummary
+from facechain.media.dataset.folder_listing import counted_images
+from facechain.media.dataset.label_digest import without_digest
+from facechain.media.dataset.published_model import RISKS
+from facechain.media.marks.generator_model import Model, name_for_programs
+from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import UsageError
+from facechain.node.client.batch.apply_privacy_level import apply_publication
+from facechain.node.client.batch.attach_model import with_model
+from facechain.node.client.batch.attach_terms import with_terms
+from facechain.node.client.batch.attach_title import with_details, with_title
+from facechain.node.client.batch.batch_listing import attached_folders
+from facechain.node.client.batch.batch_reader import BatchFolder, read_batch, read_images
+from facechain.node.client.batch.provenance_stages import mark_composite, mark_unpublished
+from facechain.node.client.batch.published_folder import read_published_folder
+from facechain.node.client.batch.secret_checks import check_plain_folder
+from facechain.node.client.submitting.checks.daily_quota import quota_warnings
+from facechain.node.client.submitting.checks.produced_batch_checks import check_planned_batch
+from facechain.node.client.submitting.outbox.seed_uses import own_secrets
+from facechain.node.client.submitting.outbox.store import Draft, Outbox
 
-from .batch_splitting_and_receipts import make_draft, records_per_part, split
+from .batch_splitting_and_receipts import records_per_part, split
 
 if TYPE_CHECKING:
     from facechain.consensus.params import Genesis
-    from facechain.media.dataset.file_list import FolderSummary
-    from facechain.media.marks.generator_model import Model
-    from facechain.node.client.batch.batch_reader import BatchFolder
-    from facechain.node.client.submitting.outbox.store import Draft
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.node.client.base.low_level_client import NodeApi
 
     from .delivery import Progress
-
-
-class DraftOptions(TypedDict, total=False):
-    """The keyword arguments of `draft_batch`, for the functions that pass them on."""
-
-    author: bytes
-    network: bytes | None
-    key_name: str
-    wait: int
-    private: bool
-    encrypt: bool
-    unpublished: bool
-    upload: bool
-    model: Model | str | None
-    title: str | None
-    replaces: bytes | None
-    terms: str | None
+    from .request import SubmitRequest
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -79,10 +81,6 @@ class BatchPlan:
     attached: tuple[tuple[str, int], ...] = ()
     """The files that would be published without being registered, as names or patterns with their counts."""
 
-    def with_warnings(self, further: Sequence[str]) -> BatchPlan:
-        """Return the plan with further warnings."""
-        return replace(self, warnings=(*self.warnings, *further))
-
     def to_json(self) -> dict[str, Any]:
         """Return the plan as `facechain submit --dry-run --json` prints it."""
         return {
@@ -98,103 +96,99 @@ class BatchPlan:
         }
 
 
-def load_batch(
-    images: Path | bytes | Iterable[Path | bytes],
-    on_progress: Progress,
-    *,
-    skip_damaged: bool,
-    publish_folder: bool = False,
-    attach: Sequence[str] = (),
-    register: Sequence[str] = (),
-    upload: bool = True,
-    data_dir: DataDir | None = None,
-) -> BatchFolder:
-    """Read a folder, a zip archive or a list of images as one batch, and report the progress as the step "read".
-
-    A published folder must have no copy of a secret in `data_dir`.
-    """
-    from facechain.node.client.batch.batch_reader import read_batch, read_images
-    from facechain.node.client.batch.secret_checks import check_plain_folder
-
-    def report_progress(done: int, total: int) -> None:
-        on_progress("read", done, total)
-
-    if (attach or register) and not publish_folder:
+def read_request(request: SubmitRequest, on_progress: Progress) -> BatchFolder:
+    """Read a request's folder, zip archive or list of images as one batch, and report the progress as the step "read"."""
+    images, skip_damaged, report = request.images, request.skip_damaged, partial(on_progress, "read")
+    if isinstance(images, BatchFolder):
+        return images
+    if (request.attach or request.register) and not request.publish_folder:
         raise UsageError(
-            f"{'--attach' if attach else '--register'} needs --publish-folder, which makes all paths and files of the folder public",
+            f"{'--attach' if request.attach else '--register'} needs --publish-folder, which makes all paths and files of the folder public",
             advice="add --publish-folder --ask",
         )
-    if publish_folder:
-        from facechain.node.client.batch.published_folder import read_published_folder
-        from facechain.node.client.submitting.outbox.seed_uses import own_secrets
-
+    if request.publish_folder:
         if not isinstance(images, Path):
             raise UsageError("only the `Path` of a folder or a zip archive can be published as a folder")
-        attach, register = ([given] if isinstance(given, str) else given for given in (attach, register))
+        attach, register = (
+            [given] if isinstance(given, str) else given for given in (request.attach, request.register)
+        )
         return read_published_folder(
             images,
             attach,
             on_progress,
             skip_damaged=skip_damaged,
             register=register,
-            upload=upload,
-            own_secrets=None if data_dir is None else own_secrets(data_dir),
+            upload=request.upload,
+            own_secrets=None if request.data_dir is None else own_secrets(request.data_dir),
         )
     if isinstance(images, Path):
-        batch = read_batch(images, on_progress=report_progress, skip_damaged=skip_damaged)
+        batch = read_batch(images, on_progress=report, skip_damaged=skip_damaged)
         check_plain_folder(batch)
         return batch
-    listed = [images] if isinstance(images, bytes | str) else list(images)
-    return read_images(listed, on_progress=report_progress)
+    return read_images([images] if isinstance(images, bytes | str) else list(images), on_progress=report)
 
 
-def draft_batch(
-    folder: BatchFolder,
-    *,
-    author: bytes = b"",
-    network: bytes | None = None,
-    key_name: str = "",
-    wait: int = 0,
-    private: bool = False,
-    encrypt: bool = False,
-    unpublished: bool = False,
-    upload: bool = True,
-    model: Model | str | None = None,
-    title: str | None = None,
-    replaces: bytes | None = None,
-    terms: str | None = None,
-) -> tuple[BatchFolder, Draft]:
-    """Apply the submitter's options, such as the generator's name and the privacy level, to a batch of images.
+def draft_batch(folder: BatchFolder, request: SubmitRequest) -> tuple[BatchFolder, Draft]:
+    """Apply a request's choices, such as the generator's name and the privacy level, to a batch of images.
 
-    Return the updated batch, and the unsigned description that is saved to disk before submitting. `author`
-    is the signer's public key. `key_name` is saved so that a resumed submission can load the key. A dry run
-    needs neither.
+    Return the updated batch, and the unsigned description that is saved to disk before submitting.
     """
-    from facechain.media.marks.generator_model import Model
-    from facechain.node.client.batch.apply_privacy_level import apply_publication
-    from facechain.node.client.batch.attach_model import with_model
-    from facechain.node.client.batch.attach_terms import with_terms
-    from facechain.node.client.batch.attach_title import with_details, with_title
-
-    folder = with_title(
-        with_terms(with_model(folder, None if model is None else Model.of(model)), terms), title
+    folder = with_model(folder, None if request.model is None else Model.of(request.model))
+    folder = with_title(with_terms(folder, request.terms), request.title)
+    if folder.file_list is not None:
+        is_withheld = request.is_private or request.unpublished or not folder.public
+        check_folder_is_public(publish_folder=True, is_withheld=is_withheld)
+        details = RecordedFile.of(folder.file_list).details(AttachmentKind.FILE_LIST)
+        folder = with_details(folder, details, option="--publish-folder")
+    if request.replaces is not None:  # `predecessor.with_predecessor` corrects both details
+        details = {REPLACES_DETAIL: request.replaces.hex(), NUMBER_DETAIL: "2"}
+        folder = with_details(folder, details, option="--replaces")
+    folder = apply_publication(
+        folder, private=request.is_private, unpublished=request.unpublished, upload=request.upload
     )
-    folder = _with_file_list(folder, is_withheld=private or encrypt or unpublished or not folder.public)
-    if replaces is not None:  # `predecessor.with_predecessor` corrects both details
-        folder = with_details(
-            folder, {REPLACES_DETAIL: replaces.hex(), NUMBER_DETAIL: "2"}, option="--replaces"
+    return folder, draft_of(folder, request)
+
+
+def draft_of(folder: BatchFolder, request: SubmitRequest) -> Draft:
+    """Build the unsigned description of a batch. It is private if the request or the folder itself says so."""
+    public = folder.public and not request.is_private
+    stages, model = folder.stages, folder.model
+    if public and request.unpublished:
+        stages, model = mark_unpublished(stages, model)
+    if request.unpublished or not public:
+        stages = tuple(replace(stage, details=without_digest(stage.details)) for stage in stages)
+    models: tuple[tuple[int, str | None], ...] = folder.models
+    if len(folder.composites) > 1:
+        stages, flagged = mark_composite(stages, model, keep_original=True)
+        models = tuple(
+            (count, flagged if is_composite else model) for count, is_composite in folder.composites
         )
-    folder = apply_publication(folder, private=private or encrypt, unpublished=unpublished, upload=upload)
-    return folder, make_draft(
-        folder,
-        author=author,
-        network=network,
-        key=key_name,
-        private=private,
-        wait=wait,
-        with_objects=upload,
-        sealed=encrypt,
-        unpublished=unpublished,
+    elif any(is_composite for _, is_composite in folder.composites):
+        stages, model = mark_composite(stages, model)
+    commitment = folder.seed_commitment if folder.seed is None else seed_commitment(folder.seed)
+    return Draft(
+        author=request.author,
+        network=request.network,
+        key=request.key_name,
+        path=str(folder.path.absolute()),
+        width=folder.width,
+        height=folder.height,
+        public=public,
+        seed=folder.seed if public else None,
+        # A public batch may commit only to a seed that it reveals.
+        seed_commitment=commitment if folder.seed is not None or not public else None,
+        micro_batch=folder.micro_batch,
+        manifest_hash=folder.manifest_hash,
+        stages=stages,
+        model=model,
+        clustering=folder.clustering,
+        filter=folder.filter,
+        wait=request.wait,
+        with_objects=request.upload,
+        sizes=tuple((run.count, run.width, run.height) for run in folder.sizes),
+        sealed=request.encrypt,
+        seeds=folder.seeds,
+        models=models,
     )
 
 
@@ -208,26 +202,20 @@ def check_folder_is_public(*, publish_folder: bool, is_withheld: bool) -> None:
         )
 
 
-def _with_file_list(folder: BatchFolder, *, is_withheld: bool) -> BatchFolder:
-    from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
-    from facechain.node.client.batch.attach_title import with_details
-
-    if folder.file_list is None:
-        return folder
-    check_folder_is_public(publish_folder=True, is_withheld=is_withheld)
-    details = RecordedFile.of(folder.file_list).details(AttachmentKind.FILE_LIST)
-    return with_details(folder, details, option="--publish-folder")
-
-
-def plan_batch(folder: BatchFolder, draft: Draft, genesis: Genesis) -> BatchPlan:
-    """Summarise what submitting a batch would register, including how it is split into statements on this network."""
-    from facechain.media.dataset.file_list import FileList
-    from facechain.media.dataset.folder_listing import counted_images
-    from facechain.media.dataset.published_model import RISKS
-    from facechain.media.marks.generator_model import name_for_programs
-    from facechain.node.client.batch.batch_listing import attached_folders
-
-    parts = split(draft, folder.records, folder.looks, genesis.params)
+async def plan_batch(
+    client: NodeApi | None,
+    outbox: Outbox,
+    folder: BatchFolder,
+    request: SubmitRequest,
+    find_genesis: Callable[[], Awaitable[Genesis]],
+) -> BatchPlan:
+    """Check a batch for a dry run, and summarise what submitting it would register. This works without a node."""
+    folder, draft = draft_batch(folder, request)
+    await check_planned_batch(client, outbox, draft, folder.records)
+    genesis = await find_genesis()
+    parts = await in_thread(split, draft, folder.records, folder.looks, genesis.params)
+    risks = () if draft.published_model is None else (RISKS,)
+    delays = await quota_warnings(client, (request.author,), draft, parts, genesis.params)
     return BatchPlan(
         network_id=genesis.network_id,
         images=len(folder.records),
@@ -244,7 +232,7 @@ def plan_batch(folder: BatchFolder, draft: Draft, genesis: Genesis) -> BatchPlan
         images_per_part=records_per_part(genesis.params, public=draft.public),
         payload_bytes=sum(len(part.payload.encode()) for part in parts),
         left_out=tuple(folder.omitted),
-        warnings=folder.warnings if draft.published_model is None else (*folder.warnings, RISKS),
+        warnings=(*folder.warnings, *risks, *delays),
         title=draft.title,
         replaces=None if draft.replaces is None else draft.replaces.hex(),
         terms=draft.terms,

@@ -19,7 +19,7 @@ from facechain.node.client.base.links import linked_batch_id, read_batch_id, rea
 from facechain.node.client.base.responses import Fields, Receipt
 from facechain.node.client.base.versions import versions_of
 
-from .batch_parts import all_parts, clustering_details
+from .batch_parts import all_parts, stage_details
 from .key_rotation_lookup import predecessors
 
 if TYPE_CHECKING:
@@ -71,7 +71,7 @@ async def find_predecessor(client: NodeApi, outbox: Outbox, batch: bytes) -> Pre
             and status.receipt is not Receipt.REFUSED
         ):
             author = Fields.of("statement", status.content).hash("author")
-            number = version_number(await clustering_details(client, header))
+            number = version_number(await stage_details(client, header, "clustering"))
             return Predecessor(first_part=parts[0], author=author, number=number)
         if header is None:  # it may have been pruned
             found = await versions_of(client, parts[0])

@@ -19,19 +19,26 @@ from facechain.consensus.enums_and_permissions import Kind
 from facechain.node.client.base.node_requests import NodeRefused
 from facechain.node.client.submitting.outbox.sequence_numbers import next_sequence, status_if_held
 
-from .delivery import SEQUENCE_REFUSALS, BatchDelivery
 from .key_rotation_lookup import NO_ROLE, advice_without_role
+from .prepared_batch import prepare_batch
+from .statement_sender import SEQUENCE_REFUSALS, StatementSender
 
 if TYPE_CHECKING:
     from facechain.consensus.statement import Statement
     from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.submitting.outbox.store import OutboxBatch
+
+    from .submitter import Submitter
 
 GAP_MAX: Final = 10_000
 """The largest gap in sequence numbers that is filled to keep a link. Each filler stays on the chain."""
 
 
 async def resend_in_order(
-    client: NodeApi, author: bytes, deliveries: Sequence[BatchDelivery], warn: Callable[[str], object]
+    client: NodeApi,
+    author: bytes,
+    batches: Sequence[tuple[OutboxBatch, Submitter]],
+    warn: Callable[[str], object],
 ) -> None:
     """Send again those saved statements of an author's batches that can keep their ids.
 
@@ -42,11 +49,16 @@ async def resend_in_order(
             which changes their links.
     """
     following, skipped = await next_sequence(client, author), 0
-    saved: list[tuple[Statement, BatchDelivery]] = []
-    for delivery in deliveries:
-        with suppress(DecodeError, FileNotFoundError):  # `run` reports a damaged entry
-            saved += [(item, delivery) for item in await delivery.lost_statements(following)]
-    senders = {statement.id: delivery for statement, delivery in saved}
+    saved: list[tuple[Statement, StatementSender]] = []
+    for group, submitter in batches:
+        with suppress(DecodeError, FileNotFoundError):  # the delivery reports a damaged entry
+            signed = (group.statement(path.stem) for path in group.path.glob("*.statement"))
+            if any(statement and statement.sequence >= following for statement in signed):
+                with group.locked():
+                    batch = await prepare_batch(client, submitter.outbox, group, submitter.lineage)
+                    sender = StatementSender(client, batch, submitter.open_key, submitter.timeout_seconds)
+                    saved += [(item, sender) for item in await sender.lost_statements(following)]
+    senders = {statement.id: sender for statement, sender in saved}
     try:
         for statement in await _sendable(client, (statement for statement, _ in saved)):
             if statement.sequence - following > GAP_MAX:

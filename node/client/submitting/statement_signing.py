@@ -10,8 +10,9 @@ import time
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
+from facechain.consensus.base.steps import Step, StepKind
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import RefusedError
 from facechain.node.client.base.final_blocks import check_final_blocks
@@ -25,6 +26,8 @@ if TYPE_CHECKING:
     from facechain.consensus.statement import BatchHeader, Statement
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.base.responses import NodeStatus, StatementStatus
+
+CHECK_THE_ADDRESS: Final = Step("check the address and the data directory", kind=StepKind.CHANGES_NODE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -94,7 +97,7 @@ async def check_network(client: NodeApi, network_id: bytes | None) -> NodeStatus
     if network_id is not None and status.network_id != network_id:
         raise RefusedError(
             f"the node at {client.api} is on network {status.name} ({status.network_id.hex()}), not on the network of this data directory, {network_id.hex()}",
-            advice="check the address and the data directory",
+            advice=CHECK_THE_ADDRESS,
         ).with_values(
             expected=f"the network of this data directory, {network_id.hex()}",
             got=f"{status.network_id.hex()} ({status.name})",

@@ -1,27 +1,33 @@
 """Submits batches of images to a node, and resumes submissions that were interrupted.
 
-Each batch is first saved in the *outbox*, a queue on disk, and then signed and sent. The commands and the
-client classes all call `submit_batch` and `resume_batches`.
+Each batch is first saved in the *outbox*, a queue on disk, and then signed and sent. The commands, the
+producer and the Python client all call `Submitter.send`, from which the whole order can be read.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, NotRequired, TypedDict, Unpack
+from typing import TYPE_CHECKING, Any, Protocol
 
 from facechain.consensus.audit.declared_image_kind import COMPOSITE_DETAIL
 from facechain.consensus.audit.model_terms import TERMS
+from facechain.consensus.base.steps import Plan, Step, StepKind
 from facechain.media.dataset.title import TITLE_STAGE_NAME
-from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.asyncio_bridge import ResultT, in_thread
 from facechain.node.client.base.errors import ClientError, UnreachableError, UsageError
 from facechain.node.client.base.node_requests import persistent_for
-from facechain.node.client.submitting.checks.batch_terms import has_other_terms, terms_are_fixed
+from facechain.node.client.submitting.checks.batch_terms import check_reused_terms, terms_are_fixed
 from facechain.node.client.submitting.checks.batch_titles import TitleFixedError, check_same_title
+from facechain.node.client.submitting.checks.likely_mistakes import (
+    LikelyMistake,
+    likely_mistakes,
+    with_warnings,
+)
 from facechain.node.client.submitting.checks.produced_batch_checks import check_produced_batch
 from facechain.node.client.submitting.checks.withdrawn_models import ModelWithdrawnError
 from facechain.node.client.submitting.outbox.lost_batches import (
@@ -31,13 +37,16 @@ from facechain.node.client.submitting.outbox.lost_batches import (
     lost_batches,
     reopen_lost,
 )
+from facechain.node.client.submitting.outbox.store import RESUME_COMMAND, drop_command
 from facechain.node.client.submitting.uploads.file_upload import max_file_bytes
 from facechain.node.client.submitting.uploads.upload_result import UploadResult
 
 from .delivery import BatchDelivery, Progress
+from .inherited_labels import keys_back_to_author
 from .key_rotation_lookup import predecessors
-from .planning import DraftOptions, draft_batch
+from .planning import draft_batch, read_request
 from .predecessor import UnknownPredecessorError
+from .request import SubmitRequest
 from .resending import resend_in_order
 
 if TYPE_CHECKING:
@@ -52,8 +61,10 @@ if TYPE_CHECKING:
 _log = logging.getLogger(__name__)
 
 
-def _ignore(_warning: str) -> None:
-    pass
+class RunBlocking(Protocol):
+    """Calls a blocking function from a coroutine, as `in_thread` does."""
+
+    async def __call__(self, function: Callable[..., ResultT], /, *given: Any) -> ResultT: ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,63 +82,82 @@ class Submitter:
 
     Its second argument is the receipt so far, or None if the node has accepted none of the images.
     """
-    on_warning: Callable[[str], object] = _ignore
-    """A callback for each warning about a batch that is known before it is sent. The receipt later lists all warnings."""
+    on_warning: Callable[[str], object] | None = None
+    """A callback for each warning about a batch that is known before it is sent.
+
+    Without it, the warnings that are in no receipt are logged.
+    """
     lineage: tuple[bytes, ...] = ()
     """The public signing key, followed by the older keys that it has replaced through key rotation.
 
     The first key also signs any unfinished batches of the older ones.
     """
+    ask: Callable[[BatchFolder, Sequence[LikelyMistake]], object] = lambda _folder, _mistakes: None
+    """Shows the author a batch's likely mistakes. If it raises an error, nothing is saved or signed."""
+    run_blocking: RunBlocking = in_thread
+    """Runs the reading of the images and `ask`."""
 
-    async def submit(self, folder: BatchFolder, **options: Unpack[DraftOptions]) -> SubmissionReceipt:
-        """Save a batch in the on-disk queue (the outbox), send it to the node, and return its receipt."""
+    async def send(self, request: SubmitRequest) -> SubmissionReceipt:
+        """Register the images of a request, and return the receipt.
+
+        1. Read and hash the images.
+        2. Check them for the author's likely mistakes.
+        3. Ask the author.
+        4. Save the draft in the outbox. From here on, an interrupted submission can be resumed.
+        5. Sign each statement, save it, and send it.
+        6. Upload the files.
+        7. Wait for confirmations, while the upload goes on.
+        8. Save the receipt.
+        """
+        folder = await self.run_blocking(read_request, request, self.on_progress)  # 1
+        mistakes = await likely_mistakes(self.client, self.outbox, folder, request)  # 2
+        await self.run_blocking(self.ask, folder, mistakes)  # 3
+        folder, draft = await self._draft(with_warnings(folder, mistakes), request)  # 4
+        submitter = self
+        if not self.lineage and (lineage := await keys_back_to_author(self.client, folder, draft)):
+            submitter, draft = replace(self, lineage=lineage), replace(draft, author=lineage[-1])
+        group = await self._save(folder, draft, request)
+        # 5 to 8, in `BatchDelivery.run`
+        receipt = await submitter.deliver(group, wait=request.wait, folder=folder, upload=request.upload)
+        if request.terms:
+            await check_reused_terms(self.client, group, draft, receipt)
+        return receipt
+
+    async def submit(self, folder: BatchFolder, **choices: Any) -> SubmissionReceipt:
+        """Register images that were already read. `choices` are fields of `SubmitRequest`."""
+        return await self.send(SubmitRequest(images=folder, **choices))
+
+    async def _draft(self, folder: BatchFolder, request: SubmitRequest) -> tuple[BatchFolder, Draft]:
         if folder.stand_in_files:
             from .replacement_face_provenance import with_stand_in_source
 
             folder = await with_stand_in_source(self.client, folder)
-        folder, draft = draft_batch(folder, **options)
-        for warning in folder.warnings:
-            self.on_warning(warning)
-        with suppress(
-            UnreachableError
-        ):  # the batch goes into the outbox, and is checked when it is delivered
+        folder, draft = draft_batch(folder, request)
+        if self.on_warning is not None:
+            for warning in folder.warnings:
+                self.on_warning(warning)
+        with suppress(UnreachableError):  # the batch is checked again when it is delivered
             await check_produced_batch(self.client, self.outbox, draft, folder.records)
-        if (draft.published_labels or draft.file_list or draft.published_model) and not self.lineage:
-            from .inherited_labels import keys_back_to_author
+        return folder, draft
 
-            if lineage := await keys_back_to_author(self.client, folder, draft):
-                inheriting = replace(self, lineage=lineage)
-                return await inheriting.submit_draft(folder, replace(draft, author=lineage[-1]), options)
-        return await self.submit_draft(folder, draft, options)
-
-    async def submit_draft(
-        self, folder: BatchFolder, draft: Draft, options: DraftOptions
-    ) -> SubmissionReceipt:
-        """Save and send the batch that `draft_batch` has made of `folder` and `options`."""
+    async def _save(self, folder: BatchFolder, draft: Draft, request: SubmitRequest) -> OutboxBatch:
+        """Save a draft, or find its earlier entry. Refuse what the request would change about a signed one."""
         records = await self._encrypted_records(folder) if draft.sealed else folder.records
-        keep, has_terms = (
-            partial(self.outbox.keep, draft, records, folder.looks, folder.file_list),
-            options.get("terms"),
-        )
+        keep = partial(self.outbox.keep, draft, records, folder.looks, folder.file_list)
         group = await in_thread(keep)
-        if has_terms and group.draft().terms != draft.terms:
+        if request.terms and group.draft().terms != draft.terms:
             if group.is_signed:
                 raise terms_are_fixed(draft)
             await in_thread(group.drop)
             group = await in_thread(keep)
-        if options.get("title") is not None:
+        if request.title is not None:
             check_same_title(draft, group.draft().title)
-        if options.get("model") is not None and not _models(draft) <= _models(group.draft()):
+        if request.model is not None and not _models(draft) <= _models(group.draft()):
             raise UsageError(
                 f"the images of {folder.path} were already submitted with another model or with none",
                 advice="a registration cannot be changed; leave out --model to get its receipt",
             )
-        receipt = await self.deliver(group, wait=draft.wait, folder=folder, upload=draft.with_objects)
-        earlier = None if any(group.path.glob("part-*.statement")) else receipt.parts[0].id
-        if has_terms and earlier is not None and await has_other_terms(self.client, draft, earlier):
-            await in_thread(group.drop)  # it only repeats a registration from another outbox
-            raise terms_are_fixed(draft)
-        return receipt
+        return group
 
     async def _encrypted_records(self, folder: BatchFolder) -> Records:
         """Encrypt a batch's images, and return the records to register, with the hashes of the encrypted files.
@@ -150,36 +180,7 @@ class Submitter:
         `folder` is the batch's images, if they are already loaded. `upload` says whether to send the image
         files; None keeps the choice of the last submission.
         """
-        delivery = self.delivery_of(group, folder=folder, upload=upload)
-        try:
-            with group.locked():
-                return await self._run(delivery, group, wait)
-        except TitleFixedError:
-            group.drop()  # nothing of it is signed, and it can never be sent
-            raise
-        except UnknownPredecessorError as error:
-            if folder is None:
-                error.advice = (
-                    f"run `facechain outbox drop {group.path.name}`, and submit the batch with the right link"
-                )
-            else:
-                group.drop()
-            raise
-        except ModelWithdrawnError as error:
-            if folder is not None and group.statement("part-0000") is None:
-                group.drop()  # so that the images can be submitted with another model
-            elif group.draft().path:  # a marking client's batch has none
-                error.advice = (
-                    f"{error.advice}. The batch from {group.draft().source} is kept for `facechain submit --resume`; "
-                    f"to give it up or to change its model, run `facechain outbox drop {group.path.name}`"
-                )
-            raise
-
-    def delivery_of(
-        self, group: OutboxBatch, *, folder: BatchFolder | None = None, upload: bool | None = None
-    ) -> BatchDelivery:
-        """Prepare to send a batch. The arguments are those of `deliver`."""
-        return BatchDelivery(
+        delivery = BatchDelivery(
             self.client,
             self.outbox,
             group,
@@ -189,9 +190,30 @@ class Submitter:
             with_objects=upload,
             on_progress=self.on_progress,
             lineage=self.lineage,
-            # The warning about the quota is in no receipt, since the submission then fails.
-            on_warning=_log.warning if self.on_warning is _ignore else self.on_warning,
+            on_warning=self.on_warning or _log.warning,
         )
+        drop = Step("run ", drop_command(group.path.name), kind=StepKind.DISCARDS)
+        try:
+            with group.locked():
+                return await self._run(delivery, group, wait)
+        except TitleFixedError:
+            group.drop()  # nothing of it is signed, and it can never be sent
+            raise
+        except UnknownPredecessorError as error:
+            if folder is None:
+                error.advice = Step(drop, ", and submit the batch with the right link")
+            else:
+                group.drop()
+            raise
+        except ModelWithdrawnError as error:
+            if folder is not None and group.statement("part-0000") is None:
+                group.drop()  # so that the images can be submitted with another model
+            elif not group.draft().is_from_marking_client:
+                kept = Step(f"the batch from {group.draft().source} is kept for ", RESUME_COMMAND)
+                error.advice = Plan(
+                    error.advice, Step(kept, "; to give it up or to change its model, ", drop)
+                )
+            raise
 
     async def _run(self, delivery: BatchDelivery, group: OutboxBatch, wait: int) -> SubmissionReceipt:
         try:
@@ -209,17 +231,8 @@ class Submitter:
         try:
             await check_produced_batch(self.client, self.outbox, group.draft(), group.records())
         except UsageError as error:
-            error.advice = f"delete {group.path}; then {error.advice}"
+            error.advice = Step(f"delete {group.path}; then ", error.advice or "", kind=StepKind.DISCARDS)
             raise
-
-
-class DeliveryOptions(TypedDict):
-    """The timeout and the callbacks for sending a batch of images to a node; see the fields of `Submitter`."""
-
-    timeout_seconds: float
-    on_progress: Progress
-    on_failure: NotRequired[Callable[[ClientError, SubmissionReceipt | None], object]]
-    on_warning: NotRequired[Callable[[str], object]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -239,45 +252,25 @@ class ResumedBatch:
     """
 
 
-async def submit_batch(
-    client: NodeApi,
-    outbox: Outbox,
-    folder: BatchFolder,
-    open_key: Callable[[], LedgerKey],
-    delivery: DeliveryOptions,
-    **options: Unpack[DraftOptions],
-) -> SubmissionReceipt:
-    """Save a batch in the on-disk queue `outbox`, send it to the node, and return its receipt."""
-    client = persistent_for(client, delivery["timeout_seconds"])
-    return await Submitter(client=client, outbox=outbox, open_key=open_key, **delivery).submit(
-        folder, **options
-    )
-
-
 async def resume_batches(
-    client: NodeApi,
-    outbox: Outbox,
-    open_key: Callable[[str], LedgerKey],
-    delivery: DeliveryOptions,
+    submitter: Submitter,
     *,
     wait: int,
     author: bytes | None = None,
     signer: bytes | None = None,
-    key_names: Mapping[bytes, str] | None = None,
+    key_of: Callable[[Draft], LedgerKey] | None = None,
 ) -> AsyncIterator[ResumedBatch]:
-    """Finish each batch in `outbox` that is incomplete or that the node has lost, and yield its result.
+    """Finish each batch in the outbox that is incomplete or that the node has lost, and yield its result.
 
     A failure does not stop the other batches, except those that would take the sequence numbers of lost
     statements.
 
-    `open_key` returns the signing key for the key name saved with a batch. That name is empty if a program
-    submitted the batch, unless it marked the images and `key_names` has their key.
-    If `open_key` always returns the same key, pass its public key as `signer`. That key
-    then also signs the batches of earlier keys that were rotated to it. `author` has the same effect as
-    `signer`, and also skips the batches of all other keys.
+    `key_of` opens the signing key of a batch, in place of the submitter's `open_key`. If all batches get the same
+    key, pass its public key as `signer`. That key then also signs the batches of earlier keys that were rotated to
+    it. `author` has the same effect as `signer`, and also skips the batches of all other keys.
     """
-    client = persistent_for(client, delivery["timeout_seconds"])
-    warn = delivery.get("on_warning", _log.warning)
+    client, outbox = persistent_for(submitter.client, submitter.timeout_seconds), submitter.outbox
+    warn = submitter.on_warning or _log.warning
     with suppress(ClientError):  # the checks below report a node that does not answer
         await reopen_lost(client, outbox)
     signer, due = signer or author, {group.path for group, _ in unfinished(outbox, wait)}
@@ -292,33 +285,24 @@ async def resume_batches(
     finished = [group for group, _ in batches if group.path not in due]
     lost = await lost_batches(client, finished, warn)
     due.update(group.path for group in lost)
-    sending = partial(Submitter, client=client, outbox=outbox, lineage=lineage, **delivery)
+    sending = partial(replace, submitter, client=client, lineage=lineage)
     queue = [
-        (
-            group,
-            draft,
-            sending(open_key=partial(open_key, _key_name(draft, key_names or {}))),
-        )
+        (group, draft, sending(open_key=submitter.open_key if key_of is None else partial(key_of, draft)))
         for group, draft in in_signed_order([(group, draft) for group, draft in batches if group.path in due])
     ]
     failures = await _keep_links(client, queue, warn)
-    if on_failure := delivery.get("on_failure"):
-        for failure in {error for _, error in failures.values()}:
-            on_failure(failure, None)
-    for group, draft, submitter in queue:
+    for failure in {error for _, error in failures.values()}:
+        submitter.on_failure(failure, None)
+    for group, draft, sender in queue:
         if group.path in failures and not await _needs_no_statement(client, group):
             key, failure = failures[group.path]
             yield ResumedBatch(path=draft.path, source=draft.source, error=failure, blocked_key=key)
             continue
         try:
-            receipt = await submitter.deliver(group, wait=max(wait, draft.wait))
+            receipt = await sender.deliver(group, wait=max(wait, draft.wait))
             yield ResumedBatch(path=draft.path, source=draft.source, receipt=receipt)
         except ClientError as error:
             yield ResumedBatch(path=draft.path, source=draft.source, error=error)
-
-
-def _key_name(draft: Draft, key_names: Mapping[bytes, str]) -> str:
-    return draft.key if draft.path else key_names.get(draft.author, "")
 
 
 async def _needs_no_statement(client: NodeApi, group: OutboxBatch) -> bool:
@@ -344,17 +328,16 @@ async def _keep_links(
         status = await client.status()
     except ClientError as error:
         return {group.path: (draft.author, error) for group, draft, _ in queue}
-    by_key: dict[bytes, dict[Path, BatchDelivery]] = {}
+    by_key: dict[bytes, list[tuple[OutboxBatch, Submitter]]] = {}
     for group, draft, submitter in queue:
         if draft.network == status.network_id and not status.syncing:
-            delivery = submitter.delivery_of(group)
-            by_key.setdefault(delivery.keys_of(draft)[0], {})[group.path] = delivery
+            by_key.setdefault(draft.keys_in(submitter.lineage)[0], []).append((group, submitter))
     failures: dict[Path, tuple[bytes, ClientError]] = {}
-    for key, deliveries in by_key.items():
+    for key, batches in by_key.items():
         try:
-            await resend_in_order(client, key, list(deliveries.values()), warn)
+            await resend_in_order(client, key, batches, warn)
         except ClientError as error:
-            failures |= dict.fromkeys(deliveries, (key, error))
+            failures |= {group.path: (key, error) for group, _ in batches}
     return failures
 
 
@@ -370,7 +353,7 @@ def unfinished(outbox: Outbox, wait: int) -> Iterator[tuple[OutboxBatch, int]]:
         if (
             group.is_being_resent
             or not (receipt and receipt["complete"] and receipt["confirmations"] >= max(wanted, 1))
-            or (UploadResult.from_json(receipt["objects"]).needs_retry and Path(draft.path).exists())
+            or (UploadResult.from_json(receipt["objects"]).needs_retry and draft.folder)
         ):
             yield group, wanted
 

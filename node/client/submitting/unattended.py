@@ -4,25 +4,28 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from facechain.consensus.base.steps import Plan
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import CheckFailedError, RefusedError, UnreachableError
+from facechain.node.client.base.final_blocks import check_final_blocks
 from facechain.node.client.submitting.checks.withdrawn_models import ModelWithdrawnError
 from facechain.node.client.submitting.outbox.lost_batches import is_lost, published, reopen_lost
 from facechain.node.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
 
 from .key_rotation_lookup import predecessors
-from .planning import DraftOptions, load_batch
-from .submitter import DeliveryOptions, Submitter, resume_batches
+from .planning import read_request
+from .submitter import Submitter, resume_batches
 
 if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
     from facechain.node.client.base.low_level_client import NodeApi
 
     from .batch_splitting_and_receipts import SubmissionReceipt
+    from .request import SubmitRequest
 
 RECENT_BATCHES: Final = 100
 """How many of the outbox's newest batches are read in a round, so that rounds do not get slower over the years."""
@@ -56,7 +59,8 @@ class UnattendedSubmitter:
 
     outbox: Outbox
     key: LedgerKey
-    options: DraftOptions
+    request: SubmitRequest
+    """The choices that apply to every folder."""
     timeout_seconds: float
     on_warning: Callable[[str], object]
     _checked: set[bytes] = field(default_factory=set)
@@ -71,29 +75,31 @@ class UnattendedSubmitter:
         Raises:
             ClientError: the batch is not delivered yet. Unless that is a `UsageError`, call this again later.
         """
-        if (await client.status()).syncing:  # it may not know yet that the batch is registered
+        status = await client.status()
+        check_final_blocks(status)
+        if status.syncing:  # it may not know yet that the batch is registered
             raise RefusedError(f"the node at {client.api} is still catching up")
-        lineage = (self.key.public, *await predecessors(client, self.key.public))
-        delivery = DeliveryOptions(
-            timeout_seconds=self.timeout_seconds, on_progress=lambda *_: None, on_warning=self._warn
-        )
-        await self._resend_lost(client, path.absolute(), delivery)
-        folder = await in_thread(load_batch, path, delivery["on_progress"], skip_damaged=False)
         submitter = Submitter(
-            client=client, outbox=self.outbox, open_key=lambda: self.key, lineage=lineage, **delivery
+            client=client,
+            outbox=self.outbox,
+            open_key=lambda: self.key,
+            timeout_seconds=self.timeout_seconds,
+            on_warning=self._warn,
+            lineage=(self.key.public, *await predecessors(client, self.key.public)),
         )
-        wait = max(self.options.get("wait", 0), 1)
+        await self._resend_lost(submitter, path.absolute())
+        request = replace(self.request, images=path, author=self.key.public, wait=max(self.request.wait, 1))
+        folder = await in_thread(read_request, request, submitter.on_progress)
         try:
             if begun := await in_thread(self._begun, folder.manifest_hash):
                 receipt = await submitter.deliver(
-                    begun, wait=wait, folder=folder, upload=self.options.get("upload")
+                    begun, wait=request.wait, folder=folder, upload=request.upload
                 )
             else:
-                options: DraftOptions = {**self.options, "author": self.key.public, "wait": wait}
-                receipt = await submitter.submit(folder, **options)
+                receipt = await submitter.send(replace(request, images=folder))
         except ModelWithdrawnError as error:
-            error.advice = (
-                f"{error.advice}. Before you start the producer with another model, move {path} away"
+            error.advice = Plan(
+                error.advice, f"before you start the producer with another model, move {path} away"
             )
             raise
         upload = receipt.upload
@@ -105,7 +111,7 @@ class UnattendedSubmitter:
             self._warn(f"the published labels of {path} were {upload.labels}")
         elif upload.labels_failed:
             raise RefusedError(f"the published labels of {path} were {upload.labels}")
-        for warning in receipt.warnings:
+        for warning in (*receipt.likely_mistakes, *receipt.warnings):
             self._warn(warning)
         return receipt
 
@@ -115,30 +121,26 @@ class UnattendedSubmitter:
         One that is not signed yet is dropped if it is another key's, has another title, or would publish what is
         now to be private.
         """
-        is_private = self.options.get("private") or self.options.get("encrypt")
         for group in _Selection(self.outbox, lambda draft: draft.manifest_hash == manifest_hash).groups():
             draft = group.draft()
-            reveals = is_private and draft.public
+            reveals = self.request.is_private and draft.public
             if group.statement("part-0000") is not None:
                 if reveals:
                     self._warn(f"{draft.path} was already signed as a public batch, and stays public")
                 return group
-            if (
-                draft.author == self.key.public
-                and not reveals
-                and self.options.get("title") in {None, draft.title}
-            ):
+            if draft.author == self.key.public and not reveals and self.request.title in {None, draft.title}:
                 return group
             group.drop()
         return None
 
-    async def _resend_lost(self, client: NodeApi, path: Path, delivery: DeliveryOptions) -> None:
+    async def _resend_lost(self, submitter: Submitter, path: Path) -> None:
         """Finish the batches of recent rounds.
 
         If the node has lost batches of this key, send them all again, before a new batch takes their sequence
         numbers.
         """
-        network, key = (await client.status()).network_id, self.key.public
+        client, key = submitter.client, self.key.public
+        network = (await client.status()).network_id
         recent = _Selection(self.outbox, lambda draft: draft.author == key)
         newest = next(published(reversed(recent.groups()), network), None)
         lost: list[OutboxBatch] = []
@@ -157,7 +159,7 @@ class UnattendedSubmitter:
             lambda draft: Path(draft.path).parent == path.parent and Path(draft.path) != path,
             lost,
         )
-        async for batch in resume_batches(client, earlier, lambda _: self.key, delivery, wait=1, author=key):
+        async for batch in resume_batches(replace(submitter, outbox=earlier), wait=1, author=key):
             if batch.error is not None:
                 if batch.blocked_key == key or (lost and isinstance(batch.error, UnreachableError)):
                     raise batch.error

@@ -15,8 +15,8 @@ from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.client import NodeApi, UnreachableError, UploadResult, UploadState
 from facechain.node.client.base import proxy_tunnel, retries
 from facechain.node.client.submitting.outbox.store import Outbox
-from facechain.node.client.submitting.planning import load_batch
-from facechain.node.client.submitting.submitter import submit_batch
+from facechain.node.client.submitting.request import SubmitRequest
+from facechain.node.client.submitting.submitter import Submitter
 from facechain.node.client.submitting.uploads.batch_upload import BatchUpload
 from facechain.node.keys.keystore import Keystore
 from support.chain import PRODUCER, SUBMITTER
@@ -176,11 +176,11 @@ async def test_subclass_may_use_the_names_that_were_added_later(image_node):
         retries, upload_size, persistent_for = 3, property(lambda _: 100), None
 
     async with Patient(image_node.url, token=image_node.token) as client:
-        folder = load_batch(write_tree("ours", SET), lambda *_: None, skip_damaged=False, publish_folder=True)
-        delivery = {"timeout_seconds": 60, "on_progress": lambda *_: None}
-        receipt = await submit_batch(
-            client, Outbox(Path("outbox")), folder, lambda: SUBMITTER, delivery, author=SUBMITTER.public
+        submitter = Submitter(
+            client=client, outbox=Outbox(Path("outbox")), open_key=lambda: SUBMITTER, timeout_seconds=60
         )
+        request = SubmitRequest(images=write_tree("ours", SET), publish_folder=True, author=SUBMITTER.public)
+        receipt = await submitter.send(request)
     assert receipt.objects == {"sent": 3, "attachments": "held"}
 
 

@@ -27,6 +27,7 @@ from facechain.node.client import AsyncNodeClient, NodeApi, NodeRefused
 from facechain.node.client.base.errors import RefusedError
 from facechain.node.client.submitting.outbox.deletion import FolderGuard
 from facechain.node.client.submitting.outbox.store import Outbox
+from facechain.node.client.submitting.request import SubmitRequest
 from facechain.node.client.submitting.unattended import UnattendedSubmitter
 from support.chain import PRODUCER, SUBMITTER
 from support.commands import output
@@ -332,7 +333,7 @@ def test_producer_waits_only_for_a_refusal_that_may_pass(said, data_dir, monkeyp
     submitter = UnattendedSubmitter(
         outbox=Outbox(data_dir / "outbox"),
         key=SUBMITTER,
-        options={},
+        request=SubmitRequest(),
         timeout_seconds=30,
         on_warning=warnings.append,
     )

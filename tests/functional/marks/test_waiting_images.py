@@ -13,7 +13,8 @@ from facechain.consensus.base.signing import LedgerKey
 from facechain.node.api.handlers import read_handlers
 from facechain.node.client import AsyncMarkingClient, MarkingClient, NodeClient, RefusedError
 from facechain.node.client.marking.queue_move_after_key_rotation import KeyLineage
-from facechain.node.client.submitting import delivery, key_rotation_lookup
+from facechain.node.client.submitting import key_rotation_lookup
+from facechain.node.client.submitting.statement_sender import StatementSender
 from facechain.node.keys.keystore import Keystore
 from facechain.node.maintenance.backups.non_store_files import save_files
 from support.chain import PRODUCER, SUBMITTER
@@ -248,13 +249,13 @@ def test_a_submitted_image_that_is_erased_while_it_waits_is_never_uploaded(
 def test_an_image_that_is_erased_while_submit_runs_is_never_uploaded(
     image_node, capsys, tmp_path, monkeypatch
 ):
-    folder, submit_all = images(tmp_path / "images"), delivery.BatchDelivery._submit_all
+    folder, submit_all = images(tmp_path / "images"), StatementSender.send_all
 
-    async def erase_first(self):
+    async def erase_first(self, on_progress):
         assert await asyncio.to_thread(run, ["erase", str(folder / "00000001.png"), "--key", "sam"]) == 0
-        await submit_all(self)
+        await submit_all(self, on_progress)
 
-    monkeypatch.setattr(delivery.BatchDelivery, "_submit_all", erase_first)
+    monkeypatch.setattr(StatementSender, "send_all", erase_first)
     assert run(list(submit(folder))) == 0
     assert "will not be uploaded" in capsys.readouterr().out
     assert [is_stored(image_node, make_picture(number)) for number in range(3)] == [True, False, True]

@@ -5,7 +5,7 @@ import pytest
 from facechain.cli.main import run
 from facechain.node.api.handlers import read_handlers
 from facechain.node.client import NodeClient, RefusedError
-from facechain.node.client.submitting import delivery
+from facechain.node.client.submitting import statement_sender
 from support.chain import SUBMITTER
 from support.commands import output
 from support.submitting import images, serve, submit
@@ -27,7 +27,7 @@ def warnings(capsys, folder, *options):
 
 
 def test_batch_above_the_quota_is_warned_of_before_the_first_signature(node, tmp_path, capsys, monkeypatch):
-    folder, before_signing, sign = images(tmp_path / "faces", 80), [], delivery.sign_now
+    folder, before_signing, sign = images(tmp_path / "faces", 80), [], statement_sender.sign_now
     text = warnings(capsys, folder)
     assert "can register 33 of its 80" in text
     assert "in about 24 h, and then daily, 2 times in all" in text
@@ -36,7 +36,7 @@ def test_batch_above_the_quota_is_warned_of_before_the_first_signature(node, tmp
         before_signing.append(capsys.readouterr().err)
         return sign(*arguments, **options)
 
-    monkeypatch.setattr(delivery, "sign_now", noting)
+    monkeypatch.setattr(statement_sender, "sign_now", noting)
     assert run(submit(folder)) == 5
     assert HELD_UP in before_signing[0]
     capsys.readouterr()

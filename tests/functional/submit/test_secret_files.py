@@ -27,7 +27,8 @@ from facechain.media.dataset.seed_store import SeedStore
 from facechain.node.api.auth.token_file import load_or_create_token
 from facechain.node.client import NodeClient
 from facechain.node.client.batch.batch_rejection import BatchRejected
-from facechain.node.client.submitting.planning import load_batch
+from facechain.node.client.submitting.planning import read_request
+from facechain.node.client.submitting.request import SubmitRequest
 from facechain.node.settings.data_dir import DataDir
 from support.commands import failure
 from support.faces import made_faces
@@ -83,7 +84,7 @@ def read(tmp_path_factory):
     def read(files, **options):
         folder = write_tree(tmp_path_factory.mktemp("set"), FACE | files)
         options = {"publish_folder": True, "upload": False} | options
-        return load_batch(folder, lambda *_: None, skip_damaged=False, **options)
+        return read_request(SubmitRequest(images=folder, **options), lambda *_: None)
 
     return read
 

@@ -5,11 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from facechain.consensus.audit.model_terms import TERMS
+from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import UsageError
+from facechain.node.client.submitting.batch_parts import stage_details
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
-    from facechain.node.client.submitting.outbox.store import Draft
+    from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
+    from facechain.node.client.submitting.outbox.store import Draft, OutboxBatch
 
 
 def terms_are_fixed(draft: Draft) -> UsageError:
@@ -20,16 +23,18 @@ def terms_are_fixed(draft: Draft) -> UsageError:
     )
 
 
-async def has_other_terms(client: NodeApi, draft: Draft, part: bytes) -> bool:
-    """Return whether the registered part with this id lacks the draft's terms of use.
+async def check_reused_terms(
+    client: NodeApi, group: OutboxBatch, draft: Draft, receipt: SubmissionReceipt
+) -> None:
+    """Drop a batch and raise the error if it only repeats a registration from another outbox, with other terms.
 
-    The result is False for a pruned part, whose terms are unknown.
+    A pruned registration passes, because its terms are unknown.
     """
-    header = (await client.statement(part)).content.get("batch")
-    if not isinstance(header, dict):
-        return False
-    if not isinstance(model := header.get("model"), str):
-        return True
-    stage = (await client.statement(bytes.fromhex(model))).content.get("payload") or {}
-    stated = (TERMS, stage.get("details", {}).get(TERMS))
-    return not any(stated in own.details for own in draft.stages)
+    if any(group.path.glob("part-*.statement")) or (part := receipt.parts[0].id) is None:
+        return
+    if not isinstance(header := (await client.statement(part)).content.get("batch"), dict):
+        return
+    stated = (TERMS, dict(await stage_details(client, header, "model")).get(TERMS))
+    if not any(stated in own.details for own in draft.stages):
+        await in_thread(group.drop)
+        raise terms_are_fixed(draft)

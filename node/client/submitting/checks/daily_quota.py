@@ -4,25 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
-from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from facechain.consensus.audit.batch_versions import version_key
-from facechain.consensus.statement import group_id
 from facechain.consensus.upgrade import blocks_of_days
-from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError
 from facechain.node.client.base.responses import DailyQuota
-from facechain.node.client.submitting.batch_parts import clustering_details
-from facechain.node.client.submitting.batch_splitting_and_receipts import STATEMENT_OVERHEAD_BYTES, split
-from facechain.node.client.submitting.uploads.thumbnails_and_privacy_warnings import publication_of
+from facechain.node.client.submitting.batch_splitting_and_receipts import STATEMENT_OVERHEAD_BYTES
+from facechain.node.client.submitting.reuse import reusable
 
 if TYPE_CHECKING:
     from facechain.consensus.params import Params
     from facechain.node.client.base.low_level_client import NodeApi
-    from facechain.node.client.batch.batch_reader import BatchFolder
     from facechain.node.client.submitting.batch_splitting_and_receipts import Part
     from facechain.node.client.submitting.outbox.store import Draft
 
@@ -37,44 +31,26 @@ _HOUR_MS: Final = 3_600_000
 
 
 async def quota_warnings(
-    client: NodeApi,
-    author: bytes,
-    draft: Draft,
-    parts: Sequence[Part],
-    *,
-    params: Params,
-    is_registered: Callable[[Part], Awaitable[bool]],
+    client: NodeApi | None, keys: Sequence[bytes], draft: Draft, parts: Sequence[Part], params: Params
 ) -> list[str]:
     """Return a warning if the parts that the node lacks do not all fit into what is left of today's quota.
 
-    If the node does not say what the `author` has used, the whole quota counts as left.
+    `keys` begins with the key that signs. Without a node that says what this key has used, or without a key, the
+    whole quota counts as left.
     """
     if not params.max_author_day_bytes:
         return []
     stage_bytes = _stage_bytes(draft)
+    if client is None or not keys[0]:
+        return _warnings(parts, stage_bytes, None, params)
     with suppress(ClientError, TimeoutError):
         async with asyncio.timeout(ASK_SECONDS):
-            quota = (await client.account(author)).quota
+            quota = (await client.account(keys[0])).quota
         if not _warnings(parts, stage_bytes, quota, params):
             return []
-        lacking = [part for part in parts if not await is_registered(part)]
+        lacking = [part for part in parts if not await reusable(client, keys, draft, parts, part)]
         return _warnings(lacking, stage_bytes if len(lacking) == len(parts) else 0, quota, params)
     return _warnings(parts, stage_bytes, None, params)
-
-
-async def dry_run_warnings(
-    client: NodeApi | None, author: bytes | None, folder: BatchFolder, draft: Draft, params: Params
-) -> list[str]:
-    """Return the `quota_warnings` for a dry run, which needs neither a node nor a key."""
-    if not params.max_author_day_bytes:
-        return []
-    parts = await in_thread(split, draft, folder.records, folder.looks, params)
-    if client is None or author is None:
-        return _warnings(parts, _stage_bytes(draft), None, params)
-    is_registered = partial(
-        _is_registered, client, author, draft, group_id(part.records_root for part in parts)
-    )
-    return await quota_warnings(client, author, draft, parts, params=params, is_registered=is_registered)
 
 
 def _warnings(parts: Sequence[Part], stage_bytes: int, quota: DailyQuota | None, params: Params) -> list[str]:
@@ -111,14 +87,3 @@ def _images_by_day(parts: Sequence[Part], left_bytes: int, day_bytes: int) -> li
         days[-1] += len(part.payload.records)
         left_bytes -= size_bytes
     return days
-
-
-async def _is_registered(client: NodeApi, author: bytes, draft: Draft, group: bytes, part: Part) -> bool:
-    for statement in await client.batches_by_root(author, part.records_root):
-        batch = (await client.statement(statement)).content.get("batch")
-        if not isinstance(batch, dict) or batch.get("group") != group.hex():
-            continue
-        is_as_public = (await publication_of(client, batch)).openness >= draft.publication.openness
-        if is_as_public and version_key(await clustering_details(client, batch)) == draft.version_key:
-            return True
-    return False

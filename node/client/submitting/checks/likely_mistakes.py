@@ -14,9 +14,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import partial
-from pathlib import Path, PurePath
-from typing import TYPE_CHECKING, Any, Final
+from pathlib import PurePath
+from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.audit.batch_versions import predecessor_in
 from facechain.consensus.audit.model_terms import TERMS
@@ -43,10 +42,10 @@ from facechain.node.client.base.links import batch_link
 from facechain.node.client.base.versions import newer_version
 from facechain.node.client.batch.attach_terms import has_fixed_terms
 from facechain.node.client.batch.published_folder import matching_names
-from facechain.node.client.submitting.batch_parts import all_parts, clustering_details
+from facechain.node.client.submitting.batch_parts import all_parts, stage_details
 from facechain.node.client.submitting.outbox.archive import with_archived
 from facechain.node.client.submitting.outbox.lost_batches import is_wholly_withdrawn
-from facechain.node.client.submitting.planning import DraftOptions, draft_batch
+from facechain.node.client.submitting.planning import draft_batch
 from facechain.node.client.submitting.predecessor import find_predecessor
 
 from .earlier_claims import still_claimed
@@ -55,6 +54,7 @@ if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.batch.batch_reader import BatchFolder
     from facechain.node.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
+    from facechain.node.client.submitting.request import SubmitRequest
 
 IMAGES_LOOKED_UP: Final = 5
 """How many images of a folder are looked up, to find out whether its author has published it before."""
@@ -104,27 +104,15 @@ class _EarlierVersion:
 
 
 async def likely_mistakes(
-    client: NodeApi,
-    outbox: Outbox,
-    folder: BatchFolder,
-    options: DraftOptions,
-    *,
-    has_chosen: bool,
-    register: Sequence[str] = (),
-    node_options: Sequence[str] = (),
+    client: NodeApi, outbox: Outbox, folder: BatchFolder, request: SubmitRequest
 ) -> list[LikelyMistake]:
-    """Return the likely mistakes of a batch that is about to be signed.
-
-    The result is empty for a batch that is signed already. `has_chosen` says whether the author selected
-    images with --attach or with the patterns in `register`. `node_options` are the command-line arguments
-    that a suggested command needs to use the same node and keys.
-    """
-    is_version = options.get("replaces") or any(predecessor_in(stage.details) for stage in folder.stages)
+    """Return the likely mistakes of a batch that is about to be signed. One that is signed already has none."""
+    is_version = request.replaces or any(predecessor_in(stage.details) for stage in folder.stages)
     if not (folder.image_groups or is_version):
         return []
     # Both look at the folder as it was read, because the draft adds stages.
     takes_terms, found = not has_fixed_terms(folder), _known_origin(folder)
-    folder, draft = await in_thread(partial(draft_batch, folder, **options))
+    folder, draft = await in_thread(draft_batch, folder, request)
     saved = await in_thread(_signed_batches, outbox, draft)
     same = [earlier for _, earlier in saved if _is_same(draft, earlier)]
     if any(_shows_as_much(earlier, draft) for earlier in same):
@@ -140,7 +128,7 @@ async def likely_mistakes(
     with suppress(ClientError):
         if draft.replaces is not None:
             found += await _dropped_from_predecessor(
-                client, outbox, folder, draft, node_options, takes_terms=takes_terms
+                client, outbox, folder, draft, request.node_options, takes_terms=takes_terms
             )
         elif link := await _earlier_link(client, folder, draft, saved):
             warning = (
@@ -151,8 +139,8 @@ async def likely_mistakes(
     is_advised = any(name == "--attach" for mistake in found for name, _ in mistake.options)
     if is_advised or len(folder.image_groups) <= 1:
         return found
-    if has_chosen:
-        return [*await in_thread(_names_found_elsewhere, folder, register), *found]
+    if request.attach or request.register:
+        return [*await in_thread(_names_found_elsewhere, folder, request.register), *found]
     return [await in_thread(_unlike_groups, folder), *found]
 
 
@@ -266,12 +254,16 @@ def _more_public(
     ]
 
 
+def _is_from(folder: BatchFolder, draft: Draft) -> bool:
+    return draft.folder is not None and draft.folder.resolve() == folder.path.resolve()
+
+
 def _most_public_of_folder(folder: BatchFolder, saved: Sequence[tuple[OutboxBatch, Draft]]) -> Draft | None:
     """Return the most public batch that was signed from this folder, and shares an image with it."""
     drafts = []
     for group, earlier in saved:
         with suppress(CheckFailedError, OSError):
-            is_here = Path(earlier.path).resolve() == folder.path.resolve()
+            is_here = _is_from(folder, earlier)
             if is_here and not set(group.records().pixel_hashes()).isdisjoint(folder.records.pixel_hashes()):
                 drafts.append(earlier)
     return max(drafts, key=lambda draft: (draft.publication.openness, draft.with_objects), default=None)
@@ -358,17 +350,12 @@ async def _dropped_from_predecessor(
 async def _earlier_version(client: NodeApi, outbox: Outbox, batch: bytes) -> _EarlierVersion:
     first = (await find_predecessor(client, outbox, batch)).first_part
     header = (await client.statement(first)).content.get("batch") or {}
-    stage: dict[str, Any] = {}
-    if isinstance(model := header.get("model"), str):
-        stage = (await client.statement(bytes.fromhex(model))).content.get("payload") or {}
-    terms = stage.get("details", {}).get(TERMS)
+    model = await stage_details(client, header, "model")
     return _EarlierVersion(
         first_part=first,
-        details=await clustering_details(client, header),
-        terms=terms if isinstance(terms, str) else "",
-        publication=Publication.of(
-            public=bool(header.get("public")), model_details=stage.get("details", {}).items()
-        )
+        details=await stage_details(client, header, "clustering"),
+        terms=dict(model).get(TERMS, ""),
+        publication=Publication.of(public=bool(header.get("public")), model_details=model)
         if header
         else None,
     )
@@ -453,10 +440,7 @@ def _saved_from_same_folder(
     A batch that had the same path but shares no image with the folder is ignored.
     """
     for group, earlier in reversed(saved):
-        if (
-            Path(earlier.path).resolve() != folder.path.resolve()
-            or earlier.publication is not draft.publication
-        ):
+        if not _is_from(folder, earlier) or earlier.publication is not draft.publication:
             continue
         if group.batch_id() is None or is_wholly_withdrawn(group):
             continue
@@ -479,7 +463,9 @@ async def _registered_with_same_images(client: NodeApi, folder: BatchFolder, dra
         counts.update({(await all_parts(client, part) or (part,))[0] for part in own if part is not None})
     shared = [part for part, count in counts.items() if 2 * count > len(sample)]
     for part in shared:
-        details = await clustering_details(client, (await client.statement(part)).content.get("batch") or {})
+        details = await stage_details(
+            client, (await client.statement(part)).content.get("batch") or {}, "clustering"
+        )
         if RecordedFile.in_stage(details, AttachmentKind.FILE_LIST) == draft.file_list:
             return None
     return next(iter(shared), None)

@@ -116,7 +116,7 @@ async def describe_lost(client: NodeApi, outbox: Outbox) -> tuple[str, str] | No
             name = (group.batch_id() or group.path.name)[:16]
             if not is_wholly_withdrawn(group):
                 names.append(f"{name} from {group.draft().source}")
-                if group.draft().path and any(group.path.glob("*.withdrawn")):
+                if not group.draft().is_from_marking_client and any(group.path.glob("*.withdrawn")):
                     withdrawn.append(name)
     if not names:
         return None
@@ -278,7 +278,7 @@ def check_not_withdrawn(group: OutboxBatch, slot: str) -> None:
 
 
 def _advice_for_withdrawn(group: OutboxBatch) -> str:
-    if group.draft().path:
+    if not group.draft().is_from_marking_client:
         return f"run `facechain outbox drop {group.path.name}`, and submit only the images that should stay"
     markers = join_words(["rm", *sorted(map(str, group.path.glob("*.withdrawn")))])
     return (
@@ -349,15 +349,11 @@ async def _lacks_files(client: NodeApi, group: OutboxBatch, receipt: dict[str, A
         return await lacks_attachments(client, bytes.fromhex(receipt["batches"][0]), listed, upload)
     if upload.attachments == ATTACHMENTS_HELD and (model := group.draft().published_model):
         state = await model_at_node(client, bytes.fromhex(receipt["batches"][0]), model)
-        if state is UploadState.FAILED and _can_read(group):
+        if state is UploadState.FAILED and group.draft().folder:
             return True
-    if upload.labels_state in {UploadState.HELD, UploadState.NOT_TAKEN} and _can_read(group):
+    if upload.labels_state in {UploadState.HELD, UploadState.NOT_TAKEN} and group.draft().folder:
         return await labels_at_node(client, bytes.fromhex(receipt["batches"][0])) is UploadState.FAILED
     return False
-
-
-def _can_read(group: OutboxBatch) -> bool:
-    return Path(group.draft().path).exists()
 
 
 def _mark_final(group: OutboxBatch) -> None:

@@ -16,7 +16,7 @@ registers a slice of the images. A "slot" is the name of either within its batch
     outbox/groups/NAME/SLOT.withdrawn exists if that part, or with `stages` any stage, has a withdrawal;
                                       SLOT-whole.withdrawn exists too if the whole part was withdrawn
     outbox/groups/NAME/final          exists once a checkpoint covers the batch (see `lost_batches`)
-    outbox/archive/                   batches that a producer has deleted, and marked images (see `outbox_archive`)
+    outbox/archive/                   batches that a producer has deleted, and marked images (see `archive`)
     outbox/decisions/                 withdrawals, erasures and role changes (see `sent_decisions`)
     outbox/stages/DIGEST              the id of the statement that already registered this stage
     outbox/erasures/FILE_HASH         a file that was erased while it waited (see `PendingErasures`)
@@ -26,9 +26,9 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, dataclass, fields, replace
 from pathlib import Path
 from types import MappingProxyType, NoneType
 from typing import TYPE_CHECKING, Any, Final, NoReturn
@@ -36,6 +36,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 from facechain.consensus.audit.batch_versions import predecessor_in, version_key
 from facechain.consensus.audit.model_terms import image_terms, model_terms
 from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.steps import Command
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.built_in_generators import (
@@ -61,6 +62,7 @@ FOLDER: Final = "outbox"
 PRIVATE_MODE: Final = 0o700
 NAME_BYTES: Final = 16
 HASH_BYTES: Final = 32
+RESUME_COMMAND: Final = Command("facechain submit --resume")
 _HEX_FIELDS: Final = MappingProxyType(
     {"author": False, "manifest_hash": False, "network": True, "seed": True, "seed_commitment": True}
 )
@@ -90,7 +92,7 @@ class Draft:
     key: str
     """The signing key's name or path, so that `facechain submit --resume` can load the key again."""
     path: str
-    """The path of the batch's images, so that `facechain submit --resume` can still upload them."""
+    """Where the images were read, as it is saved. Use `folder`, `is_list` and `is_from_marking_client` to decide by it."""
     width: int
     height: int
     public: bool
@@ -203,6 +205,24 @@ class Draft:
     def _details(self, label: str | None) -> Iterator[tuple[str, str]]:
         return (item for stage in self.stages if stage.label == label for item in stage.details)
 
+    def keys_in(self, lineage: Sequence[bytes]) -> Sequence[bytes]:
+        """Return the key that signs the batch, followed by the earlier keys whose statements it may reuse.
+
+        `lineage` is a key followed by those that were rotated to it. Encrypted files are tied to their author's
+        key, so a successor cannot take them over.
+        """
+        return lineage if self.author in lineage and not self.sealed else (self.author,)
+
+    @property
+    def is_from_marking_client(self) -> bool:
+        """Whether the images came from a marking client's queue. The outbox's format records that as no path."""
+        return not self.path
+
+    @property
+    def folder(self) -> Path | None:
+        """The folder, archive or image from which the files can be uploaded again, or None if there is none now."""
+        return None if self.is_from_marking_client or not Path(self.path).exists() else Path(self.path)
+
     @property
     def is_list(self) -> bool:
         """Whether a program passed the images as a Python list instead of a folder.
@@ -305,6 +325,11 @@ def _damaged(what: str, got: str) -> CheckFailedError:
         f"{what} is damaged: {got[:120]}",
         advice="copy that one file from a backup, or move the folder away and submit the batch again",
     ).with_values(expected="what submit wrote", got=got[:120])
+
+
+def drop_command(name: str) -> Command:
+    """Return the command that takes a batch, a stage or a decision out of the outbox."""
+    return Command(f"facechain outbox drop {name}")
 
 
 def shared_outbox(outbox: Path) -> Path:
@@ -529,8 +554,7 @@ class OutboxBatch:
 
     def set_network(self, network: bytes) -> None:
         """Record in the saved batch.json which network the batch is submitted to."""
-        content = {**self.draft().to_json(), "network": network.hex()}
-        write_durably(self.path / "batch.json", _encode(content))
+        self.keep_draft(replace(self.draft(), network=network))
 
     def keep_draft(self, draft: Draft) -> None:
         """Replace the description of a batch that is not signed yet."""

@@ -29,7 +29,7 @@ from facechain.node.client.base.attachment_download import download_list
 from facechain.node.client.base.errors import ClientError, NotFoundError, RefusedError, UsageError
 from facechain.node.client.base.links import batch_link
 from facechain.node.client.base.versions import versions_of
-from facechain.node.client.submitting.batch_parts import all_parts, author_of_pruned
+from facechain.node.client.submitting.batch_parts import all_parts, author_of_pruned, stage_details
 from facechain.node.client.submitting.outbox.archive import with_archived
 
 from .pending_erasures import PendingErasures
@@ -246,9 +246,7 @@ async def attachment_warnings(
 
 
 async def _recorded(client: NodeApi, part: bytes) -> Mapping[AttachmentKind, RecordedFile]:
-    clustering = ((await client.statement(part)).content.get("batch") or {}).get("clustering")
+    header = (await client.statement(part)).content.get("batch") or {}
     with suppress(NotFoundError):
-        if isinstance(clustering, str):
-            stage = (await client.statement(bytes.fromhex(clustering))).content.get("payload") or {}
-            return recorded_files(stage.get("details", {}).items())
+        return recorded_files(await stage_details(client, header, "clustering"))
     return {}

@@ -28,7 +28,7 @@ from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.attachment_download import download_list
 from facechain.node.client.base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
 from facechain.node.client.base.low_level_client import LOOK_UPS_PER_REQUEST
-from facechain.node.client.submitting.batch_parts import all_parts, clustering_details
+from facechain.node.client.submitting.batch_parts import all_parts, stage_details
 from facechain.node.client.submitting.outbox.archive import with_archived
 
 from .label_upload import state_of
@@ -195,7 +195,7 @@ async def _read_batch(client: NodeApi, parts: tuple[bytes, ...]) -> CopiedBatch 
         height=status.height or 0,
         group=bytes.fromhex(header["group"]),
         publication=await publication_of(client, header),
-        details=await clustering_details(client, header),
+        details=await stage_details(client, header, "clustering"),
         images=[
             digest
             for item in payloads

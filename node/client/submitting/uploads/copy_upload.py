@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from facechain.media.dataset.file_list import ListedFile
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.submitting.outbox.store import Outbox
+    from facechain.node.client.submitting.request import SubmitRequest
 
 SAMPLE_IMAGES: Final = 256
 """Most images of a batch that are looked up, to find one that the node can only have got with that batch."""
@@ -110,12 +111,10 @@ async def upload_copy(
     client: NodeApi,
     outbox: Outbox,
     path: Path,
+    request: SubmitRequest,
     *,
-    attach: Sequence[str] = (),
-    register: Sequence[str] = (),
     dry_run: bool = False,
     on_progress: Progress = lambda *_: None,
-    list_only: bool = False,
     before_publishing: Callable[[Sequence[str]], object] = lambda _warnings: None,
 ) -> UploadedCopy:
     """Upload those files of a folder or archive that belong to a published batch, and that the node lacks.
@@ -125,7 +124,8 @@ async def upload_copy(
     3. Choose the batches that the folder is a copy of.
     4. Upload the files of those, and of the others whose images are all in the folder.
 
-    With `list_only`, only file lists are uploaded. Otherwise `before_publishing` gets the warnings about batches
+    Of the `request`, only the patterns and `upload` count. Without `upload`, only file lists are uploaded.
+    Otherwise `before_publishing` gets the warnings about batches
     whose files would become public for the first time. If it raises an error, nothing is uploaded.
 
     Raises:
@@ -138,7 +138,7 @@ async def upload_copy(
         # 1. Find the batches.
         copy = await in_thread(stack.enter_context, open_copy(path, partial(on_progress, "read")))
         warnings = [f"these files cannot be read: {join_names(copy.unreadable)}"] if copy.unreadable else []
-        found = await BatchSearch(client, copy, outbox, attach, register).run()
+        found = await BatchSearch(client, copy, outbox, request.attach, request.register).run()
         if not found:
             raise await _no_batch(client, copy)
         # 2. Leave out what must not get the files.
@@ -146,20 +146,20 @@ async def upload_copy(
         # 3. Choose.
         own = _covering(allowed, copy)
         others = [batch for batch in allowed if batch not in own and copy.images.issuperset(batch.images)]
-        if list_only:
+        if not request.upload:
             own, others = _with_lists(own), []
         else:
             others, first_uploads = await _first_uploads(client, copy, own, others)
             warnings += first_uploads
             if first_uploads:
                 before_publishing(first_uploads)
-        if not list_only and await in_thread(any, map(_packed_images, own)):
+        if request.upload and await in_thread(any, map(_packed_images, own)):
             warnings.append(
                 "the shards and the images in them are not uploaded, because nodes keep no shards"
             )
         # 4. Upload.
         repair = partial(
-            _BatchRepair, client, copy, dry_run=dry_run, list_only=list_only, on_progress=on_progress
+            _BatchRepair, client, copy, dry_run=dry_run, upload=request.upload, on_progress=on_progress
         )
         results = await _repair_all(repair, own, others, dry_run=dry_run)
     return UploadedCopy(
@@ -202,7 +202,7 @@ async def _first_uploads(
     for batch in (*own, *others):
         if not await _was_kept_back(client, batch, named.get(batch.parts[0].hex(), {}), is_own=batch in own):
             continue
-        lists = await _BatchRepair(client, copy, batch, dry_run=True, list_only=True).run()
+        lists = await _BatchRepair(client, copy, batch, dry_run=True, upload=False).run()
         if batch in others and (batch.saved is not None or lists.held):
             kept.remove(batch)
             continue
@@ -329,11 +329,11 @@ class _BatchRepair:
         batch: CopiedBatch,
         *,
         dry_run: bool,
-        list_only: bool = False,
+        upload: bool = True,
         on_progress: Progress = lambda *_: None,
     ) -> None:
         self._client, self._copy, self._batch = client, copy, batch
-        self._dry_run, self._list_only, self._on_progress = dry_run, list_only, on_progress
+        self._dry_run, self._with_files, self._on_progress = dry_run, upload, on_progress
         self._uploaded = self._held = 0
         self._gone: list[str] = []
         self._lacking: list[str] = []
@@ -343,16 +343,16 @@ class _BatchRepair:
         """Upload the batch. The file list goes first, so that no reader gets the images without their paths."""
         batch, is_list_new = self._batch, False
         for file in batch.recorded:
-            if self._list_only and file.path != OWN_LIST:
+            if not self._with_files and file.path != OWN_LIST:
                 continue
             if (state := batch.gone.get(file.path)) is not None:
                 what = "the file list with its attachments" if file.path == OWN_LIST else file.path
                 self._gone.append(f"{what} ({'withdrawn' if state is UploadState.WITHDRAWN else 'erased'})")
             elif await self._send_attachments([file]) and file.path == OWN_LIST:
                 is_list_new = True
-        if not self._list_only:
+        if self._with_files:
             await self._send_images()
-        if not self._list_only and OWN_LIST not in batch.gone:
+        if self._with_files and OWN_LIST not in batch.gone:
             await self._send_attachments(batch.listed, can_ask=not (is_list_new and self._dry_run))
         name = await self._link_id()
         return UploadedBatch(

@@ -14,6 +14,7 @@ from facechain.consensus.withhold_or_erase_requests import FileState, Publicatio
 from facechain.media.files.image_finder import join_names
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError, NotFoundError, RefusedError
+from facechain.node.client.submitting.batch_parts import stage_details
 
 from .file_upload import read_again, removed_files
 from .pieces import send_in_requests
@@ -86,11 +87,9 @@ async def publication_of(client: NodeApi, batch: dict[str, Any]) -> Publication:
     `PUBLISHED` means the image files and all their hashes. `UNPUBLISHED` means all hashes but no files.
     `PRIVATE` means only the exact hashes, without the perceptual ones.
     """
-    stage = None
-    if batch.get("public") and isinstance(model := batch.get("model"), str):
-        stage = (await client.statement(bytes.fromhex(model))).content.get("payload")
-    details = stage.get("details", {}) if isinstance(stage, dict) else {}
-    return Publication.of(public=bool(batch.get("public")), model_details=details.items())
+    is_public = bool(batch.get("public"))
+    details = await stage_details(client, batch, "model") if is_public else ()
+    return Publication.of(public=is_public, model_details=details)
 
 
 async def send_references(

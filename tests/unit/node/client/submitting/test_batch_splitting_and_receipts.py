@@ -12,16 +12,17 @@ from facechain.consensus.statement import ABSENT, NEVER_EXPIRES, group_id, sign_
 from facechain.consensus.validation import check_statement
 from facechain.node.client.base.responses import Receipt
 from facechain.node.client.batch.batch_reader import BatchFolder, read_batch
+from facechain.node.client.submitting import planning
 from facechain.node.client.submitting.batch_splitting_and_receipts import (
     MISSING,
     StatementProgress,
     SubmissionReceipt,
-    make_draft,
     part_header,
     records_per_part,
     split,
 )
 from facechain.node.client.submitting.outbox.store import Draft
+from facechain.node.client.submitting.request import SubmitRequest
 from support.chain import SUBMITTER, easy_params, make_records, seed
 from support.registry import make_png
 
@@ -35,15 +36,10 @@ def folder(tmp_path: Path, count: int = 3) -> BatchFolder:
 
 
 def draft_of(batch: BatchFolder, *, private: bool = False) -> Draft:
-    return make_draft(
-        batch,
-        author=SUBMITTER.public,
-        network=NETWORK,
-        key="",
-        private=private,
-        wait=0,
-        with_objects=False,
+    request = SubmitRequest(
+        author=SUBMITTER.public, network=NETWORK, key_name="", private=private, wait=0, upload=False
     )
+    return planning.draft_of(batch, request)
 
 
 def test_images_of_several_sizes_are_parts_of_one_group(tmp_path: Path) -> None:

@@ -9,8 +9,9 @@ import pytest
 from facechain.cli.errors import CheckFailedError, RefusedError
 from facechain.media.files.atomic_write import write_durably
 from facechain.node.client.batch.batch_reader import read_batch
-from facechain.node.client.submitting.batch_splitting_and_receipts import make_draft
+from facechain.node.client.submitting import planning
 from facechain.node.client.submitting.outbox.store import Draft, Outbox
+from facechain.node.client.submitting.request import SubmitRequest
 from support.chain import SUBMITTER, ChainBuilder
 from support.registry import make_png
 
@@ -32,15 +33,10 @@ def outbox(tmp_path: Path) -> Outbox:
 
 
 def draft_of(images: Path, *, private: bool = False, network: bytes | None = NETWORK) -> Draft:
-    return make_draft(
-        read_batch(images),
-        author=SUBMITTER.public,
-        network=network,
-        key="alice",
-        private=private,
-        wait=2,
-        with_objects=True,
+    request = SubmitRequest(
+        author=SUBMITTER.public, network=network, key_name="alice", private=private, wait=2
     )
+    return planning.draft_of(read_batch(images), request)
 
 
 def test_a_batch_is_read_back_as_it_was_kept(outbox: Outbox, images: Path) -> None:
