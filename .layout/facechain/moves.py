@@ -1662,8 +1662,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "node.client.submitting.delivery": {
         "Delivery": "BatchDelivery",
         "KEPT": "RESUME_ADVICE",
-        "SIGNINGS_MAX": "node.client.submitting.statement_sender:SIGNINGS_MAX",
-        "TAKEN": "node.client.submitting.statement_sender:SEQUENCE_REFUSALS",
+        "TAKEN": "node.client.submitting.outbox.sequence_numbers:SEQUENCE_REFUSALS",
         "kept_in_outbox": "add_resume_advice",
     },
     "node.client.submitting.uploads.file_upload": {

@@ -341,8 +341,8 @@ def verbose_option(command: Command) -> Command:
     )(command)
 
 
-def signing_options(command: Command) -> Command:
+def signing_options(command: Command, *, key: Callable[[Any], Any] = key_option) -> Command:
     """Add the options that every command needs to sign a statement and submit it to a node."""
     return add_options(
-        command, key_option, passphrase_file_option, api_option, wait_options, data_dir_option, json_option
+        command, key, passphrase_file_option, api_option, wait_options, data_dir_option, json_option
     )

@@ -18,11 +18,12 @@ from facechain.node.settings.data_dir import known_network
 
 from .final_wait import await_checkpoint
 from .hexadecimal import batch_id_of
-from .key_files_and_passphrases import Passphrases, open_key
+from .key_files_and_passphrases import Passphrases, ledger_key_info, open_key, usual_key
 from .options import Wait, bundle_options, signing_options
 from .output import emit, facts, say, say_command
+from .path_types import PATH_OR_TEXT
 from .progress import bars
-from .questions import confirm_signing
+from .questions import can_ask, confirm_signing
 
 if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
@@ -108,6 +109,43 @@ def _author(key: LedgerKey, data_dir: DataDir) -> Author:
 def statement_options(command: Callable[..., object]) -> Callable[..., object]:
     """Add the options for signing and submitting a statement. The command receives them as `signing: Signing`."""
     return signing_options(bundle_options("signing", Signing)(command))
+
+
+def removal_options(command: Callable[..., object]) -> Callable[..., object]:
+    """Add `statement_options` with a `--key` that may be left out. Pass the result through `with_usual_key`."""
+    key = click.option(
+        "--key",
+        metavar="NAME",
+        type=PATH_OR_TEXT,
+        envvar="FACECHAIN_KEY",
+        show_envvar=True,
+        help="Key to sign with: its name, or the path of a key file. A script must give it.  [default: the only key, or the one that publishes]",
+    )
+    return signing_options(bundle_options("signing", Signing)(command), key=key)
+
+
+def with_usual_key(signing: Signing, action: str, *, yes: bool) -> Signing:
+    """Choose the key as `submit` does if none is named, show it, and ask whether to sign `action` with it.
+
+    Without a terminal, `--key` is required, because nobody would see the choice.
+    """
+    if signing.key:
+        return signing
+    if not can_ask() or (key := usual_key(signing.data_dir)) is None:
+        context = click.get_current_context()
+        raise click.MissingParameter(
+            ctx=context, param=next(p for p in context.command.params if p.name == "key")
+        )
+    say(f"signing with the key {key} ({ledger_key_info(signing.data_dir, key).public.hex()})")
+    confirm_signing(f"{action} with this key? That cannot be undone.", is_waived=yes)
+    return replace(signing, key=key)
+
+
+def removal_headline(word: str, noun: str, subject: str, sent: Sequence[StatementStatus]) -> str:
+    """Return the first line of the answer to `retract` or `erase`. It has `word` only once all is in a block."""
+    if all(status.confirmations for status in sent):
+        return f"{word}: {subject}"
+    return f"SUBMITTED: the {noun} of {subject}, waiting for a block"
 
 
 force_option = click.option(

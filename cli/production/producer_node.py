@@ -221,7 +221,13 @@ def run_rounds(
 
     fit_once = cache(producer.fit_clusters)  # it prints a note
     node = ProducerNode(
-        producer=replace(producer, on_message=_log, notes_seed_use=False, fit_clusters=fit_once),
+        producer=replace(
+            producer,
+            on_message=_log,
+            on_warning=partial(_log, is_warning=True),
+            notes_seed_use=False,
+            fit_clusters=fit_once,
+        ),
         folder=RoundsFolder(out),
         deliver=deliver,
         every_seconds=schedule.every_seconds,

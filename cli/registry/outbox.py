@@ -10,6 +10,7 @@ import click
 from facechain.cli.common.options import data_dir_option, examples, json_option
 from facechain.cli.common.output import columns, emit, facts, plain, say
 from facechain.cli.errors import CheckFailedError, NotFoundError
+from facechain.consensus.base.steps import Command, Step, StepKind
 from facechain.node.client.base.hash_parsing import parse_hash
 
 if TYPE_CHECKING:
@@ -56,7 +57,8 @@ def receipt(*, batch: str, data_dir: DataDir, as_json: bool) -> None:
     content = _find(data_dir, batch).receipt()
     if content is None:
         raise NotFoundError(
-            f"batch {batch} has no receipt yet", advice="to send it, run `facechain submit --resume`"
+            f"batch {batch} has no receipt yet",
+            advice=Step("to send it, run ", Command("facechain submit --resume"), kind=StepKind.RESUMES),
         )
     shown = {name: content[name] for name in ("images", "level", "confirmations", "missing", "batches")}
     if content.get("link"):
@@ -172,7 +174,7 @@ def _find(data_dir: DataDir, batch: str) -> OutboxBatch:
     if not matches and any(key.hex().startswith(batch.lower()) for key in keys_with_backlog(data_dir.root)):
         raise NotFoundError(
             f"{batch} is the queue of a marking client, whose images may be with customers, and not a batch",
-            advice="to send them, run `facechain submit --resume`",
+            advice=Step("to send them, run ", Command("facechain submit --resume"), kind=StepKind.RESUMES),
         )
     if len(matches) != 1:
         is_shared = len({_names(group)[-1] for group in matches}) == 1
@@ -181,6 +183,6 @@ def _find(data_dir: DataDir, batch: str) -> OutboxBatch:
             f"{batch} matches {len(matches)} batches in the outbox, and must match exactly one",
             advice=f"give one of their names in the outbox: {names}"
             if is_shared
-            else "to see their IDs, run `facechain outbox list`",
+            else Step("to see their IDs, run ", Command("facechain outbox list")),
         )
     return matches[0]

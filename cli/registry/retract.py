@@ -26,9 +26,12 @@ from facechain.cli.common.submit_statement import (
     read_target,
     receipt_json,
     receipt_lines,
-    statement_options,
+    removal_headline,
+    removal_options,
+    with_usual_key,
 )
 from facechain.cli.errors import UsageError
+from facechain.media.files.image_finder import join_names
 from facechain.node.client.base.hash_parsing import parse_hash, parse_short_id
 
 if TYPE_CHECKING:
@@ -66,7 +69,7 @@ _KEEP_BOTH: Final = (
 )
 @force_option
 @yes_option
-@statement_options
+@removal_options
 def retract(
     *,
     target: str,
@@ -94,6 +97,8 @@ def retract(
     from facechain.node.client.submitting.outbox.store import Outbox
     from facechain.node.client.submitting.removals.retraction import send_retractions
 
+    subject = join_names([target, *map(str, more)]) if record is None else f"record {record} of {target}"
+    signing = with_usual_key(signing, f"Withdraw {subject}", yes=yes)
     guard = loss_guard(
         "Withdraw it all the same?", instead=[_KEEP_BOTH], force=force, is_waived=yes or signing.as_json
     )
@@ -112,7 +117,10 @@ def retract(
     content["still_valid"] = [
         {"pixel_hash": digest.hex(), "batch": batch.hex()} for digest, batch in plan.still_valid.items()
     ]
-    lines = [line for status in sent for line in receipt_lines("withdrawal", status)]
+    headline = removal_headline("WITHDRAWN", "withdrawal", subject, sent)
+    if plan.unfinished is not None:
+        headline = f"INCOMPLETE: this key's withdrawals were sent, but they do not cover all of {subject}"
+    lines = [headline, *(line for status in sent for line in receipt_lines("withdrawal", status))]
     emit(content, as_json=signing.as_json, lines=lines)
     signing.ask(partial(plan.confirm, is_mined=wait > 0))
     signing.await_final(status.id for status in sent)

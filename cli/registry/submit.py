@@ -6,6 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -42,7 +43,7 @@ from facechain.cli.common.submit_image_batch import (
     target_options,
 )
 from facechain.cli.common.submit_options import replaces_option, title_option, verbose_receipt_option
-from facechain.cli.errors import CommandError, ExitCode, UsageError
+from facechain.cli.errors import ARGUMENTS, CommandError, ExitCode, UsageError, changed_command
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.cli.output_formatting.submission import public_folder_rows, receipt_lines, registered_row
 from facechain.consensus.base.exit_codes import ReportedError
@@ -77,6 +78,7 @@ _SHOWN_OTHERWISE = (
 
 @click.command(
     cls=SectionedCommand,
+    context_settings={"allow_extra_args": True},  # for the advice of `_refuse_arguments`
     sections={
         USUAL: [
             "--batch",
@@ -219,6 +221,7 @@ def submit(
 
     The node requires its API token, which is read from FACECHAIN_API_TOKEN or from the data directory.
     """
+    _refuse_arguments(has_batch=batch is not None)
     request = SubmitRequest(images=batch or (), upload=not no_objects, wait=int(wait), **choices)
     if upload_only:
         copy = _check_upload_only(batch, request, resume=resume)
@@ -241,6 +244,24 @@ def submit(
         if wait is Wait.FINAL:
             await_final(target, [receipt])
     return None
+
+
+def _refuse_arguments(*, has_batch: bool) -> None:
+    """Refuse a path that was given without --batch, and name the right command."""
+    context = click.get_current_context(silent=True)
+    if context is None or not context.args:
+        return
+    path, advice = (
+        context.args[0],
+        "put the images into one folder or zip archive, and name that with --batch",
+    )
+    if not has_batch and len(context.args) == 1:
+        options = (option for option in context.command.params if isinstance(option, click.Option))
+        with_value = {name for option in options if not option.is_flag for name in option.opts}
+        given = context.meta.get(ARGUMENTS, ())
+        others = (word for before, word in pairwise(given) if word != path or before in with_value)
+        advice = changed_command({"--batch": path}, [*given[:1], *others])
+    raise UsageError(f"submit takes one path, and only with --batch, so it cannot use {path}", advice=advice)
 
 
 def _check_upload_only(batch: Path | None, request: SubmitRequest, *, resume: bool) -> Path:

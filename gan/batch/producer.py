@@ -88,13 +88,18 @@ class BatchProducer:
     notes_seed_use: bool = True
     """Whether to note each batch's people in `seeds`, which takes a small file for each seed."""
     on_message: Callable[[str], object] = lambda _: None
-    """Receives notes and warnings for the user. None of them has a seed."""
+    """Receives notes for the user, and also the warnings if there is no `on_warning`. None of them has a seed."""
+    on_warning: Callable[[str], object] | None = None
 
     def __post_init__(self) -> None:
         if self.is_on_ray and self.source.generator is None:
             raise ConfigError(
                 "--engine ray runs a generator, and --images has none", advice="leave out --engine"
             )
+
+    def warn(self, text: str) -> None:
+        """Pass a warning on to the user."""
+        (self.on_warning or self.on_message)(f"warning: {text}")
 
     @property
     def has_seed(self) -> bool:
@@ -161,9 +166,9 @@ class BatchProducer:
             raise self._private_seed_error(seed, required)
         if batch.blank:
             shown = ", ".join(batch.blank[:NAMES_SHOWN]) + (", ..." if batch.blank[NAMES_SHOWN:] else "")
-            self.on_message(f"warning: blank images are left out ({len(batch.blank):,}): {shown}")
+            self.warn(f"blank images are left out ({len(batch.blank):,}): {shown}")
         if batch.without_face:
-            self.on_message(f"warning: {no_face_warning(batch.without_face)}")
+            self.warn(no_face_warning(batch.without_face))
         if self.notes_seed_use and batch.next_first is not None:
             self.seeds.note_use(seed, self._use(batch.next_first))
         return replace(batch, seed=seed if self.has_seed else None)
@@ -187,8 +192,8 @@ class BatchProducer:
         if not options.public:
             self._keep_seed(seed)
             if any(use.public for use in self.seeds.uses(seed)):
-                self.on_message(
-                    "warning: a public batch was made from this seed. Anyone who has that batch can generate this one"
+                self.warn(
+                    "a public batch was made from this seed. Anyone who has that batch can generate this one"
                 )
             return []
         return self._guard_public(seed, out)
@@ -199,9 +204,7 @@ class BatchProducer:
         except ConfigError as error:
             if self.draws_seeds:
                 raise
-            self.on_message(
-                f"warning: {error.message}. Keep your --seed, and do not use it for a public batch"
-            )
+            self.warn(f"{error.message}. Keep your --seed, and do not use it for a public batch")
 
     def _guard_public(self, seed: bytes, out: Path) -> list[SeedUse]:
         options, commitment = self.description.options, seed_commitment(seed)
@@ -211,22 +214,22 @@ class BatchProducer:
             if has_private_batch(out.parent, commitment):  # release 0.5.0 kept no seed file
                 raise self._private_seed_error(seed, [UNKNOWN_USE])
             if not self.seeds.uses(seed):
-                self.on_message(
-                    "warning: this batch publishes a seed that is new to this data directory. If its earlier batch "
+                self.warn(
+                    "this batch publishes a seed that is new to this data directory. If its earlier batch "
                     "is private, stop and add --private"
                 )
         if not is_known or any(use.public for use in submitted):
             return []
         # A typed seed such as 7 was never a secret, and scripts use it for batches that are unrelated.
         if options.is_seed_random is False and not options.first:
-            self.on_message(f"warning: {PRIVATE_SEED}")
+            self.warn(PRIVATE_SEED)
             return []
         revealed = self.seeds.revealed_by(self._use(options.first + options.count), seed, submitted)
         # Rejected candidates and duplicates are replaced, so such a batch has more people than its count says.
         may_grow = self.release_filter is not None or options.portraits is None
         if revealed and not (may_grow and self._count_with(revealed)):
             raise self._private_seed_error(seed, revealed)
-        self.on_message(f"warning: {PRIVATE_SEED}. That is allowed for a batch that has all their people")
+        self.warn(f"{PRIVATE_SEED}. That is allowed for a batch that has all their people")
         return revealed
 
     def _count_with(self, private: Sequence[SeedUse]) -> int | None:
@@ -255,8 +258,8 @@ class BatchProducer:
         try:
             path = keep_names(self.names_folder, folder, indices, batch_name=out.name)
         except OSError as error:
-            self.on_message(
-                f"warning: {omitted}. They cannot be kept in {self.names_folder} ({error.strerror}), so keep "
+            self.warn(
+                f"{omitted}. They cannot be kept in {self.names_folder} ({error.strerror}), so keep "
                 f"{folder.path}, which has them"
             )
             return None
@@ -269,8 +272,8 @@ class BatchProducer:
         earlier = [use for use in self.seeds.uses(seed) if use.generator_sha256 == new.generator_sha256]
         if any(use.first_person < new.next_person and new.first_person < use.next_person for use in earlier):
             free = max(use.next_person for use in earlier) * options.per_person
-            self.on_message(
-                f"warning: an earlier batch of this seed already has some of these people. New ones start at --first {free}"
+            self.warn(
+                f"an earlier batch of this seed already has some of these people. New ones start at --first {free}"
             )
 
     def _use(self, stop: int) -> SeedUse:

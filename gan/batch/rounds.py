@@ -241,11 +241,12 @@ class ProducerNode(Generic[ReceiptT]):
                     message = f"repaired {out}. If the node has lost its files too, send them with `facechain submit`"
             except (ProducerError, OSError, SigningError) as error:
                 reason = error.message if isinstance(error, ProducerError) else error
-                message = (
-                    f"warning: {reason}. Unless it had --mark, repair it: repeat its `produce` command with "
+                self.producer.warn(
+                    f"{reason}. Unless it had --mark, repair it: repeat its `produce` command with "
                     f"`--out {out}` and without --every, --batches and --keep. Otherwise move it elsewhere"
                 )
-            self.producer.on_message(message)
+            else:
+                self.producer.on_message(message)
 
     def _round(self, number: int) -> Round[ReceiptT]:
         out, receipt = self.folder.of_round(number), None
@@ -263,7 +264,7 @@ class ProducerNode(Generic[ReceiptT]):
                     raise
                 # A service must go on, even if a waiting folder was damaged beyond what `_repair_earlier` mends.
                 aside = out.rename(out.with_name(f"{out.name}.damaged-{time.time_ns()}"))
-                self.producer.on_message(f"warning: moved a damaged batch to {aside}: {error}")
+                self.producer.warn(f"moved a damaged batch to {aside}: {error}")
                 return self._round(number)
         records = _records(out)
         if self.deliver is not None:
@@ -329,7 +330,7 @@ class ProducerNode(Generic[ReceiptT]):
                 continue
             self._spared[folder] = reason
             if reason != before:
-                self.producer.on_message(f"warning: --keep leaves {folder}, because {reason}")
+                self.producer.warn(f"--keep leaves {folder}, because {reason}")
 
     def _patiently(self, step: Callable[[], ResultT]) -> ResultT:
         """Repeat `step` at growing intervals for as long as it fails for a reason that can pass."""

@@ -7,12 +7,13 @@ that is itself lost is named once that batch is back.
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Container, Hashable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
+from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.enums_and_permissions import Role, RoleAction
 from facechain.consensus.payloads import ImageBatch, KeyRotate, Retract, RoleApproval, RoleProposal
 from facechain.consensus.reinstatement import Target, split_targets
@@ -25,7 +26,7 @@ from facechain.node.client.base.errors import NotFoundError
 from facechain.node.client.base.responses import Fields
 from facechain.node.client.submitting.key_rotation_lookup import successors
 from facechain.node.client.submitting.outbox.sent_decisions import Change, SentDecision, SentDecisions
-from facechain.node.client.submitting.outbox.store import Outbox
+from facechain.node.client.submitting.outbox.store import RESUME_COMMAND, Outbox
 from facechain.node.client.submitting.statement_signing import status_if_held
 from facechain.node.keys.keystore import Keystore
 
@@ -34,6 +35,9 @@ from .role_checks import equal_open_proposal
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.settings.data_dir import DataDir
+
+BLOCKS_PER_REQUEST: Final = 1_000
+"""About how many blocks a node searches for a key in the time of a request over a distant line."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,10 +57,10 @@ class LostDecision:
         first = (
             "if no peer or backup has the lost final blocks, give them up; then " if self.may_return else ""
         )
-        return (
-            f"the chain has lost {self.what}",
-            f"{first}repeat it with `{self.repeat}`, or dismiss it with `{self.dismiss}`",
+        advice = Step(
+            first, "repeat it with ", Command(self.repeat), ", or dismiss it with ", Command(self.dismiss)
         )
+        return f"the chain has lost {self.what}", advice
 
 
 async def find_lost_decisions(
@@ -72,8 +76,7 @@ async def find_lost_decisions(
         return []
     sent = await in_thread(SentDecisions(Outbox.of(data_dir).root, status.network_id).oldest_first)
     lost, waiting = [], set[Hashable]()
-    held = {item.id for item in sent if await status_if_held(client, item.id)}
-    for item in _not_repeated(sent, held):
+    for item in _not_repeated(sent, await _held(client, sent, status.height)):
         # Repeating an earlier decision on the same subject would undo the effect that the chain shows now.
         if waiting & _subjects(item.change) or not await _is_needless(client, item):
             waiting |= _subjects(item.change)
@@ -89,6 +92,41 @@ async def find_lost_decisions(
         found.append(
             LostDecision(id=item.id.hex(), what=what, repeat=repeat, dismiss=dismiss, may_return=may_return)
         )
+    return found
+
+
+async def _held(client: NodeApi, sent: Sequence[SentDecision], tip: int) -> set[bytes]:
+    """Return ids that include those of the decisions that the node has.
+
+    A key's statements are listed in pages, from the block of its oldest decision on. That makes the node search
+    all later blocks, so a few decisions in a long chain are asked for singly, as are those that no page has.
+    """
+    held, listed, counts = set[bytes](), set[bytes](), Counter(item.author for item in sent)
+    for item in sent:
+        if item.is_only_marked or item.id in held or not (status := await status_if_held(client, item.id)):
+            continue
+        held.add(item.id)
+        counts[item.author] -= 1
+        if status.height is None or item.author in listed:
+            continue
+        if tip - status.height < counts[item.author] * BLOCKS_PER_REQUEST:
+            listed.add(item.author)
+            held |= await _signed_since(client, item.author, status.height, tip)
+    return held
+
+
+async def _signed_since(client: NodeApi, key: bytes, height: int, tip: int) -> set[bytes]:
+    """Return the ids of a key's statements from a block on. An old node, which cannot list them, gives none."""
+    found, before, position = set[bytes](), (-1, 0), (height, 0)
+    with suppress(NotFoundError):
+        while before < position and position[0] <= tip:
+            query = {"since": str(position[0]), "index": str(position[1])}
+            page = Fields.of("statements", await client.get(f"/v1/accounts/{key.hex()}/statements", query))
+            found.update(item.hash("id") for item in page.objects("statements"))
+            if page.is_null("next"):
+                break
+            following = Fields.of("next", page.content["next"])
+            before, position = position, (following.number("since"), following.number("index"))
     return found
 
 
@@ -108,7 +146,10 @@ def describe_unstored_decisions(data_dir: DataDir, chain: StoredStatements) -> l
 
     The command that repeats a decision depends on the node's answers, so only `find_lost_decisions` has it.
     """
-    sent, found = SentDecisions(Outbox.of(data_dir).root, chain.network_id).oldest_first(), []
+    sent, found = (
+        SentDecisions(Outbox.of(data_dir).root, chain.network_id).oldest_first(),
+        list[tuple[str, str]](),
+    )
     for item in _not_repeated(sent, {item.id for item in sent if chain.has_statement(item.id)}):
         match change := item.change:
             case Retract(target=target) | Erasure(batch=target) if not chain.has_statement(target):
@@ -117,9 +158,11 @@ def describe_unstored_decisions(data_dir: DataDir, chain: StoredStatements) -> l
                 other.record is None for other in chain.withdrawals_of(change.target)
             ):
                 continue
-        advice = (
-            "start the node, and `facechain submit --resume` prints the command that repeats it, unless others have "
-            f"repeated it; to dismiss it, run `{_dismissal(item, data_dir)}`"
+        advice = Step(
+            "start the node, and ",
+            RESUME_COMMAND,
+            " prints the command that repeats it, unless others have repeated it; to dismiss it, run ",
+            Command(_dismissal(item, data_dir)),
         )
         found.append((f"the store lacks {_what(item)}", advice))
     return found

@@ -17,7 +17,8 @@ if TYPE_CHECKING:
 
 DISCLOSED: Final = (
     "every node will publish the {what} in these files: {names}. "
-    "Submit with --unpublished to keep files off the nodes; `facechain erase` deletes those that are there"
+    "Remove that metadata first, or submit with --unpublished to keep files off the nodes. `facechain erase` deletes "
+    "files that are there, but this key can then never publish their pixels again, even without the metadata"
 )
 GUESSABLE_SEED: Final = (
     "{cause}, it can be guessed. The chain shows a hash of the seed, so anyone can test guesses, and then generate "

@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from facechain.consensus.audit.model_terms import TERMS, joined_terms
+from facechain.consensus.base.steps import Command, Step, StepKind
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import MAX_VALUE_BYTES
 from facechain.node.client.base.errors import UsageError
@@ -34,7 +35,7 @@ def with_terms(folder: BatchFolder, terms: str | None) -> BatchFolder:
     if has_fixed_terms(folder):
         raise BatchRejected(
             f"{folder.path} is a produced batch, whose terms are fixed",
-            advice="give --terms to `facechain produce`",
+            advice=Step("give --terms to ", Command("facechain produce"), kind=StepKind.REPEATS),
         )
     stages, model = folder.stages, folder.model
     for label in dict.fromkeys((folder.model, *(label for _, label in folder.models))):

@@ -15,6 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from facechain.consensus.base.steps import Step, StepKind
 from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.checkpoint_status import MARGIN_BLOCKS
@@ -90,7 +91,10 @@ async def deliver_backlog(
                 if clock() + POLL_SECONDS > deadline:
                     raise CheckFailedError(
                         f"the marked images have {least} of {wait} confirmations after {timeout_seconds:g} s",
-                        advice="the node has them; run the same command again to keep waiting",
+                        advice=Step(
+                            "the node has them; run the same command again to keep waiting",
+                            kind=StepKind.REPEATS,
+                        ),
                     )
                 await asyncio.sleep(POLL_SECONDS)
 

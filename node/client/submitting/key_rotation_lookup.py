@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.enums_and_permissions import PERMISSIONS, Kind
 from facechain.media.system.role_advice import grant_advice
 from facechain.node.client.base.responses import Fields, RoleHolding
@@ -54,9 +55,12 @@ async def advice_without_role(client: NodeApi, key: bytes, role: str = "submitte
     if later:
         return f"key {key.hex()} was rotated, so sign with its successor {later[-1].hex()}"
     if await stolen_since(client, key) is not None:
-        return f"key {key.hex()} was revoked as stolen, so create another with `facechain key new NAME`"
+        return Step(
+            f"key {key.hex()} was revoked as stolen, so create another with ",
+            Command("facechain key new NAME"),
+        )
     if role == "admin":
-        return f"name an administrator's key with --key; or, {grant_advice(role, key)}"
+        return Step("name an administrator's key with --key; or, ", grant_advice(role, key))
     return grant_advice(role, key)
 
 

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from facechain.consensus.audit.batch_versions import NUMBER_DETAIL, REPLACES_DETAIL, version_number
+from facechain.consensus.base.steps import Command, Step
 from facechain.media.dataset.link import BatchLink, is_web_address
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import NotFoundError, UnreachableError, UsageError
@@ -80,7 +81,9 @@ async def find_predecessor(client: NodeApi, outbox: Outbox, batch: bytes) -> Pre
             )
     raise UnknownPredecessorError(
         f"the node at {client.api} has no batch {batch.hex()} to replace",
-        advice="give --replaces the link of the earlier version, which `facechain list` finds",
+        advice=Step(
+            "give --replaces the link of the earlier version, which ", Command("facechain list"), " finds"
+        ),
     )
 
 

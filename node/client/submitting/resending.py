@@ -17,11 +17,15 @@ from typing import TYPE_CHECKING, Final
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.node.client.base.node_requests import NodeRefused
-from facechain.node.client.submitting.outbox.sequence_numbers import next_sequence, status_if_held
+from facechain.node.client.submitting.outbox.sequence_numbers import (
+    SEQUENCE_REFUSALS,
+    next_sequence,
+    status_if_held,
+)
 
 from .key_rotation_lookup import NO_ROLE, advice_without_role
 from .prepared_batch import prepare_batch
-from .statement_sender import SEQUENCE_REFUSALS, StatementSender
+from .statement_sender import StatementSender
 
 if TYPE_CHECKING:
     from facechain.consensus.statement import Statement

@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import AnyPayload, Cancel
@@ -33,6 +33,8 @@ from facechain.node.client.submitting.outbox.lost_batches import (
 )
 from facechain.node.client.submitting.outbox.sent_decisions import SentDecisions
 from facechain.node.client.submitting.outbox.sequence_numbers import (
+    SEQUENCE_REFUSALS,
+    SIGNINGS_MAX,
     is_superseded,
     next_sequence,
     signing_lock,
@@ -53,16 +55,6 @@ if TYPE_CHECKING:
     from facechain.node.client.base.responses import StatementStatus
     from facechain.node.client.batch.provenance_stages import StageDraft
     from facechain.node.client.submitting.removals.pending_erasures import PendingErasures
-
-SIGNINGS_MAX: Final = 8
-"""Maximum number of attempts to get one statement accepted.
-
-A new attempt, with a new signature, is needed when another statement of the same key takes its sequence
-number.
-"""
-
-SEQUENCE_REFUSALS: Final = frozenset({"bad-sequence", "sequence-taken", "sequence-gap"})
-"""A node's error codes for a statement with the wrong sequence number, which is then signed again."""
 
 
 class StatementSender:

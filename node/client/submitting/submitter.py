@@ -127,6 +127,10 @@ class Submitter:
         """Register images that were already read. `choices` are fields of `SubmitRequest`."""
         return await self.send(SubmitRequest(images=folder, **choices))
 
+    async def keep(self, folder: BatchFolder, request: SubmitRequest) -> OutboxBatch:
+        """Only save a batch in the outbox, where it waits unsigned for `deliver`."""
+        return await self._save(*await self._draft(folder, request), request)
+
     async def _draft(self, folder: BatchFolder, request: SubmitRequest) -> tuple[BatchFolder, Draft]:
         if folder.stand_in_files:
             from .replacement_face_provenance import with_stand_in_source

@@ -76,8 +76,8 @@ class UnattendedSubmitter:
             ClientError: the batch is not delivered yet. Unless that is a `UsageError`, call this again later.
         """
         status = await client.status()
-        check_final_blocks(status)
-        if status.syncing:  # it may not know yet that the batch is registered
+        has_lost_blocks = bool(status.content.get("lost_final_blocks"))
+        if status.syncing and not has_lost_blocks:  # it may not know yet that the batch is registered
             raise RefusedError(f"the node at {client.api} is still catching up")
         submitter = Submitter(
             client=client,
@@ -87,11 +87,18 @@ class UnattendedSubmitter:
             on_warning=self._warn,
             lineage=(self.key.public, *await predecessors(client, self.key.public)),
         )
-        await self._resend_lost(submitter, path.absolute())
+        if not has_lost_blocks:
+            await self._resend_lost(submitter, path.absolute())
         request = replace(self.request, images=path, author=self.key.public, wait=max(self.request.wait, 1))
         folder = await in_thread(read_request, request, submitter.on_progress)
+        begun = await in_thread(self._begun, folder.manifest_hash)
+        if (
+            has_lost_blocks and begun is None
+        ):  # it waits unsigned, until the lost batches have been sent again
+            await submitter.keep(folder, request)
+        check_final_blocks(status)
         try:
-            if begun := await in_thread(self._begun, folder.manifest_hash):
+            if begun is not None:
                 receipt = await submitter.deliver(
                     begun, wait=request.wait, folder=folder, upload=request.upload
                 )

@@ -17,7 +17,6 @@ from dataclasses import dataclass, replace
 from pathlib import PurePath
 from typing import TYPE_CHECKING, Final
 
-from facechain.consensus.audit.batch_versions import predecessor_in
 from facechain.consensus.audit.model_terms import TERMS
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.built_in_generators import is_provable
@@ -49,6 +48,7 @@ from facechain.node.client.submitting.planning import draft_batch
 from facechain.node.client.submitting.predecessor import find_predecessor
 
 from .earlier_claims import still_claimed
+from .erased_pixels import erased_pixel_warnings
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
@@ -107,21 +107,26 @@ async def likely_mistakes(
     client: NodeApi, outbox: Outbox, folder: BatchFolder, request: SubmitRequest
 ) -> list[LikelyMistake]:
     """Return the likely mistakes of a batch that is about to be signed. One that is signed already has none."""
-    is_version = request.replaces or any(predecessor_in(stage.details) for stage in folder.stages)
-    if not (folder.image_groups or is_version):
-        return []
     # Both look at the folder as it was read, because the draft adds stages.
     takes_terms, found = not has_fixed_terms(folder), _known_origin(folder)
     folder, draft = await in_thread(draft_batch, folder, request)
+    erased: list[str] = []
+    with suppress(ClientError):
+        erased = await erased_pixel_warnings(client, folder, draft)
+    if not (erased or folder.image_groups or draft.replaces):
+        return []
     saved = await in_thread(_signed_batches, outbox, draft)
     same = [earlier for _, earlier in saved if _is_same(draft, earlier)]
     if any(_shows_as_much(earlier, draft) for earlier in same):
         return []
+    found += (LikelyMistake(warning=warning) for warning in erased)
     if draft.replaces is not None:
         found += await _privacy_mistakes(
             client, outbox, draft.replaces, draft.publication, is_uploaded=draft.with_objects
         )
-    elif (before := await in_thread(_most_public_of_folder, folder, saved)) is not None:
+    elif (
+        folder.image_groups and (before := await in_thread(_most_public_of_folder, folder, saved)) is not None
+    ):
         found += _more_public(None, before, draft.publication, is_uploaded=draft.with_objects)
     if same:
         return found

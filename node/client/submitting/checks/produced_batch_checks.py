@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from facechain.consensus.audit.model_terms import CELEBA_TERMS, image_terms, model_terms
+from facechain.consensus.base.steps import Step, StepKind
 from facechain.consensus.statement import seed_commitment
 from facechain.media.dataset.batch_file import FILE_BYTES_MAX, parse_batch_file
 from facechain.media.dataset.layout import BATCH_FILE
@@ -80,18 +81,24 @@ async def _check_model(
     if weights and used and weights != used:
         raise UsageError(
             f"{named}, but another generator made these images (SHA-256 {used}, not {weights})",
-            advice="produce the batch again, with that model's --generator or without --model-statement",
+            advice=Step(
+                "produce the batch again, with that model's --generator or without --model-statement",
+                kind=StepKind.REPEATS,
+            ),
         )
     if is_published and not weights:
         raise UsageError(
             f"{named}, which records no hash of its weights, so nobody could check the published model",
-            advice="produce the batch again without --model-statement, or without --publish-model",
+            advice=Step(
+                "produce the batch again without --model-statement, or without --publish-model",
+                kind=StepKind.REPEATS,
+            ),
         )
     binding, stated = image_terms(None, generation), model_terms(weights, stage.get("details", {}))
     if (binding or "").startswith(CELEBA_TERMS) and not (stated or "").startswith(CELEBA_TERMS):
         raise UsageError(
             f"{named}, which lacks the terms of these images: {CELEBA_TERMS}",
-            advice="produce the batch again without --model-statement",
+            advice=Step("produce the batch again without --model-statement", kind=StepKind.REPEATS),
         )
 
 
@@ -115,7 +122,11 @@ def _check_seed(
     override = seeds.offer_override(batch, seed, revealed) if offers_override else ""
     raise UsageError(
         f"{draft.path} would publish the seed of a private batch, so that anyone could generate its images",
-        advice=f"submit it with --private, and share no copy of its batch.json, which has the seed{override}",
+        advice=Step(
+            "submit it with --private, and share no copy of its batch.json, which has the seed",
+            override,
+            kind=StepKind.REPEATS,
+        ),
     )
 
 

@@ -12,11 +12,13 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.audit.revocation import Cause
+from facechain.consensus.base.steps import Command, Step, joined
 from facechain.consensus.enums_and_permissions import Kind, StageType
 from facechain.node.client.base.errors import ClientError, NotFoundError
 from facechain.node.client.base.responses import Fields
 from facechain.node.client.batch.provenance_stages import is_statement_id
 from facechain.node.client.submitting.outbox.lost_batches import BatchWithdrawn
+from facechain.node.client.submitting.outbox.store import drop_command
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
@@ -131,12 +133,12 @@ async def _describe(client: NodeApi, step: Fields) -> str:
 def _advice(withdrawn: Sequence[bytes], *, are_own: bool) -> str:
     listed = " ".join(stage.hex() for stage in withdrawn)
     if not are_own:
-        return (
-            "make the batch again with another --model-statement or without one, or have the administrators "
-            f"run `facechain reinstate {listed}`"
+        return Step(
+            "make the batch again with another --model-statement or without one, or have the administrators run ",
+            Command(f"facechain reinstate {listed}"),
         )
-    drops = " and ".join(f"`facechain outbox drop {stage.hex()}`" for stage in withdrawn)
-    return (
-        "use another model, or have the administrators reinstate the stage. If the model may still be used, "
-        f"run {drops}, so that it is registered anew"
+    return Step(
+        "use another model, or have the administrators reinstate the stage. If the model may still be used, run ",
+        joined(" and ", *(drop_command(stage.hex()) for stage in withdrawn)),
+        ", so that it is registered anew",
     )

@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.steps import Command, Plan, Step, StepKind
 from facechain.media.files.atomic_write import write_durably
 from facechain.media.files.synced import sync_files
 from facechain.media.system.command_lines import join_words
@@ -33,6 +34,7 @@ from facechain.node.client.submitting.uploads.file_upload import files_at_node
 from facechain.node.client.submitting.uploads.upload_result import ATTACHMENTS_HELD, UploadResult, UploadState
 
 from .archive import OutboxArchive, with_archived
+from .store import RESUME_COMMAND, drop_command
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
@@ -96,7 +98,7 @@ def _mark_from_record(outbox: Outbox, network: bytes, groups: Sequence[OutboxBat
     slots = {name: (group, slot) for group in groups for name, slot in statement_slots(group).items()}
     for item in SentDecisions(outbox.root, network).oldest_first() if slots else ():
         if isinstance(item.change, Retract) and item.change.target.hex() in slots:
-            _mark_withdrawn(*slots[item.change.target.hex()])
+            note_withdrawal(*slots[item.change.target.hex()])
 
 
 async def describe_lost(client: NodeApi, outbox: Outbox) -> tuple[str, str] | None:
@@ -134,15 +136,13 @@ def _advice_for_lost(withdrawn: Sequence[str], *, must_resume: bool) -> str:
     """
     steps = []
     if must_resume:
-        steps.append(
-            "to bring them back under their links, run this before you publish anything else: facechain submit --resume"
-        )
+        first = "to bring them back under their links, run this before you publish anything else: "
+        steps.append(Step(first, RESUME_COMMAND, kind=StepKind.RESUMES))
     if withdrawn:
-        steps.append(
-            f"batch {withdrawn[0]} cannot get its link back, because that could undo a withdrawal. Run "
-            f"`facechain outbox drop {withdrawn[0]}`, submit the images that should stay, and pass on the new link"
-        )
-    return "; ".join(steps)
+        why = f"batch {withdrawn[0]} cannot get its link back, because that could undo a withdrawal. Run "
+        then = ", submit the images that should stay, and pass on the new link"
+        steps.append(Step(why, drop_command(withdrawn[0]), then, kind=StepKind.DISCARDS))
+    return Plan(*steps)
 
 
 def is_wholly_withdrawn(group: OutboxBatch) -> bool:
@@ -208,18 +208,24 @@ def _signed_sequence(group: OutboxBatch) -> float:
     return math.inf
 
 
-def note_withdrawal(outbox: Outbox, target: bytes, *, is_whole: bool = False) -> None:
-    """Mark the batches that have the part or stage `target`. Call this before its withdrawal is sent.
+def batches_with(outbox: Outbox, targets: Container[bytes]) -> list[tuple[bytes, OutboxBatch, str]]:
+    """Return the id, the batch and the slot of each part or stage among `targets`. This reads the whole archive."""
+    found = []
+    for group in with_archived(outbox):
+        with suppress(CheckFailedError, DecodeError, FileNotFoundError, KeyError):  # it cannot be sent either
+            slots = {bytes.fromhex(name): slot for name, slot in statement_slots(group).items()}
+            found += [(name, group, slot) for name, slot in slots.items() if name in targets]
+    return found
+
+
+def note_withdrawal(group: OutboxBatch, slot: str, *, is_whole: bool = False) -> None:
+    """Mark that a batch's part or stage is withdrawn. Call this before the withdrawal is sent.
 
     Repeat it with `is_whole` only once a node has accepted that, because the part's loss is then no longer reported.
     """
-    for group in with_archived(outbox):
-        # A damaged batch cannot be sent either.
-        with suppress(CheckFailedError, DecodeError, FileNotFoundError, KeyError):
-            if slot := statement_slots(group).get(target.hex()):
-                _mark_withdrawn(group, slot)
-                if is_whole and slot.startswith("part"):
-                    _mark_withdrawn(group, slot + _WHOLE)
+    name = f"{slot}{_WHOLE}" if is_whole else slot
+    with suppress(FileNotFoundError):  # a running producer has moved the batch
+        _mark(group, f"{name}.withdrawn" if slot.startswith("part") else "stages.withdrawn")
 
 
 async def note_stale_withdrawals(
@@ -245,11 +251,7 @@ async def note_stale_withdrawals(
     if not all(item.flag("erasure") for item in found) or any(
         [key in keys or await is_administrator(client, key) for key in erasers]
     ):
-        await in_thread(_mark_withdrawn, group, slot)
-
-
-def _mark_withdrawn(group: OutboxBatch, slot: str) -> None:
-    _mark(group, f"{slot if slot.startswith('part') else 'stages'}.withdrawn")
+        await in_thread(note_withdrawal, group, slot)
 
 
 def statement_slots(group: OutboxBatch) -> dict[str, str]:
@@ -278,13 +280,16 @@ def check_not_withdrawn(group: OutboxBatch, slot: str) -> None:
 
 
 def _advice_for_withdrawn(group: OutboxBatch) -> str:
+    drop = Step("run ", drop_command(group.path.name), kind=StepKind.DISCARDS)
     if not group.draft().is_from_marking_client:
-        return f"run `facechain outbox drop {group.path.name}`, and submit only the images that should stay"
-    markers = join_words(["rm", *sorted(map(str, group.path.glob("*.withdrawn")))])
-    return (
-        f"to register the other marked images, run `{markers}`, resume again, and repeat the withdrawals at once; "
-        f"to give all of them up, run `facechain outbox drop {group.path.name}`"
+        return Step(drop, ", and submit only the images that should stay")
+    remove = Command(join_words(["rm", *sorted(map(str, group.path.glob("*.withdrawn")))]))
+    keep = Step(
+        "to register the other marked images, run ",
+        remove,
+        ", resume again, and repeat the withdrawals at once",
     )
+    return Step(keep, "; to give all of them up, ", drop)
 
 
 async def lost_batches(

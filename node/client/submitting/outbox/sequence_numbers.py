@@ -24,6 +24,15 @@ if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.base.responses import StatementStatus
 
+SIGNINGS_MAX: Final = 8
+"""Maximum number of attempts to get one statement accepted.
+
+A new attempt, with a new signature, is needed when another statement of the same key takes its sequence
+number.
+"""
+
+SEQUENCE_REFUSALS: Final = frozenset({"bad-sequence", "sequence-taken", "sequence-gap"})
+"""A node's error codes for a statement with the wrong sequence number, which is then signed again."""
 LOCK_POLL_SECONDS: Final = 0.02
 LOCK_POLLS_MAX: Final = 500
 """The number of attempts to take the lock, about ten seconds in all, before signing without it.

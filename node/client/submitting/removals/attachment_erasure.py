@@ -27,6 +27,7 @@ from facechain.media.system.command_lines import quote_url
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.attachment_download import download_list
 from facechain.node.client.base.errors import ClientError, NotFoundError, RefusedError, UsageError
+from facechain.node.client.base.final_blocks import check_final_blocks
 from facechain.node.client.base.links import batch_link
 from facechain.node.client.base.versions import versions_of
 from facechain.node.client.submitting.batch_parts import all_parts, author_of_pruned, stage_details
@@ -81,6 +82,7 @@ async def erase_attachments(
 
     `on_warning` gets a warning for each other version that still has attachments.
     """
+    check_final_blocks(await client.status())  # the lost blocks may have the target
     request = await _plan(client, target, author.key.public)
     with suppress(ClientError):  # the request does not depend on these remarks
         for warning in await _copies_that_stay(client, outbox, request.batch):

@@ -16,6 +16,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.audit.combine_registrations import oldest_undisputed
+from facechain.consensus.base.steps import Step
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.node.client.base.asyncio_bridge import in_thread
@@ -26,6 +27,7 @@ from facechain.node.client.base.errors import (
     UnreachableError,
     UsageError,
 )
+from facechain.node.client.base.final_blocks import check_final_blocks
 from facechain.node.client.submitting.batch_parts import author_of_pruned, target_parts
 from facechain.node.client.submitting.key_rotation_lookup import predecessors
 from facechain.node.client.submitting.outbox.archive import with_archived
@@ -55,6 +57,10 @@ OLD_NODE: Final = (
     "the node that was asked runs a release without erasure, and keeps its files until it is upgraded"
 )
 WHO_MAY: Final = "only the key that registered a file first, or an administrator, can erase it"
+PIXELS_BARRED: Final = (
+    "after the erasure, the key that registered these images can never publish their pixels again, even in a file "
+    "with other metadata. If only the metadata is the reason, publish cleaned files with another key"
+)
 NODE_NOT_ASKED: Final = (
     "the node was not reached, so it is not known whether this image was also registered earlier"
 )
@@ -109,12 +115,14 @@ async def erase(
     waiting = [*await in_thread(list, _waiting_in(outbox, target)), *queued]
     withheld = await _withhold([item for item in waiting if item.author == key])
     try:
-        is_old_node = predates_erasure(await author.greet(client))
+        status = await author.greet(client)
     except UnreachableError:
         if not withheld or withheld != waiting or any(item.request for item in waiting):
             raise
+        guard.on_warning(PIXELS_BARRED)
         return ErasureReceipt(statements=(), files=0, warnings=(NODE_NOT_ASKED,), waiting=len(withheld))
-    is_admin = await is_administrator(client, key)
+    check_final_blocks(status)  # the lost blocks may have the target
+    is_old_node, is_admin = predates_erasure(status), await is_administrator(client, key)
     if others := [item for item in waiting if item.author != key]:
         earlier = await predecessors(client, key)
         withheld += await _withhold([item for item in others if is_admin or item.author in earlier])
@@ -139,6 +147,7 @@ async def erase(
     named = [(request.batch, request.record) for request in requests]
     mined = [(request.batch, request.record) for request in requests if request in planned]
     guard = guard.without_question() if withheld else guard  # the erasure has begun, so it is too late to ask
+    guard.on_warning(PIXELS_BARRED)
     warnings += await guard.check(client, "erase", mined, is_image=all(at is not None for _, at in mined))
     warnings += await attachment_warnings(client, target, named, is_erasure=True)
     sent = await _send(client, author, requests, withheld, timeout_seconds)
@@ -258,8 +267,9 @@ async def _plan(
     except NotFoundError as error:
         if waiting:
             return []
-        error.advice = (
-            f"if it still waits in an outbox, name that data directory with --data-dir; else {error.advice}"
+        error.advice = Step(
+            "if it still waits in an outbox, name that data directory with --data-dir; else ",
+            error.advice or "",
         )
         raise
     if claims or waiting:

@@ -6,7 +6,6 @@ The target is a batch of images, one image, or a stage (a recorded step in makin
 from __future__ import annotations
 
 import asyncio
-import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
@@ -16,17 +15,20 @@ from typing import TYPE_CHECKING
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.hashing import sha256
+from facechain.consensus.base.steps import Command, Step, StepKind
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import AnyPayload, Retract
 from facechain.consensus.withhold_or_erase_requests import KEEP_ATTACHED_TAG
 from facechain.media.files.image_finder import each_image, is_folder_or_archive, join_names
+from facechain.media.system.command_lines import join_words
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError, NotFoundError, RefusedError, UsageError
+from facechain.node.client.base.final_blocks import check_final_blocks
 from facechain.node.client.base.node_requests import NodeRefused
 from facechain.node.client.batch.batch_rejection import BatchRejected
 from facechain.node.client.submitting.batch_parts import target_parts
 from facechain.node.client.submitting.key_rotation_lookup import NO_ROLE
-from facechain.node.client.submitting.outbox.lost_batches import note_withdrawal
+from facechain.node.client.submitting.outbox.lost_batches import batches_with, note_withdrawal
 
 from .deciding_claims import image_claims, valid_elsewhere
 from .shared_images import DEFAULT_GUARD, LossGuard
@@ -59,7 +61,9 @@ class RetractionPlan:
         if valid := [image.hash.hex() for image in found if image.result == Result.VERIFIED]:
             raise RefusedError(
                 f"another key has registered these images again, so they are not withdrawn: {join_names(valid)}",
-                advice="run the same command again, as an administrator or with that key",
+                advice=Step(
+                    "run the same command again, as an administrator or with that key", kind=StepKind.REPEATS
+                ),
             )
 
 
@@ -78,6 +82,7 @@ async def plan_retractions(
 
     With `keep_attached`, they ask nodes to go on serving the files as attachments of the author's batches.
     """
+    check_final_blocks(await client.status())  # the lost blocks may have the target
     reason += KEEP_ATTACHED_TAG if keep_attached else ""
     parts = await target_parts(client, outbox, target, allows_part=guard.force or record is not None)
     if record is not None and target.digest in parts and not target.is_whole_batch:
@@ -134,6 +139,7 @@ async def plan_image_retractions(
         NotFoundError: no image is left to withdraw.
         RefusedError: only other keys can withdraw the images that are left.
     """
+    check_final_blocks(await client.status())  # the lost blocks may have the target
     reason += KEEP_ATTACHED_TAG if keep_attached else ""
     is_admin = await is_administrator(client, key)
     images = await in_thread(_hash_images, paths)
@@ -233,14 +239,18 @@ def _unfinished(
         options = ["--reason", reason.removesuffix(KEEP_ATTACHED_TAG)]
         if reason.endswith(KEEP_ATTACHED_TAG):
             options.append("--keep-attached")
-        how = f"with their --key: facechain retract {only.pixel_hash.hex()} {shlex.join(options)} --wait 1"
+        command = join_words(["facechain", "retract", only.pixel_hash.hex(), *options, "--wait", "1"])
+        how = Step("with their --key: ", Command(command))
     was, it = ("was", "it") if len(left) == 1 else ("were", "them")
     done = "; what this key can withdraw was sent" if is_begun else ""
     return RefusedError(
         f"{join_names(list(left))} {was} registered by key {keys}, whose registration decides, so audits do not "
         f"call {it} withdrawn{done}",
-        advice=f"only that key or an administrator can withdraw {it}, and after a rotation or revocation only an "
-        f"administrator, {how}",
+        advice=Step(
+            f"only that key or an administrator can withdraw {it}, and after a rotation or revocation only an "
+            "administrator, ",
+            how,
+        ),
     )
 
 
@@ -264,20 +274,23 @@ async def send_retractions(
     timeout_seconds: float,
 ) -> list[StatementStatus]:
     """Sign and send withdrawals, and return their statuses once all have `wait` confirmations."""
-    for target in {payload.target for payload in payloads}:
-        await in_thread(note_withdrawal, outbox, target)
+    affected = await in_thread(batches_with, outbox, {payload.target for payload in payloads})
+    for _, group, slot in affected:
+        await in_thread(note_withdrawal, group, slot)
     sent: list[StatementStatus] = []
     try:
         for item in payloads:
             patience_seconds = timeout_seconds if sent else 0
             sent.append(await send_patiently(client, author, Kind.RETRACT, item, patience_seconds))
-            if item.record is None:
-                await in_thread(note_withdrawal, outbox, item.target, is_whole=True)
+            for target, group, slot in affected if item.record is None else ():
+                if target == item.target:
+                    await in_thread(note_withdrawal, group, slot, is_whole=True)
     except ClientError as error:
         if sent:
-            error.advice = (
+            error.advice = Step(
                 f"{len(sent):,} of the {len(payloads):,} withdrawals were sent. When they are in a block, run the "
-                "command again for the rest"
+                "command again for the rest",
+                kind=StepKind.REPEATS,
             )
         elif error.code == NO_ROLE:
             error.advice = (

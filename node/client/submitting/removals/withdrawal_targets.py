@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from facechain.consensus.audit.revocation import Cause, Severity
+from facechain.consensus.base.steps import Command, Step
 from facechain.node.client.base.errors import NotFoundError, RefusedError
 from facechain.node.client.base.responses import Fields
 
@@ -64,7 +65,11 @@ async def claims_of(client: NodeApi, target: WithdrawalTarget) -> list[Registrat
     if target.is_file and not found:
         raise NotFoundError(
             "this image is not registered in a block",
-            advice="wait for its block; for an edited copy, give the hash that `facechain audit` prints",
+            advice=Step(
+                "wait for its block; for an edited copy, give the hash that ",
+                Command("facechain audit"),
+                " prints",
+            ),
         )
     return list(dict.fromkeys(_claim(item) for item in sorted(found, key=_position)))
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, Final
 
 from facechain.consensus.audit.batch_versions import version_key
+from facechain.consensus.base.steps import Step
 from facechain.consensus.withhold_or_erase_requests import FileState, Publication
 from facechain.media.dataset.attachments import in_requests
 from facechain.media.dataset.file_list import FileList
@@ -27,6 +28,7 @@ from facechain.node.client.base.errors import ExitCode, NotFoundError, RefusedEr
 from facechain.node.client.base.links import batch_link
 from facechain.node.client.batch.hashed_copy import HashedCopy, open_copy
 from facechain.node.client.submitting.batch_parts import registered_parts
+from facechain.node.client.submitting.outbox.store import RESUME_COMMAND
 
 from .attachment_upload import CHECKED_BYTES, send_attachments
 from .copied_batches import BatchSearch, CopiedBatch
@@ -241,9 +243,10 @@ async def _no_batch(client: NodeApi, copy: HashedCopy) -> NotFoundError:
             f"{status.network_id.hex()}",
             advice="name a node of the copy's network with --api",
         )
-    advice = (
-        "if the node was restored from an older backup, run `facechain submit --resume` where the batch was "
-        "submitted. For a new or an encrypted batch, leave out --upload-only"
+    advice = Step(
+        "if the node was restored from an older backup, run ",
+        RESUME_COMMAND,
+        " where the batch was submitted. For a new or an encrypted batch, leave out --upload-only",
     )
     return NotFoundError(
         f"no batch in the blocks of the node at {client.api} has a file of {copy.path}",

@@ -17,6 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from facechain.consensus.base.steps import Command, Step, StepKind
 from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError, NotFoundError, RefusedError
@@ -55,7 +56,6 @@ SMALLEST_LIMIT_BYTES: Final = 2**20
 REFUSED_NAMED_MAX: Final = 3
 """Maximum number of refused files that an upload's result lists by name."""
 
-SUBMIT_LIST_AGAIN: Final = "to upload them, let the program submit the same list again"
 
 Progress = Callable[[str, int, int], None]
 _File: TypeAlias = tuple[bytes, str, bytes]
@@ -121,7 +121,11 @@ async def _send_by_hash(upload: ImageUpload, path: Path, *, takes_groups: bool) 
     if not await in_thread(path.exists):
         raise FileChanged(
             f"{path} no longer exists",
-            advice="restore it, or run `facechain submit --batch COPY --upload-only`",
+            advice=Step(
+                "restore it, or run ",
+                Command("facechain submit --batch COPY --upload-only"),
+                kind=StepKind.REPEATS,
+            ),
         )
     with ExitStack() as stack:
         copy = await in_thread(stack.enter_context, open_copy(path, lambda *_: None))
@@ -208,7 +212,7 @@ async def read_again(draft: Draft) -> BatchFolder:
     if draft.is_list:
         raise FileChanged(
             "a program passed these images as a list, and the outbox keeps only their hashes",
-            advice=SUBMIT_LIST_AGAIN,
+            advice="to upload them, let the program submit the same list again",
         )
     return await in_thread(read_batch, Path(draft.path), skip_damaged=True)
 
