@@ -15,7 +15,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from facechain.consensus.audit.model_terms import image_terms, model_terms
-from facechain.consensus.audit.privacy_claims import DATA_DIGEST, is_commitment, reveals_digest
+from facechain.consensus.audit.privacy_claims import (
+    data_commitment,
+    public_details,
+)
 from facechain.consensus.base.hashing import ZERO_HASH
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import (
@@ -194,14 +197,8 @@ def without_plain_digests(stages: Sequence[StageRecord]) -> tuple[StageRecord, .
 
     The records of a run without differential privacy are returned as they are.
     """
-    data_sets = (record for record in stages if record.stage_type is StageType.DATASET)
-    commitment = next((record.artifact for record in data_sets if is_commitment(dict(record.details))), None)
-    return tuple(
-        replace(record, details=make_details({**dict(record.details), DATA_DIGEST: commitment.hex()}))
-        if commitment is not None and reveals_digest(dict(record.details), commitment)
-        else record
-        for record in stages
-    )
+    commitment = data_commitment(stages)
+    return tuple(replace(record, details=public_details(record.details, commitment)) for record in stages)
 
 
 def terms_of(training: StageRecord | None) -> str | None:

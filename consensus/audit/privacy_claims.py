@@ -6,9 +6,11 @@ and the privacy report read that field. Like ε itself, it is only the author's 
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from enum import StrEnum
-from typing import Final
+from typing import Final, Protocol
+
+Details = tuple[tuple[str, str], ...]
 
 DRAWS: Final = "dp_draws"
 """Name of the field, in the statement about a model's training, that says how random choices were made.
@@ -92,9 +94,27 @@ def epsilon_warning(details: Mapping[str, str]) -> str | None:
     return NOT_ESTABLISHED if "dp_epsilon" in details and details.get(DRAWS) != PER_RECORD else None
 
 
-def is_commitment(details: Mapping[str, str]) -> bool:
-    """Return whether a data set's stage with these details has a salted commitment in place of the data's digest."""
-    return details.get(ARTIFACT_KIND) == SALTED_COMMITMENT
+class StageLike(Protocol):
+    """A provenance stage, signed or not."""
+
+    @property
+    def artifact(self) -> bytes: ...
+
+    @property
+    def details(self) -> Details: ...
+
+
+def data_commitment(stages: Iterable[StageLike]) -> bytes | None:
+    """Return the salted commitment by which a private run's `stages` name its data, or None for any other run."""
+    marked = (stage for stage in stages if (ARTIFACT_KIND, SALTED_COMMITMENT) in stage.details)
+    return next((stage.artifact for stage in marked), None)
+
+
+def public_details(details: Details, commitment: bytes | None) -> Details:
+    """Return a stage's details with `commitment` in place of a plain digest. Without a commitment, nothing changes."""
+    if commitment is None or not reveals_digest(dict(details), commitment):
+        return details
+    return tuple((key, commitment.hex() if key == DATA_DIGEST else text) for key, text in details)
 
 
 def reveals_digest(details: Mapping[str, str], commitment: bytes) -> bool:

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Self
 
-from facechain.consensus.audit.privacy_claims import is_commitment
+from facechain.consensus.audit.privacy_claims import data_commitment
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.data.datasets import FaceSet
 from facechain.gan.data.training_files import DATASET_FILE, count_trained_on
@@ -45,7 +45,8 @@ class TrainingData:
         record = next((stage for stage in reversed(stages) if stage.stage_type is StageType.DATASET), None)
         details = {} if record is None else dict(record.details)
         artifact = None if record is None else record.artifact.hex()
-        is_private = is_commitment(details) or (
+        commitment = data_commitment(stages)
+        is_private = commitment is not None or (
             not isinstance(loaded, OnnxGenerator) and loaded.config.privacy.active
         )
         known = {}
@@ -57,7 +58,7 @@ class TrainingData:
             run=run,
             is_private=is_private,
             digest=known.get("digest") if is_private else artifact,
-            commitment=artifact if is_commitment(details) else None,
+            commitment=None if commitment is None else commitment.hex(),
             holdout_share=None if share is None else float(share),
         )
 

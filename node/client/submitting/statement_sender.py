@@ -13,8 +13,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from facechain.consensus.audit.privacy_claims import data_commitment, public_details
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import AnyPayload, Cancel
 from facechain.consensus.withhold_or_erase_requests import Erasure
@@ -25,6 +27,7 @@ from facechain.node.client.base.failures import is_line_failure
 from facechain.node.client.base.final_blocks import check_final_blocks
 from facechain.node.client.base.node_requests import NodeRefused, retries_of
 from facechain.node.client.base.responses import Receipt
+from facechain.node.client.submitting.checks.private_digest import digest_warnings
 from facechain.node.client.submitting.checks.withdrawn_models import check_models, known_stages, named_stages
 from facechain.node.client.submitting.outbox.lost_batches import (
     BatchWithdrawn,
@@ -86,6 +89,7 @@ class StatementSender:
         for number, (stage, item) in enumerate(zip(self.batch.draft.stages, stages, strict=True)):
             await self._send_stage(stage, item, ids)
             on_progress("submit", number + 1, len(stages) + len(parts))
+        self.progress.warnings += await digest_warnings(self._client, self.batch.draft, ids, self.batch.keys)
         for part, item in zip(self.batch.parts, parts, strict=True):
             await self._send_part(part, item, ids)
             await self._send_erasures(part, item)
@@ -148,27 +152,32 @@ class StatementSender:
 
     async def _send_stage(self, stage: StageDraft, item: StatementProgress, ids: dict[str, bytes]) -> None:
         network, author = self.batch.genesis.network_id, self.batch.keys[0]
-        payload = stage.payload(ids)
-        encoded = payload.encode()
+        saved = stage.payload(ids)
+        payload = replace(
+            saved, details=public_details(saved.details, data_commitment(self.batch.draft.stages))
+        )
+        # The two differ if an earlier release saved a private run's plain digest. What it has signed is still reused.
+        encoded, forms = payload.encode(), (saved.encode(), payload.encode())
         kept = self.batch.saved.statement(item.slot)
-        known = self.batch.outbox.stage_id(network, author, encoded)
+        known = [self.batch.outbox.stage_id(network, author, form) for form in dict.fromkeys(forms)]
         # A registered batch keeps its stages, even if the outbox has since forgotten or replaced them.
         own = self.batch.earlier_ids.get(item.slot) if self.batch.was_complete else None
 
         async def others() -> Sequence[bytes]:
-            return [other for other in dict.fromkeys((own, known)) if other is not None]
+            return [other for other in dict.fromkeys((own, *known)) if other is not None]
 
         await self._ensure_submitted(
             item,
             payload,
             None,
-            kept=kept if kept is not None and kept.payload == encoded else None,
+            kept=kept if kept is not None and kept.payload in forms else None,
             others=others,
         )
         if item.id is not None:
             ids[item.label] = item.id
-            if item.id not in {known, own}:
-                await in_thread(self.batch.outbox.keep_stage, network, author, encoded, item.id)
+            if item.id not in {*known, own}:
+                signed = kept.payload if kept is not None and kept.id == item.id else encoded
+                await in_thread(self.batch.outbox.keep_stage, network, author, signed, item.id)
 
     async def _send_part(self, part: Part, item: StatementProgress, ids: dict[str, bytes]) -> None:
         header = part_header(self.batch.draft, self.batch.parts, part, ids)

@@ -59,6 +59,10 @@ def download(path):
         return answer.read()
 
 
+def network_id():
+    return json.loads(download("v1/status"))["network_id"]
+
+
 def make_old(folder):
     """Give the evaluation in `folder` the plain digest, as release 0.11.0 wrote it."""
     old = {"data_sha256": plain_digest()}
@@ -133,6 +137,50 @@ def test_older_evaluation_is_merged_and_passed_on_with_the_commitment(said):
     assert evaluation("merged")["data_sha256"] == commitment()
     for name in ("merged/stage.json", "report.html"):
         assert plain_digest() not in Path(name).read_text()
+
+
+def old_batch(said, name, first):
+    """Produce a batch whose evaluation has the plain digest, as release 0.11.0 made it."""
+    said(
+        f"produce --generator run --count 2 --micro-batch 2 --seed one --first {first} --no-submit --out {name}"
+    )
+    path = Path(name, "batch.json")
+    text = path.read_text()
+    assert plain_digest() not in text
+    path.write_text(re.sub(rf'("data_sha256",\s*"){commitment()}', rf"\g<1>{plain_digest()}", text))
+    assert plain_digest() in path.read_text()
+    return f"submit --batch {name} {SIGNED}"
+
+
+def test_older_evaluation_gets_the_commitment_when_it_is_first_signed(said, image_node, silent):
+    said(f"{TRAIN} --out run --holdout-share 0.5")
+    said(f"{EVALUATE} --generator run --out run")
+    make_old("run")
+    submit = old_batch(said, "batch", 0)
+    said(f"{submit} --api {silent}", 4)
+    assert any(plain_digest() in path.read_text() for path in Path().glob("**/groups/*/batch.json"))
+    assert "plain digest" not in said(f"submit --resume {SIGNED}")
+    audit = said(f"audit --json {min(Path('batch/images').iterdir())} --trust-network {network_id()}")
+    assert f'"data_sha256": "{commitment()}"' in audit
+    assert plain_digest() not in audit
+
+
+def test_registered_digest_keeps_its_stage_and_is_warned_of(said, image_node, monkeypatch):
+    said(f"{TRAIN} --out run --holdout-share 0.5")
+    said(f"{EVALUATE} --generator run --out run")
+    submit = old_batch(said, "batch", 0)
+
+    def ids(text):
+        return re.findall(r'"id": "(\w+)"', text)
+
+    with monkeypatch.context() as released:
+        released.setattr("facechain.node.client.submitting.statement_sender.data_commitment", lambda _: None)
+        first = ids(said(f"{submit} --json"))
+    again = said(f"{submit} --json")
+    assert ids(again) == first
+    assert "plain digest of its training data on the chain" in again
+    later = said(f"produce --generator run --count 2 --out later {SIGNED}")
+    assert "plain digest of its training data on the chain" in later
 
 
 def test_evaluate_compares_only_with_people_whom_the_run_held_out(said):
