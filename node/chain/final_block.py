@@ -64,7 +64,7 @@ class LostBlock(FinalBlock):
         instead = ", and has other blocks in their place" if self.is_replaced else ""
         return (
             f"the store has lost final blocks up to {self.height}{instead}, "
-            "so this node does not mine, take new statements or delete uploads"
+            "so this node does not mine, take new statements or delete unregistered uploads"
         )
 
 

@@ -6,7 +6,7 @@ How a page is read:
 - The `text` block after it has lines that the commands must print, in that order. `…` stands for any text.
 - The exit code is 0, unless the page names another one before the next `sh` block.
 - A command with `…` in it is copied from the output of an earlier command.
-- `LINK` stands for the first link to a batch that a command printed.
+- `LINK` stands for the newest link to a batch when the page first uses it.
 - A `python` block is saved under the name in its first line.
 """
 
@@ -82,6 +82,7 @@ def find(lines: str, output: str) -> re.Match[str] | None:
 class Terminal:
     def __init__(self, shell: subprocess.Popen[str], logs: Path) -> None:
         self.shell, self.logs, self.printed, self.count = shell, logs, "", 0
+        self.link = ""
         self.type("trap 'code=$?' ERR")
 
     def type(self, line: str) -> None:
@@ -95,9 +96,10 @@ class Terminal:
             assert copied, f"no command printed {commands}"
             commands = f"{copied[0]}\n"
         if "LINK" in commands:
-            link = re.search(r"^link\s+(\S+)$", self.printed, re.MULTILINE)
-            assert link, "no command printed a link"
-            commands = commands.replace("LINK", link[1])
+            links = re.findall(r"^link\s+(\S+)$", self.printed, re.MULTILINE)
+            assert links, "no command printed a link"
+            self.link = self.link or links[-1]
+            commands = commands.replace("LINK", self.link)
         self.count += 1
         log = self.logs / f"{self.count}.txt"
         log.touch()
@@ -124,13 +126,8 @@ class Terminal:
 
     def warnings(self, home: Path) -> dict[str, dict[str, str]]:
         """Return the warnings of `doctor` for every data directory below `home` that has any. Backups are left out."""
-        marks = ("keys", "genesis.json", "audits", "fetched")
-        folders = {path.parent for mark in marks for path in home.rglob(mark)}
-        folders = {
-            folder
-            for folder in folders
-            if folder != home and folder.name != "objects" and not (folder / "testnet.json").exists()
-        }
+        folders = {path.parent for mark in ("keys", "audits", "fetched") for path in home.rglob(mark)}
+        folders = {folder for folder in folders if folder.name != "objects"}
         found = {
             str(folder.relative_to(home)): self.doctor(folder)
             for folder in sorted(folders)
