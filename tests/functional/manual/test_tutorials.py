@@ -34,6 +34,7 @@ def follow_and_examine(reader: Terminal, steps: list[Step], home: Path) -> None:
     end = next((place for place, step in enumerate(steps) if "testnet down" in step.commands), len(steps))
     for step in steps[:end]:
         reader.follow(step)
+    reader.follow(next(step for step in steps if step.commands.startswith("export FACECHAIN_API=")))
     assert reader.warnings(home) == {}
     for step in steps[end:]:
         reader.follow(step)
