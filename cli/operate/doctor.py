@@ -79,6 +79,11 @@ def _examine_client(settings: NodeConfig) -> list[DoctorFinding]:
     try:
         findings += ask_node(default_address(layout), layout, partial(_examine_used_node, layout))
     except CommandError as error:
+        if not uses_node(layout):
+            return [
+                *findings,
+                good("node", f"{error.without_advice()}, but fetching and verifying need none"),
+            ]
         cure = error.advice or f"check the node, and its address in {API_VARIABLE}"
         findings.append(warning("node", error.without_advice(), cure))
     return findings
@@ -222,7 +227,7 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     except CommandError as error:
         yield problem("node", f"{user} uses the store, but {error.without_advice()}", "see node.log")
         return
-    yield good("node", f"{user} answers at {api}, at height {status['height']}")
+    yield good("node", f"{user} is running, at height {status['height']}, and answers at {api}")
     for description, remedy in status_problems(status):
         yield problem("node", description, remedy)
     yield from examine_splits(peers["peers"])

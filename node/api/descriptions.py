@@ -190,7 +190,6 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
         "sync": "The best chain that this node can download: one whose headers it has received, which has more work "
         "than its own, and whose next block body may be available from a peer that sent the headers.",
         "sync.syncing": "Whether the node is catching up, or has `lost_final_blocks`.",
-        "lost_final_blocks.replaced": "Whether the node has another block at that height.",
         "sync.headers": "The height of that chain, or of the node's own tip if there is none.",
         "sync.headers_checked": "The height up to which a chain with little work has been checked before any of it "
         "is stored, or 0.",
