@@ -8,14 +8,23 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from PIL import Image
 
 from facechain.cli.main import run
 from facechain.cli.operate.doctor import _examine_outbox, _examine_stored_votes
 from facechain.node.client import MarkingClient
+from facechain.node.client.administering.lost_decisions import find_lost_decisions
 from facechain.node.client.base.api_tokens import ask_node
+from facechain.node.client.base.final_blocks import FinalBlocksLost
+from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.client.submitting.outbox import archive as outbox_archive
+from facechain.node.client.submitting.outbox import lost_batches
+from facechain.node.client.submitting.outbox.store import Outbox
+from facechain.node.client.submitting.request import SubmitRequest
+from facechain.node.client.submitting.unattended import UnattendedSubmitter
 from facechain.node.keys.keystore import Keystore
 from support.chain import ADMIN, PRODUCER, STRANGER, keys, make_genesis
+from support.commands import failure
 from support.lab import GENESIS, Lab, follow
 from support.live import live_node
 from support.marking import signer_files
@@ -213,3 +222,65 @@ def test_marked_batches_count_towards_the_size_of_the_archive(lab, monkeypatch):
         mark(lab, 1)
         mark(lab, 2)
     assert len(list(Path("lab/outbox/archive/v1").glob("*/*"))) == 1
+
+
+def test_withdrawals_cost_one_reading_of_the_archive_and_few_requests(lab, monkeypatch):
+    readings, requests = [], []
+    read, ask = lost_batches.with_archived, NodeApi.statement
+    for number in range(6):  # images of different sizes go into different parts
+        Path("many").mkdir(exist_ok=True)
+        Image.new("RGB", (32 + number, 32), (number, 0, 0)).save(f"many/{number}.png")
+    with lab.running():
+        lab.publish("many")
+        monkeypatch.setattr(lost_batches, "with_archived", lambda outbox: readings.append(1) or read(outbox))
+        assert len(lab.json("retract many --reason wrong --key publisher --wait 1")["statements"]) == 6
+        monkeypatch.setattr(NodeApi, "statement", lambda self, name: requests.append(1) or ask(self, name))
+        assert ask_node(lab.node.url, lab.layout, partial(find_lost_decisions, data_dir=lab.layout)) == []
+    assert (len(readings), len(requests)) == (1, 1)
+
+
+def test_a_lost_withdrawal_is_named_between_two_that_the_node_has(lab):
+    retract = "retract set/0000000{}.png --reason wrong --key publisher --wait 1"
+    with lab.running():
+        lab.json(retract.format(0))
+    shutil.rmtree("backup")
+    lab.json("db backup --out backup")
+    lose(lab, retract.format(1))
+    with lab.running():
+        lab.json(retract.format(2))
+        assert [item["what"] for item in named(lab)] == [f"the withdrawal of image 1 of {lab.batch}"]
+
+
+def test_nothing_is_signed_while_final_blocks_are_lost(lab, capsys):
+    with lab.running():
+        (lost,) = lab.publish("second")
+    lab.restore("--replace")
+    outbox, submitter = Outbox.of(lab.layout), partial(UnattendedSubmitter, key=PRODUCER, timeout_seconds=5)
+    known = {group.path for group in outbox.groups()}
+    producer = submitter(outbox=outbox, request=SubmitRequest(), on_warning=print)
+
+    def try_to_sign(url):
+        lab.monkeypatch.setenv("FACECHAIN_API", url)
+        code, error = failure(
+            capsys, "submit", "--batch", str(images(Path("new"), 1, start=40)), "--key", "publisher"
+        )
+        assert (code, "facechain submit --resume" in error) == (4, True)
+        with pytest.raises(FinalBlocksLost):
+            ask_node(url, lab.layout, partial(producer.submit, path=images(Path("round"), 1, start=50)))
+        for removal in (
+            ("retract", lost, "--reason", "wrong"),
+            ("erase", lost),
+            ("retract", "set", "--reason", "x"),
+        ):
+            code, error = failure(capsys, *removal, "--key", "publisher")
+            assert (code, "repeat your command" in error) == (4, True)
+
+    async def serve():
+        async with live_node(lab.layout.root, GENESIS) as server:
+            await asyncio.to_thread(try_to_sign, f"http://{server.addresses.api}")
+
+    lab.monkeypatch.delenv("FACECHAIN_API_TOKEN")
+    asyncio.run(serve())
+    waiting = [group for group in outbox.groups() if group.path not in known]
+    assert [list(group.path.glob("*.statement")) for group in waiting] == [[], []]
+    assert not list(outbox.root.rglob("*.withdrawn"))

@@ -8,11 +8,12 @@ import sys
 from pathlib import Path
 
 import pytest
+from PIL import Image
 
 from facechain.cli.main import run
 from facechain.node.client import NodeClient
 from support.chain import SUBMITTER
-from support.commands import output
+from support.commands import failure, output
 from support.folder_trees import image, read_tree, write_tree
 
 FACES = {f"fake/{number}.png": image(number) for number in range(3)} | {"README.md": b"Faces"}
@@ -329,3 +330,37 @@ def test_name_that_also_matches_photographs_further_down_is_asked_about(typed):
 def test_receipt_of_a_plain_batch_states_the_claim(typed):
     write_tree("ours", FACES)
     assert "registered as AI-generated: fake/*.png (3)\n" in typed(*PLAIN)
+
+
+@pytest.mark.parametrize(
+    "command, word", [(("retract", "--reason", "wrong"), "WITHDRAWN"), (("erase",), "ERASED")]
+)
+def test_removal_without_a_key_shows_the_usual_one_and_asks(typed, capsys, data_dir, command, word):
+    write_tree("ours", FACES)
+    output(capsys, *PLAIN)
+    for file in (data_dir / "keys").iterdir():
+        if file.stem != "sam":
+            file.unlink()
+    arguments = (*command, "ours/fake/0.png", "--wait", "1")
+    assert failure(capsys, *arguments)[0] == 3, "a script must name the key"
+    asked = words(typed(*arguments, code=5))
+    assert f"signing with the key sam ({SUBMITTER.public.hex()})" in asked
+    assert ("never publish their pixels again" in asked) == (word == "ERASED")
+    assert f"{word}: ours/fake/0.png\n" in typed(*arguments, answer="y")
+
+
+def test_pixels_of_an_erased_file_are_asked_about(typed, capsys):
+    write_tree("ours", FACES)
+    output(capsys, "erase", output(capsys, *PLAIN)["link"], *SIGNED)
+    Path("again").mkdir()
+    with Image.open("ours/fake/0.png") as face:
+        face.save("again/0.png", compress_level=0)
+    assert "never publish those pixels again" in words(typed("submit", "--batch", "again", *SIGNED, code=5))
+
+
+def test_folder_without_the_option_gets_the_right_command(typed):
+    write_tree("ours", FACES)
+    advised = meant(typed("submit", "ours", "--title", "ours", *SIGNED, code=3))
+    assert advised == ["submit", "--title", "ours", *SIGNED, "--batch", "ours"]
+    assert "PUBLISHED: 3 images" in typed(*advised)
+    assert "one folder or zip archive" in words(typed("submit", "--batch", "a.png", "b.png", code=3))

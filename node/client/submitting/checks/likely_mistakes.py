@@ -117,9 +117,11 @@ async def likely_mistakes(
         return []
     saved = await in_thread(_signed_batches, outbox, draft)
     same = [earlier for _, earlier in saved if _is_same(draft, earlier)]
-    if any(_shows_as_much(earlier, draft) for earlier in same):
-        return []
-    found += (LikelyMistake(warning=warning) for warning in erased)
+    repeated = [earlier for earlier in same if _shows_as_much(earlier, draft)]
+    unserved = [LikelyMistake(warning=warning) for warning in erased]
+    if repeated:  # another key does sign anew
+        return [] if any(earlier.author == draft.author for earlier in repeated) else unserved
+    found += unserved
     if draft.replaces is not None:
         found += await _privacy_mistakes(
             client, outbox, draft.replaces, draft.publication, is_uploaded=draft.with_objects

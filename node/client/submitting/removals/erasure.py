@@ -37,7 +37,7 @@ from facechain.node.client.submitting.uploads.thumbnails_and_privacy_warnings im
 from .attachment_erasure import attachment_warnings
 from .pending_erasures import PendingErasures, WaitingImage
 from .retraction import send_patiently
-from .shared_images import DEFAULT_GUARD, LossGuard
+from .shared_images import DEFAULT_GUARD, PIXELS_BARRED, LossGuard
 from .withdrawal_targets import (
     RegistrationRecord,
     WithdrawalTarget,
@@ -57,10 +57,6 @@ OLD_NODE: Final = (
     "the node that was asked runs a release without erasure, and keeps its files until it is upgraded"
 )
 WHO_MAY: Final = "only the key that registered a file first, or an administrator, can erase it"
-PIXELS_BARRED: Final = (
-    "after the erasure, the key that registered these images can never publish their pixels again, even in a file "
-    "with other metadata. If only the metadata is the reason, publish cleaned files with another key"
-)
 NODE_NOT_ASKED: Final = (
     "the node was not reached, so it is not known whether this image was also registered earlier"
 )
@@ -147,7 +143,6 @@ async def erase(
     named = [(request.batch, request.record) for request in requests]
     mined = [(request.batch, request.record) for request in requests if request in planned]
     guard = guard.without_question() if withheld else guard  # the erasure has begun, so it is too late to ask
-    guard.on_warning(PIXELS_BARRED)
     warnings += await guard.check(client, "erase", mined, is_image=all(at is not None for _, at in mined))
     warnings += await attachment_warnings(client, target, named, is_erasure=True)
     sent = await _send(client, author, requests, withheld, timeout_seconds)

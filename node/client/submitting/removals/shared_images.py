@@ -26,6 +26,10 @@ if TYPE_CHECKING:
     from facechain.node.client.batch.batch_reader import BatchFolder
 
 BATCHES_NAMED_MAX: Final = 20
+PIXELS_BARRED: Final = (
+    "after the erasure, the key that registered these images can never publish their pixels again, even in a file "
+    "with other metadata. If only the metadata is the reason, publish cleaned files with another key"
+)
 
 Action = Literal["withdraw", "erase"]
 
@@ -66,7 +70,7 @@ class LossGuard:
         image from every version, so it is never refused.
 
         Batches that have the files as attachments get a warning too, unless the withdrawal lets them keep the
-        files (`keep_attached`).
+        files (`keep_attached`). Before an erasure, `on_warning` also learns what that means for the pixels.
 
         Raises:
             RefusedError: the target is a replaced version, and other batches would lose images.
@@ -92,6 +96,8 @@ class LossGuard:
             )
         for warning in warnings:
             self.on_warning(warning)
+        if action == "erase":
+            self.on_warning(PIXELS_BARRED)
         if has_losses or further:
             self.before_loss(is_image or any(record is not None for _, record in targets))
         return warnings

@@ -1,0 +1,112 @@
+"""An author learns before signing that a key cannot publish the pixels of an erased file again, and what helps."""
+
+import re
+import shlex
+from pathlib import Path
+
+import pytest
+from PIL import Image, PngImagePlugin
+
+from facechain.cli.main import run
+from facechain.node.keys.keystore import Keystore
+from support.chain import STRANGER, keys
+from support.lab import TRUST, Lab
+
+GUIDE = Path(__file__).parents[3] / "docs" / "submit.md"
+BARRED = "this key can never publish those pixels again"
+
+
+def save(folder, prompt=None):
+    """Write the same two images into a folder, with or without a prompt in their metadata."""
+    Path(folder).mkdir()
+    for number in range(2):
+        text = PngImagePlugin.PngInfo()
+        if prompt is not None:
+            text.add_text("parameters", f"{prompt}\nSteps: 20, Sampler: Euler a, CFG scale: 7, Seed: 1")
+        Image.new("RGB", (32, 32), (number, 9, 9)).save(f"{folder}/{number}.png", pnginfo=text)
+
+
+@pytest.fixture
+def lab(tmp_path, capsys, monkeypatch):
+    """A running server whose key `publisher` has published the folder `leaky`."""
+    monkeypatch.chdir(tmp_path)
+    lab = Lab(capsys, monkeypatch)
+    save("leaky", "a confidential prompt")
+    save("cleaned")
+    with lab.running():
+        lab.first = lab.json("submit --batch leaky --key publisher --wait 1")
+        yield lab
+
+
+def mistakes(lab, folder, key="publisher", *options):
+    return " ".join(lab.json(f"submit --batch {folder} --key {key} --dry-run", *options)["likely_mistakes"])
+
+
+def add_submitter(lab, name):
+    Keystore(lab.layout.keys).add(name, STRANGER, None)
+    lab.json(f"role propose submitter {name} --grant --key admin --wait 1")
+
+
+def test_the_guide_publishes_cleaned_images_after_an_erasure(lab, capsys, monkeypatch):
+    assert "never publish their pixels again" in lab.first["warnings"][0]
+    assert mistakes(lab, "cleaned") == ""
+    monkeypatch.setenv("FACECHAIN_PASSPHRASE", "a long passphrase")
+    section = GUIDE.read_text("utf-8").partition("### If only the metadata must go")[2].partition("###")[0]
+    erase, *others = re.findall(
+        r"^ +facechain (.*)$", section.replace("LINK", lab.first["link"]), re.MULTILINE
+    )
+    assert run(shlex.split(erase)) == 0
+    assert "never publish their pixels again" in capsys.readouterr().err
+    assert BARRED in mistakes(lab, "cleaned")
+    assert [run(shlex.split(command)) for command in others] == [0, 0, 0]
+    printed = capsys.readouterr()
+    assert "erased" not in printed.err
+    lab.json("", *lab.vote)
+    lab.json("fetch", printed.out.split()[-1], "--out", "copy", "--data-dir", "reader", *TRUST)
+    fetched = {file.read_bytes() for file in Path("copy").rglob("*.png")}
+    assert fetched == {file.read_bytes() for file in Path("cleaned").iterdir()}
+
+
+def test_script_is_warned_and_goes_on_and_its_files_are_then_lost_for_every_key(lab):
+    lab.json("erase", lab.first["link"], "--key", "publisher", "--wait", "1")
+    receipt = lab.json("submit --batch cleaned --key publisher --wait 1")
+    assert (BARRED in receipt["likely_mistakes"][0], receipt["erased"]) == (True, 2)
+    assert mistakes(lab, "cleaned") == "", "it is signed already"
+    add_submitter(lab, "second")
+    assert "whichever key registers them: 0.png, 1.png" in mistakes(lab, "cleaned", "second")
+    save("anew", "")
+    assert mistakes(lab, "anew", "second") == ""
+
+
+def test_only_batches_whose_files_go_to_nodes_are_warned_of_also_after_a_rotation(lab):
+    lab.json("erase leaky/1.png --key publisher --wait 1")
+    assert f"{BARRED}: 1.png." in mistakes(lab, "cleaned", "publisher", "--encrypt")
+    assert mistakes(lab, "cleaned", "publisher", "--private") == ""
+    add_submitter(lab, "second")
+    save("theirs", "another prompt")
+    lab.json(
+        "erase",
+        lab.json("submit --batch theirs --key second --wait 1")["link"],
+        "--key",
+        "second",
+        "--wait",
+        "1",
+    )
+    Keystore(lab.layout.keys).add("next", keys(1, start=70)[0], None)
+    lab.json("key rotate next --key second --wait 1")
+    assert f"{BARRED}: 0.png, 1.png." in mistakes(lab, "cleaned", "next"), (
+        "the erased files are not the oldest"
+    )
+    assert f"{BARRED}: 1.png." in mistakes(lab, "cleaned")
+
+
+def test_file_that_was_registered_before_the_erased_one_is_not_warned_of(lab):
+    lab.json(
+        "erase",
+        lab.json("submit --batch cleaned --key publisher --wait 1")["link"],
+        "--key",
+        "publisher",
+        "--wait",
+        "1",
+    )
+    assert "erased" not in mistakes(lab, "leaky", "publisher", "--replaces", lab.first["link"])
