@@ -13,6 +13,7 @@ import click
 from facechain.cli.errors import CommandError
 from facechain.media.dataset.link import is_web_address
 from facechain.node.client.base.hash_parsing import hash_unless_file
+from facechain.node.client.submitting.outbox.store import Outbox
 from facechain.node.client.submitting.statement_signing import Author
 from facechain.node.settings.data_dir import known_network
 
@@ -101,8 +102,6 @@ class Signing:
 
 
 def _author(key: LedgerKey, data_dir: DataDir) -> Author:
-    from facechain.node.client.submitting.outbox.store import Outbox
-
     return Author(key=key, network_id=known_network(data_dir), outbox=Outbox.of(data_dir).root)
 
 

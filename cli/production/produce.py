@@ -50,6 +50,7 @@ from facechain.cli.output_formatting.short_texts import images_text
 from facechain.cli.output_formatting.submission import brief_receipt_lines, receipt_lines
 from facechain.node.client.submitting.request import SubmitRequest
 from facechain.node.interpreter_tuning import tuned_interpreter
+from facechain.node.settings.data_dir import known_network
 
 from .image_source import SourceOptions
 from .producer_node import (
@@ -658,7 +659,6 @@ def _marker(
     The manifests name the network, the author's key and the generator.
     """
     from facechain.media.marks.manifest_builder import Origin
-    from facechain.node.settings.data_dir import known_network
 
     author = None if key is None else ledger_key_info(data_dir, key).public
     weights = None if source.generator is None else source.generator.digest

@@ -16,6 +16,7 @@ from facechain.cli.common.progress import bars
 from facechain.cli.common.submit_image_batch import SubmissionReporter, SubmissionTarget, open_author
 from facechain.cli.errors import CommandError, UnreachableError, UsageError, describe
 from facechain.cli.output_formatting.submission import receipt_lines
+from facechain.node.settings.data_dir import known_network
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -148,7 +149,6 @@ async def _send_marked(
     from facechain.node.client.marking.queue_delivery import QueueKey
     from facechain.node.client.submitting.key_rotation_lookup import successors
     from facechain.node.keys.keystore import Keystore
-    from facechain.node.settings.data_dir import known_network
 
     names = {
         _public_key(target, name): name

@@ -33,6 +33,7 @@ from facechain.cli.common.submit_statement import (
 from facechain.cli.errors import UsageError
 from facechain.media.files.image_finder import join_names
 from facechain.node.client.base.hash_parsing import parse_hash, parse_short_id
+from facechain.node.client.submitting.outbox.store import Outbox
 
 if TYPE_CHECKING:
     from facechain.node.client.submitting.removals.retraction import RetractionPlan
@@ -94,7 +95,6 @@ def retract(
     Later batches with these images lose them too. The command lists those by the same author and, at a
     terminal, asks you first. The exit code is 5 if an image that you named stays valid through an older batch.
     """
-    from facechain.node.client.submitting.outbox.store import Outbox
     from facechain.node.client.submitting.removals.retraction import send_retractions
 
     subject = join_names([target, *map(str, more)]) if record is None else f"record {record} of {target}"
@@ -138,7 +138,6 @@ def _plan(
 ) -> RetractionPlan:
     """Plan the withdrawals of the targets in the arguments, and print any warnings."""
     from facechain.media.dataset.shards import shard_around
-    from facechain.node.client.submitting.outbox.store import Outbox
     from facechain.node.client.submitting.removals.attachment_erasure import attachment_warnings
     from facechain.node.client.submitting.removals.retraction import plan_image_retractions, plan_retractions
     from facechain.node.client.submitting.removals.withdrawal_targets import WithdrawalTarget

@@ -13,6 +13,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Self, TypeAlias
 
+from facechain.consensus.enums_and_permissions import Kind
 from facechain.media.files.temporary import temporary_folder
 from facechain.node.settings.data_dir import DataDir, default_data_dir
 
@@ -785,8 +786,6 @@ class AsyncNodeClient:
 
         `viewer` is the public key with which that person signs on the chain.
         """
-        from facechain.consensus.enums_and_permissions import Kind
-
         from .decrypting import draft_grant
 
         payload = await draft_grant(

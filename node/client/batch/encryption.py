@@ -11,6 +11,8 @@ from dataclasses import replace
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.image_records import Records
 from facechain.node.keys.image_encryption import content_key, encrypt_image, encrypted_image_size
 
 from .batch_reader import read_image_files
@@ -18,7 +20,6 @@ from .batch_rejection import BatchRejected
 
 if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
-    from facechain.consensus.image_records import Records
 
     from .batch_reader import BatchFolder
 
@@ -34,9 +35,6 @@ def encrypted_records(
     Raises:
         BatchRejected: an encrypted image exceeds `max_bytes`, or a file has changed since it was read.
     """
-    from facechain.consensus.base.hashing import sha256
-    from facechain.consensus.image_records import Records
-
     key, names = content_key(author, folder.manifest_hash), dict[bytes, bytes]()
     for digest, data in read_image_files(folder):
         if encrypted_image_size(len(data)) > max_bytes:
@@ -60,8 +58,6 @@ def read_encrypted_files(
     Identical files are yielded once. With `wanted`, only the encrypted files that have those hashes are
     yielded. A file that has changed since the batch was read is left out.
     """
-    from facechain.consensus.base.hashing import sha256
-
     sealed = (encrypt_image(data, key) for _, data in read_image_files(folder, skip_changed=True))
     named = ((sha256(data), data) for data in sealed)
     found = (item for item in named if wanted is None or item[0] in wanted)

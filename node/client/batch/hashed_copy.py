@@ -25,6 +25,7 @@ from facechain.media.files.listed_paths import OWN_REGISTRATION, is_own_name
 from facechain.media.formats.identification import format_of
 
 from .batch_rejection import BatchRejected
+from .decode_and_hash import examine_names
 from .open_folder_or_archive import open_source
 from .published_folder import attached_names, open_tree
 
@@ -182,8 +183,6 @@ class HashedCopy:
 
     def _is_damaged(self, file: ListedFile, registered: Collection[bytes]) -> bool:
         """Return whether --skip-damaged would have left a file out."""
-        from .decode_and_hash import examine_names
-
         if self._tree is None or file.digest in registered:
             return False
         if file.path not in self._damaged:

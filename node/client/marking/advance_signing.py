@@ -15,6 +15,8 @@ from itertools import count, groupby
 from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.image_records import NO_CLUSTER, Record
+from facechain.consensus.statement import Statement
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.final_blocks import check_final_blocks
 from facechain.node.client.batch.provenance_stages import MODEL_LABEL
@@ -36,10 +38,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from facechain.consensus.base.signing import LedgerKey
-    from facechain.consensus.image_records import Record
     from facechain.consensus.params import Genesis
     from facechain.consensus.payloads import AnyPayload
-    from facechain.consensus.statement import BatchHeader, Statement
+    from facechain.consensus.statement import BatchHeader
     from facechain.node.client.base.low_level_client import NodeApi
 
 IMAGES_MAX: Final = RUN_NUMBERS
@@ -103,8 +104,6 @@ class AdvanceSigner:
         Return (batch, queue id of its last image, its images) for each. An image is given as its record and
         its perceptual hash.
         """
-        from facechain.consensus.image_records import NO_CLUSTER, Record
-
         rows = self._queue.rows(
             f"SELECT {_SAME_BATCH}, id, pixel_hash, file_hash, number, look FROM images "  # noqa: S608 - a constant
             "WHERE statement IS NULL AND ifnull(batch, 1) > 0 ORDER BY id LIMIT :most",
@@ -157,8 +156,6 @@ def use_advance_signatures(queue: ImageQueue, author: bytes) -> None:
     then copied to the outbox, the folder from which batches are sent. The caller must hold the queue's
     `delivery_lock`. The call can safely be repeated after a crash.
     """
-    from facechain.consensus.statement import Statement
-
     rows = queue.rows("SELECT first, last, images, slot, content FROM signed_in_advance")
     for (first, last, images), signed in groupby(rows, key=lambda row: row[:3]):
         batch = queue.gather_range(first, last)

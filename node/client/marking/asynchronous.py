@@ -25,6 +25,7 @@ from facechain.media.errors import (
 )
 from facechain.media.marks.generator_model import Model
 from facechain.media.option_advice import OPTIONAL_WATERMARK, spelled_for
+from facechain.media.pixels.pixel_hashing import ImageRejected
 from facechain.node.client.auditing.trust.trust_store import read_network
 from facechain.node.client.base.api_tokens import client_for
 from facechain.node.client.base.asyncio_bridge import in_thread
@@ -426,8 +427,6 @@ def _publication(*, publish: bool, perceptual_hash: bool) -> Publication:
 @contextmanager
 def _client_errors() -> Iterator[None]:
     """Convert errors from marking an image: signing failures to RefusedError, and invalid input to UsageError."""
-    from facechain.media.pixels.pixel_hashing import ImageRejected
-
     try:
         yield
     except (SigningError, CertificateError) as error:

@@ -7,7 +7,11 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import TYPE_CHECKING, TypeAlias
 
+from facechain.consensus.image_records import NO_CLUSTER, Record
 from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.pixels.frames import decoding, open_checked
+from facechain.media.pixels.limits import check_container
+from facechain.media.pixels.pixel_hashing import file_hash
 from facechain.media.watermark.registration_code import split_code, watermark_code
 from facechain.node.client.base.errors import UsageError
 
@@ -136,9 +140,7 @@ def mark_and_queue(
 def _entry(
     marked: MarkedImageData, kind: BatchKey, seed: bytes, number: int, *, keep_references: bool
 ) -> QueuedImage:
-    from facechain.consensus.image_records import NO_CLUSTER, Record
     from facechain.media.matching.private_image_thumbnail import make_reference
-    from facechain.media.pixels.pixel_hashing import file_hash
 
     record = Record(
         pixel_hash=marked.pixel_hash,
@@ -177,8 +179,6 @@ def _check(marker: Marker, image: Markable, form: str | None, quality: int | Non
     An image that is given as a file's bytes must keep its own format and quality.
     """
     from facechain.media.marks.encode_image import Encoding, plain_image
-    from facechain.media.pixels.frames import decoding, open_checked
-    from facechain.media.pixels.limits import check_container
 
     if not isinstance(image, bytes | bytearray | memoryview):
         encoding, plain = Encoding.of(form or "png", quality), plain_image(image)

@@ -24,8 +24,9 @@ from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager, closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import Any, Final, Self
 
+from facechain.consensus.image_records import NO_CLUSTER, Record
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.files.atomic_write import sync_folder
 from facechain.media.files.locks import file_lock
@@ -38,9 +39,6 @@ from .queue_schema import VERSION as VERSION  # noqa: PLC0414 - exported
 from .queue_schema import prepare_database
 from .watermark_counter import RUN_NUMBERS as RUN_NUMBERS  # noqa: PLC0414 - exported
 from .watermark_counter import WatermarkCounter
-
-if TYPE_CHECKING:
-    from facechain.consensus.image_records import Record
 
 DATABASE: Final = "queue.sqlite"
 LOCK_RETRY_SECONDS: Final = 0.25
@@ -331,8 +329,6 @@ class ImageQueue:
 
     def images_of(self, batch: PendingBatch) -> list[tuple[Record, bytes]]:
         """Return the record and the perceptual hash of each image of a batch, in order."""
-        from facechain.consensus.image_records import NO_CLUSTER, Record
-
         query = "SELECT pixel_hash, file_hash, number, look FROM images WHERE batch = ? ORDER BY id"
         return [
             (Record(pixel_hash=pixels, file_hash=file, generator_index=number, cluster=NO_CLUSTER), look)

@@ -16,6 +16,8 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.payloads import Stage
+from facechain.consensus.statement import ABSENT
 from facechain.node.client.base.node_requests import NodeRefused
 from facechain.node.client.submitting.outbox.sequence_numbers import (
     SEQUENCE_REFUSALS,
@@ -110,9 +112,6 @@ def _needed(ordered: Sequence[Statement]) -> list[Statement]:
 
 
 def _references(statement: Statement) -> set[bytes]:
-    from facechain.consensus.payloads import Stage
-    from facechain.consensus.statement import ABSENT
-
     if (batch := statement.header.batch) is None:
         return set(Stage.decode(statement.payload).inputs)
     return {batch.model, batch.clustering, batch.filter} - {ABSENT}

@@ -30,7 +30,9 @@ from facechain.node.client.base.errors import CheckFailedError, ClientError, Not
 from facechain.node.client.base.responses import Fields
 from facechain.node.client.submitting.removals.withdrawal_targets import is_administrator
 from facechain.node.client.submitting.statement_signing import status_if_held
+from facechain.node.client.submitting.uploads.attachment_upload import PublishedFiles, lacks_attachments
 from facechain.node.client.submitting.uploads.file_upload import files_at_node
+from facechain.node.client.submitting.uploads.label_upload import labels_at_node
 from facechain.node.client.submitting.uploads.upload_result import ATTACHMENTS_HELD, UploadResult, UploadState
 
 from .archive import OutboxArchive, with_archived
@@ -340,8 +342,6 @@ async def batch_height(client: NodeApi, parts: Iterable[bytes]) -> int | None:
 
 async def _lacks_files(client: NodeApi, group: OutboxBatch, receipt: dict[str, Any]) -> bool:
     """Return whether the node has lost files of a complete upload, or lacks labels that it would now accept."""
-    from facechain.node.client.submitting.uploads.attachment_upload import PublishedFiles, lacks_attachments
-    from facechain.node.client.submitting.uploads.label_upload import labels_at_node
     from facechain.node.client.submitting.uploads.model_upload import model_at_node
 
     upload = UploadResult.from_json(receipt["objects"])

@@ -18,6 +18,8 @@ from typing import TYPE_CHECKING, Final
 from facechain.consensus.audit.combine_registrations import oldest_undisputed
 from facechain.consensus.base.steps import Step
 from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.image_records import RECORD_BYTES, Records
+from facechain.consensus.payloads import ImageBatch
 from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import (
@@ -191,8 +193,6 @@ async def _send(
 
 def _remember(outbox: Outbox, sent: dict[Erasure, StatementStatus]) -> None:
     """Record the requests about this outbox's batches, so that sending a lost batch again repeats its erasures."""
-    from facechain.consensus.image_records import RECORD_BYTES, Records
-
     for group in with_archived(outbox):
         with suppress(CheckFailedError, FileNotFoundError, KeyError):  # a damaged batch cannot be sent either
             end = 0
@@ -233,8 +233,6 @@ def _request_for(group: OutboxBatch, file_hash: bytes) -> Erasure | None:
 
     Return None if the statement that registers this file has not been signed yet.
     """
-    from facechain.consensus.payloads import ImageBatch
-
     for path in sorted(group.path.glob("part-*.statement")):
         statement = group.statement(path.stem)
         if statement is not None and isinstance(payload := statement.decode_payload(), ImageBatch):
