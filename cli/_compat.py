@@ -10,6 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from facechain.cli.common.key_files_and_passphrases import Passphrases, open_key
 from facechain.cli.common.options import path_option
 from facechain.cli.common.submit_image_batch import (
     SubmissionReporter,
@@ -17,6 +18,7 @@ from facechain.cli.common.submit_image_batch import (
     say_skipped,
     submit_request,
 )
+from facechain.cli.common.submit_statement import Signing
 from facechain.node.client.base.hash_parsing import HASH_DIGITS
 from facechain.node.client.submitting.request import SubmitRequest
 
@@ -27,6 +29,8 @@ if TYPE_CHECKING:
     from facechain.cli.common.submit_image_batch import SubmissionTarget
     from facechain.consensus.audit.extract_provenance import Provenance
     from facechain.consensus.base.signing import LedgerKey
+    from facechain.consensus.enums_and_permissions import Kind
+    from facechain.consensus.payloads import AnyPayload
     from facechain.media.watermark.trustmark_reader import TrustMarkReader
     from facechain.node.client.auditing.image.audit import Audit
     from facechain.node.client.base.low_level_client import NodeApi
@@ -122,8 +126,6 @@ def deliver(
     author: LedgerKey | None = None,
 ) -> SubmissionReceipt:
     """Send a batch that is waiting in the outbox, the local folder of signed batches, to the node."""
-    from facechain.node.client.base.api_tokens import ask_node
-
     reporter = SubmissionReporter(target, progress, on_receipt)
 
     async def send(client: NodeApi) -> SubmissionReceipt:
@@ -132,7 +134,7 @@ def deliver(
             group, wait=wait, folder=folder, upload=with_objects
         )
 
-    return reporter.finish(ask_node(target.api, target.data_dir, send))
+    return reporter.finish(target.ask(send))
 
 
 def submit_batch_folder(
@@ -179,3 +181,17 @@ def audit_many(
         policy=RegenerationPolicy(), trust_network=trust_network, api=api, data_dir=data_dir, as_json=as_json
     )
     return run.audit(subjects, out=out, proof=None, as_list=True)
+
+
+def say_and_report(
+    what: str,
+    kind: Kind,
+    payload: AnyPayload,
+    *,
+    passphrases: Passphrases,
+    author: LedgerKey | None = None,
+    **options: Any,
+) -> None:
+    """Sign a statement, submit it to a node, and print its id and status. `options` are fields of `Signing`."""
+    signing = Signing(passphrase_file=None, **options)
+    signing.submit(what, kind, payload, author=author or open_key(signing.data_dir, signing.key, passphrases))

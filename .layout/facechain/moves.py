@@ -944,7 +944,7 @@ PARTED: Final[dict[str, tuple[str, ...]]] = {
 """Old path of a module whose names are in several modules now."""
 
 RENAMED: Final[dict[str, dict[str, str]]] = {
-    "cli.authoring": {"say_and_report": "submit_statement_and_report"},
+    "cli.authoring": {"say_and_report": "cli._compat:say_and_report"},
     "cli.client": {
         "NodeClient": "NodeApi",
         "Result": "ResultT",
@@ -993,7 +993,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "read_folder": "cli._compat:read_folder",
         "submit_batch_folder": "cli._compat:submit_batch_folder",
     },
-    "cli.common.submit_statement": {"say_and_report": "submit_statement_and_report"},
+    "cli.common.submit_statement": {"say_and_report": "cli._compat:say_and_report"},
     "cli.common.watermark_options": {"TrustMarkReader": "media.watermark.trustmark_reader:TrustMarkReader"},
     "cli.demo.sample_images": {"Registered": "DemoBatch"},
     "cli.demo.steps": {"BLOCKS_WITHOUT": "BLOCKS_WHILE_DOWN", "Outcome": "DemoOutcome"},
@@ -1662,6 +1662,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "node.client.submitting.delivery": {
         "Delivery": "BatchDelivery",
         "KEPT": "RESUME_ADVICE",
+        "SIGNINGS_MAX": "node.client.submitting.outbox.sequence_numbers:SIGNINGS_MAX",
         "TAKEN": "node.client.submitting.outbox.sequence_numbers:SEQUENCE_REFUSALS",
         "kept_in_outbox": "add_resume_advice",
     },

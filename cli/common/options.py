@@ -224,6 +224,16 @@ def key_option(command: Command) -> Command:
     )(command)
 
 
+usual_key_option = click.option(
+    "--key",
+    metavar="NAME",
+    type=PATH_OR_TEXT,
+    envvar="FACECHAIN_KEY",
+    show_envvar=True,
+    help="Key to sign with: its name, or the path of a key file.  [default: the only key, or the one that publishes]",
+)
+
+
 def api_option(command: Command) -> Command:
     """Add the option `--api`, the node's URL, which the command receives as `api: str`.
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import signal
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 from functools import cache, partial
@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from facechain.cli.errors import ARGUMENTS, CommandError, RefusedError, UsageError, changed_command
+from facechain.node.client.submitting.outbox.store import Outbox
 from facechain.node.settings.data_dir import known_network
 
 from .key_files_and_passphrases import Passphrases, ledger_key_info, open_key
@@ -54,6 +55,16 @@ class SubmissionTarget:
         """Build an instance from the values of the command-line options."""
         return cls(data_dir=data_dir, api=api, passphrases=Passphrases(file=passphrase_file), timeout=timeout)
 
+    @property
+    def outbox(self) -> Outbox:
+        return Outbox.of(self.data_dir)
+
+    def ask(self, action: Callable[[NodeApi], Awaitable[T]]) -> T:
+        """Run `action` with a client of the node, and return its result."""
+        from facechain.node.client.base.api_tokens import ask_node
+
+        return ask_node(self.api, self.data_dir, action)
+
 
 target_options = bundle_options("target", SubmissionTarget.of)
 
@@ -87,7 +98,6 @@ def submit_request(
             batches.
     """
     from facechain.media.dataset.published_model import RISKS, PublishedModel
-    from facechain.node.client.base.api_tokens import ask_node
 
     def ask(folder: BatchFolder, mistakes: Sequence[LikelyMistake]) -> None:
         say_skipped(folder)
@@ -106,7 +116,7 @@ def submit_request(
 
     with bars() as progress:
         reporter = SubmissionReporter(target, progress, on_receipt)
-        receipt = reporter.finish(ask_node(target.api, target.data_dir, send))
+        receipt = reporter.finish(target.ask(send))
     if reporter.failed_uploads:
         raise reporter.failed_uploads[0]
     return receipt
@@ -202,15 +212,11 @@ def read_predecessor(text: str | None, target: SubmissionTarget) -> bytes | None
 
     If the node is reachable, a wrong id is rejected here, before any other work is done.
     """
-    from facechain.node.client.base.api_tokens import ask_node
-    from facechain.node.client.submitting.outbox.store import Outbox
     from facechain.node.client.submitting.predecessor import replaced_id
 
     if text is None:
         return None
-    return ask_node(
-        target.api, target.data_dir, lambda client: replaced_id(client, Outbox.of(target.data_dir), text)
-    )
+    return target.ask(lambda client: replaced_id(client, target.outbox, text))
 
 
 def say_skipped(folder: BatchFolder) -> None:
@@ -254,12 +260,11 @@ class SubmissionReporter:
     def submitter(self, client: NodeApi, open_key: Callable[[], LedgerKey]) -> Submitter:
         """Return a submitter for the data directory's outbox, which reports here."""
         from facechain.node.client.base.node_requests import persistent_for
-        from facechain.node.client.submitting.outbox.store import Outbox
         from facechain.node.client.submitting.submitter import Submitter
 
         return Submitter(
             client=persistent_for(client, self._target.timeout),
-            outbox=Outbox.of(self._target.data_dir),
+            outbox=self._target.outbox,
             open_key=open_key,
             timeout_seconds=self._target.timeout,
             on_progress=self._progress,

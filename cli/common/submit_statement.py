@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -20,9 +20,8 @@ from facechain.node.settings.data_dir import known_network
 from .final_wait import await_checkpoint
 from .hexadecimal import batch_id_of
 from .key_files_and_passphrases import Passphrases, ledger_key_info, open_key, usual_key
-from .options import Wait, bundle_options, signing_options
+from .options import Wait, bundle_options, signing_options, usual_key_option
 from .output import emit, facts, say, say_command
-from .path_types import PATH_OR_TEXT
 from .progress import bars
 from .questions import can_ask, confirm_signing
 
@@ -58,15 +57,28 @@ class Signing:
             self.data_dir, self.key if name is None else name, Passphrases(file=self.passphrase_file)
         )
 
-    def author(self) -> Author:
-        """Load the key that `--key` names, ready to sign statements for the network of the data directory."""
-        return _author(self.open_key(), self.data_dir)
+    @property
+    def outbox(self) -> Outbox:
+        return Outbox.of(self.data_dir)
+
+    def author(self, opened: LedgerKey | None = None) -> Author:
+        """Load the key that `--key` names, unless it is `opened`, to sign for the network of the data directory."""
+        return Author(
+            key=opened or self.open_key(), network_id=known_network(self.data_dir), outbox=self.outbox.root
+        )
 
     def ask(self, action: Callable[[NodeApi], Awaitable[T]]) -> T:
         """Run `action` with a client of the node that `--api` names, and return its result."""
         from facechain.node.client.base.api_tokens import ask_node
 
         return ask_node(self.api, self.data_dir, action)
+
+    def ask_and_wait(self, action: Callable[[NodeApi], Awaitable[T]]) -> T:
+        """Run `ask`, and show on a terminal that the command waits for confirmations."""
+        with bars() as progress:
+            if self.wait:
+                progress("wait", 0, self.wait)
+            return self.ask(action)
 
     def read_target(self, text: str) -> WithdrawalTarget:
         """Parse the argument that says what to withdraw, erase or reinstate, which may also be a batch's link."""
@@ -79,18 +91,19 @@ class Signing:
 
         If the signing key is already decrypted, pass it as `author`.
         """
-        status = submit_statement_and_report(
+        from facechain.node.client.base.admin_approval_counts import approvals_of
+
+        signer = self.author(author)
+        status = self.ask_and_wait(
+            partial(signer.say, kind=kind, payload=payload, wait=self.wait, timeout=self.timeout)
+        )
+        report_receipt(
             what,
-            kind,
-            payload,
-            key=self.key,
-            passphrases=Passphrases(file=self.passphrase_file),
-            data_dir=self.data_dir,
+            status,
+            lambda client: approvals_of(client, signer.key.public, payload, status),
             api=self.api,
-            wait=self.wait,
-            timeout=self.timeout,
+            data_dir=self.data_dir,
             as_json=self.as_json,
-            author=author,
         )
         self.await_final([status.id])
 
@@ -101,10 +114,6 @@ class Signing:
             await_checkpoint(self, ids, height=height)
 
 
-def _author(key: LedgerKey, data_dir: DataDir) -> Author:
-    return Author(key=key, network_id=known_network(data_dir), outbox=Outbox.of(data_dir).root)
-
-
 def statement_options(command: Callable[..., object]) -> Callable[..., object]:
     """Add the options for signing and submitting a statement. The command receives them as `signing: Signing`."""
     return signing_options(bundle_options("signing", Signing)(command))
@@ -112,15 +121,7 @@ def statement_options(command: Callable[..., object]) -> Callable[..., object]:
 
 def removal_options(command: Callable[..., object]) -> Callable[..., object]:
     """Add `statement_options` with a `--key` that may be left out. Pass the result through `with_usual_key`."""
-    key = click.option(
-        "--key",
-        metavar="NAME",
-        type=PATH_OR_TEXT,
-        envvar="FACECHAIN_KEY",
-        show_envvar=True,
-        help="Key to sign with: its name, or the path of a key file. A script must give it.  [default: the only key, or the one that publishes]",
-    )
-    return signing_options(bundle_options("signing", Signing)(command), key=key)
+    return signing_options(bundle_options("signing", Signing)(command), key=usual_key_option)
 
 
 def with_usual_key(signing: Signing, action: str, *, yes: bool) -> Signing:
@@ -225,44 +226,3 @@ def report_receipt(
     if approvals is not None:
         content |= {"approvals": approvals.count, "quorum": approvals.quorum, "in_force": approvals.in_force}
     emit(content, as_json=as_json, lines=receipt_lines(what, status, approvals))
-
-
-def submit_statement_and_report(
-    what: str,
-    kind: Kind,
-    payload: AnyPayload,
-    *,
-    key: str,
-    passphrases: Passphrases,
-    data_dir: DataDir,
-    api: str,
-    wait: int,
-    timeout: float,
-    as_json: bool,
-    author: LedgerKey | None = None,
-) -> StatementStatus:
-    """Sign a statement, submit it to a node, and print and return its status.
-
-    `what` is the label that is printed before the id. `key` is the signing key's name or path. If that key is
-    already decrypted, pass it as `author`.
-    """
-    from facechain.node.client.base.admin_approval_counts import approvals_of
-    from facechain.node.client.base.api_tokens import ask_node
-
-    opened = author or open_key(data_dir, key, passphrases)
-    signer = _author(opened, data_dir)
-    with bars() as progress:
-        if wait:
-            progress("wait", 0, wait)
-        status = ask_node(
-            api, data_dir, lambda client: signer.say(client, kind, payload, wait=wait, timeout=timeout)
-        )
-    report_receipt(
-        what,
-        status,
-        lambda client: approvals_of(client, opened.public, payload, status),
-        api=api,
-        data_dir=data_dir,
-        as_json=as_json,
-    )
-    return status

@@ -26,6 +26,7 @@ from facechain.cli.common.options import (
     json_option,
     passphrase_file_option,
     path_option,
+    usual_key_option,
     wait_options,
 )
 from facechain.cli.common.output import emit, facts, plain, say, say_detail
@@ -48,6 +49,8 @@ from facechain.cli.errors import UsageError, changed_command
 from facechain.cli.help_pages import USUAL
 from facechain.cli.output_formatting.short_texts import images_text
 from facechain.cli.output_formatting.submission import brief_receipt_lines, receipt_lines
+from facechain.media.built_in_generators import built_in_generator
+from facechain.node.client.submitting.outbox.store import Outbox
 from facechain.node.client.submitting.request import SubmitRequest
 from facechain.node.interpreter_tuning import tuned_interpreter
 from facechain.node.settings.data_dir import known_network
@@ -423,14 +426,7 @@ class _ProducerOptions:
     "batches are refused.",
 )
 @click.option("--submit/--no-submit", default=True, help="Sign and send the batch to a node.")
-@click.option(
-    "--key",
-    default=None,
-    metavar="NAME",
-    type=PATH_OR_TEXT,
-    envvar="FACECHAIN_KEY",
-    help="Key to sign with: its name, or the path of a key file. [default: the only key, or the one that publishes]",
-)
+@usual_key_option
 @passphrase_file_option
 @api_option
 @wait_options
@@ -561,7 +557,6 @@ def _open_producer(
     from facechain.media.dataset.seed_store import SeedStore
     from facechain.node.client.submitting.outbox.folder_draft import draft_of_folder
     from facechain.node.client.submitting.outbox.seed_uses import uses_before_producing
-    from facechain.node.client.submitting.outbox.store import Outbox
 
     asked, choice, cluster = making.asked, making.origin.choice, making.cluster
     watermarks = making.watermark.open()
@@ -635,8 +630,6 @@ def _warn(producer: "BatchProducer") -> list[str]:
 
 
 def _is_built_in(producer: "BatchProducer") -> bool:
-    from facechain.media.built_in_generators import built_in_generator
-
     generator = producer.source.generator
     return generator is not None and built_in_generator(generator.digest) is not None
 

@@ -27,6 +27,7 @@ from facechain.cli.errors import (
     describe,
 )
 from facechain.cli.output_formatting.submission import receipt_lines
+from facechain.consensus.enums_and_permissions import StageType
 from facechain.media.system.systemd import notify_ready
 
 if TYPE_CHECKING:
@@ -133,9 +134,8 @@ class RoundDelivery:
     until_final: bool = False
 
     def __call__(self, path: Path) -> SubmissionReceipt:
-        from facechain.node.client.base.api_tokens import ask_node
 
-        receipt = ask_node(self.target.api, self.target.data_dir, partial(self.submitter.submit, path=path))
+        receipt = self.target.ask(partial(self.submitter.submit, path=path))
         if self.until_final:
             await_final(self.target, [receipt], is_quiet=True)
         return receipt
@@ -143,23 +143,20 @@ class RoundDelivery:
 
 def check_model(producer: BatchProducer, target: SubmissionTarget, author: bytes) -> None:
     """Refuse to generate a batch that would be withdrawn from the start, with its model or its training data."""
-    from facechain.consensus.enums_and_permissions import StageType
     from facechain.gan.provenance_records import find_label
-    from facechain.node.client.base.api_tokens import ask_node
     from facechain.node.client.batch.provenance_stages import read_stage_list
     from facechain.node.client.submitting.checks.withdrawn_models import check_planned_model
-    from facechain.node.client.submitting.outbox.store import Outbox
 
     records, statement = producer.source.stages, producer.description.options.model_statement
     stages = () if statement else read_stage_list([record.to_json() for record in records], "the model")
     check = partial(
         check_planned_model,
-        outbox=Outbox.of(target.data_dir),
+        outbox=target.outbox,
         author=author,
         stages=stages,
         model=statement or find_label(records, StageType.TRAINING),
     )
-    ask_node(target.api, target.data_dir, check)
+    target.ask(check)
 
 
 def find_version_mistakes(
@@ -170,31 +167,28 @@ def find_version_mistakes(
     A mistake is something that the predecessor has and the new version would lack, such as a title. The check
     runs before any face is generated.
     """
-    from facechain.node.client.base.api_tokens import ask_node
     from facechain.node.client.submitting.checks.likely_mistakes import planned_version_mistakes
-    from facechain.node.client.submitting.outbox.store import Outbox
 
     if predecessor is None:
         return []
     source, options = producer.source, producer.description.options
     find = partial(
         planned_version_mistakes,
-        outbox=Outbox.of(target.data_dir),
+        outbox=target.outbox,
         replaces=predecessor,
         is_public=options.public,
         has_title=options.title is not None,
         has_terms=source.terms is not None or options.model_statement is not None,
     )
-    return ask_node(target.api, target.data_dir, find)
+    return target.ask(find)
 
 
 def open_delivery(target: SubmissionTarget, request: SubmitRequest, *, wait: int) -> RoundDelivery:
     """Return the function that registers a round's folder. The key's passphrase is asked for now, and only once."""
-    from facechain.node.client.submitting.outbox.store import Outbox
     from facechain.node.client.submitting.unattended import UnattendedSubmitter
 
     submitter = UnattendedSubmitter(
-        outbox=Outbox.of(target.data_dir),
+        outbox=target.outbox,
         key=open_author(target, request.key_name),
         request=for_target(request, target),
         timeout_seconds=target.timeout,
@@ -215,7 +209,6 @@ def run_rounds(
     """Make batches in `out` until the schedule ends, and print a line for each."""
     from facechain.gan.batch.only_copy import read_contents
     from facechain.gan.batch.rounds import ProducerNode, RoundsFolder
-    from facechain.node.client.base.api_tokens import ask_node
     from facechain.node.client.submitting.outbox.deletion import FolderGuard
     from facechain.node.client.submitting.outbox.pruning import OutboxPruner
 
@@ -243,10 +236,8 @@ def run_rounds(
         node = replace(
             node,
             check_model=partial(check_model, producer, target, deliver.submitter.key.public),
-            reasons_to_keep=lambda folders: ask_node(
-                target.api, target.data_dir, partial(guard.reasons_to_keep, folders=folders)
-            ),
-            on_deleted=partial(ask_node, target.api, target.data_dir, pruner.prune),
+            reasons_to_keep=lambda folders: target.ask(partial(guard.reasons_to_keep, folders=folders)),
+            on_deleted=partial(target.ask, pruner.prune),
         )
     notify_ready()
     for finished in node.run():

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from facechain.node.client.submitting.outbox.store import OutboxBatch
     from facechain.node.settings.data_dir import DataDir
 
+_RESUME = Step("to send it, run ", Command("facechain submit --resume"), kind=StepKind.RESUMES)
 _DIGITS_SHOWN = 12
 _UNSENT = "unsent-"
 """Marks an id that only the outbox knows, because no node has the whole batch."""
@@ -58,7 +59,7 @@ def receipt(*, batch: str, data_dir: DataDir, as_json: bool) -> None:
     if content is None:
         raise NotFoundError(
             f"batch {batch} has no receipt yet",
-            advice=Step("to send it, run ", Command("facechain submit --resume"), kind=StepKind.RESUMES),
+            advice=_RESUME,
         )
     shown = {name: content[name] for name in ("images", "level", "confirmations", "missing", "batches")}
     if content.get("link"):
@@ -174,7 +175,7 @@ def _find(data_dir: DataDir, batch: str) -> OutboxBatch:
     if not matches and any(key.hex().startswith(batch.lower()) for key in keys_with_backlog(data_dir.root)):
         raise NotFoundError(
             f"{batch} is the queue of a marking client, whose images may be with customers, and not a batch",
-            advice=Step("to send them, run ", Command("facechain submit --resume"), kind=StepKind.RESUMES),
+            advice=_RESUME,
         )
     if len(matches) != 1:
         is_shared = len({_names(group)[-1] for group in matches}) == 1

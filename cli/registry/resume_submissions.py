@@ -37,7 +37,6 @@ def resume_all(
     These are batches whose submission was interrupted, and images that a program marked as AI-generated and
     queued for registration. If one fails, the rest are still tried, and then the first error is raised.
     """
-    from facechain.node.client.base.api_tokens import ask_node
     from facechain.node.client.marking.manage_queued_images import backlogs
     from facechain.node.client.submitting.submitter import resume_batches
     from facechain.node.keys.keystore import Keystore
@@ -72,7 +71,7 @@ def resume_all(
 
     with bars() as progress:
         reporter = SubmissionReporter(target, progress, receipts.append)
-        ask_node(target.api, target.data_dir, run)
+        target.ask(run)
     failures += reporter.failed_uploads
     _report(receipts, marked, lost, failures=len(failures), as_json=as_json, verbose=verbose)
     for other in list(dict.fromkeys(failures))[1:]:  # one error may have stopped several batches
@@ -112,9 +111,8 @@ def _report(
 
 async def _lost_decisions(client: NodeApi, target: SubmissionTarget) -> list[LostDecision]:
     from facechain.node.client.administering.lost_decisions import find_lost_decisions
-    from facechain.node.client.submitting.outbox.store import Outbox
 
-    if not Outbox.of(target.data_dir).root.exists():
+    if not target.outbox.root.exists():
         return []
     options = () if is_default("api") else ("--api", client.api)
     try:

@@ -17,7 +17,6 @@ from facechain.cli.common.key_files_and_passphrases import ledger_key_info
 from facechain.cli.common.options import LongNameOption, examples
 from facechain.cli.common.output import emit, say
 from facechain.cli.common.path_types import PATH_OR_TEXT, PathType
-from facechain.cli.common.progress import bars
 from facechain.cli.common.questions import yes_option
 from facechain.cli.common.submit_statement import (
     Signing,
@@ -33,7 +32,6 @@ from facechain.cli.common.submit_statement import (
 from facechain.cli.errors import UsageError
 from facechain.media.files.image_finder import join_names
 from facechain.node.client.base.hash_parsing import parse_hash, parse_short_id
-from facechain.node.client.submitting.outbox.store import Outbox
 
 if TYPE_CHECKING:
     from facechain.node.client.submitting.removals.retraction import RetractionPlan
@@ -93,7 +91,7 @@ def retract(
     delete a file and keep its registration valid, use `facechain erase`.
 
     Later batches with these images lose them too. The command lists those by the same author and, at a
-    terminal, asks you first. The exit code is 5 if an image that you named stays valid through an older batch.
+    terminal, asks you first. Without a terminal, --key is required. The exit code is 5 if an image that you named stays valid through an older batch.
     """
     from facechain.node.client.submitting.removals.retraction import send_retractions
 
@@ -103,16 +101,8 @@ def retract(
         "Withdraw it all the same?", instead=[_KEEP_BOTH], force=force, is_waived=yes or signing.as_json
     )
     plan = _plan(target, more, signing, guard, record=record, reason=reason, keep_attached=keep_attached)
-    outbox, wait = Outbox.of(signing.data_dir), signing.wait
-    author = signing.author()
-    with bars() as progress:
-        if wait:
-            progress("wait", 0, wait)
-        sent = signing.ask(
-            lambda client: send_retractions(
-                client, outbox, author, plan.payloads, wait=wait, timeout_seconds=signing.timeout
-            )
-        )
+    send = partial(send_retractions, outbox=signing.outbox, author=signing.author(), payloads=plan.payloads)
+    sent = signing.ask_and_wait(partial(send, wait=signing.wait, timeout_seconds=signing.timeout))
     content = receipt_json(sent[-1]) | {"statements": [receipt_json(status) for status in sent]}
     content["still_valid"] = [
         {"pixel_hash": digest.hex(), "batch": batch.hex()} for digest, batch in plan.still_valid.items()
@@ -122,7 +112,7 @@ def retract(
         headline = f"INCOMPLETE: this key's withdrawals were sent, but they do not cover all of {subject}"
     lines = [headline, *(line for status in sent for line in receipt_lines("withdrawal", status))]
     emit(content, as_json=signing.as_json, lines=lines)
-    signing.ask(partial(plan.confirm, is_mined=wait > 0))
+    signing.ask(partial(plan.confirm, is_mined=signing.wait > 0))
     signing.await_final(status.id for status in sent)
 
 
@@ -142,7 +132,7 @@ def _plan(
     from facechain.node.client.submitting.removals.retraction import plan_image_retractions, plan_retractions
     from facechain.node.client.submitting.removals.withdrawal_targets import WithdrawalTarget
 
-    outbox = Outbox.of(signing.data_dir)
+    outbox = signing.outbox
     if more or (parse_hash(target) is None and (Path(target).is_dir() or shard_around(Path(target)))):
         if record is not None:
             raise UsageError("--record goes with the id of a batch, not with images")

@@ -26,10 +26,10 @@ from facechain.cli.common.options import (
     json_option,
     passphrase_file_option,
     path_option,
+    usual_key_option,
     wait_options,
 )
 from facechain.cli.common.output import emit, facts, plain, say
-from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.progress import bars
 from facechain.cli.common.questions import yes_option
 from facechain.cli.common.submit_image_batch import (
@@ -145,14 +145,7 @@ _SHOWN_OTHERWISE = (
     help="Give the node the files that it lacks of a batch that is already registered, from a fetched copy or the "
     "author's folder. This needs no key, and signs nothing. With --no-objects, it sends only the file list.",
 )
-@click.option(
-    "--key",
-    metavar="NAME",
-    type=PATH_OR_TEXT,
-    envvar="FACECHAIN_KEY",
-    show_envvar=True,
-    help="Key to sign with: its name, or the path of a key file.  [default: the only key, or the one that publishes]",
-)
+@usual_key_option
 @click.option(
     "--unpublished",
     is_flag=True,
@@ -315,14 +308,13 @@ def _check_mode(
 def _plan(request: SubmitRequest, target: SubmissionTarget) -> tuple[BatchPlan, BatchFolder]:
     """Make a dry run. With the data directory's genesis, it needs neither a valid address nor a valid token."""
     from facechain.node.client.submitting.checks.likely_mistakes import likely_mistakes, with_warnings
-    from facechain.node.client.submitting.outbox.store import Outbox
     from facechain.node.client.submitting.planning import plan_batch, read_request
     from facechain.node.settings.genesis_file import read_genesis
 
     with bars() as progress:
         folder = read_request(request, progress)
     say_skipped(folder)
-    outbox, genesis_file = Outbox.of(target.data_dir), target.data_dir.genesis_file
+    outbox, genesis_file = target.outbox, target.data_dir.genesis_file
     mistakes: list[LikelyMistake] = []
 
     async def check(client: NodeApi | None) -> BatchPlan:
@@ -345,7 +337,6 @@ def _with_optional_node(
     target: SubmissionTarget, check: Callable[[NodeApi | None], Coroutine[Any, Any, T]], *, needs_node: bool
 ) -> T:
     """Run a check of a dry run. It gets no client if the address or the token is invalid."""
-    from facechain.node.client.base.api_tokens import ask_node
     from facechain.node.client.base.asyncio_bridge import run_offline
 
     has_begun = False
@@ -356,7 +347,7 @@ def _with_optional_node(
         return await check(client)
 
     try:
-        return ask_node(target.api, target.data_dir, begin)
+        return target.ask(begin)
     except (CommandError, OSError, UnicodeError):
         if has_begun or needs_node:
             raise

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 from facechain.cli.common.output import emit, facts, say
 from facechain.cli.common.progress import bars
-from facechain.cli.common.questions import can_ask, confirm, is_script
-from facechain.cli.errors import ExitCode, RefusedError
+from facechain.cli.common.questions import confirm_loss
+from facechain.cli.errors import ExitCode
 
 if TYPE_CHECKING:
     from facechain.cli.common.submit_image_batch import SubmissionTarget
@@ -22,9 +22,7 @@ def upload_files(
     path: Path, request: SubmitRequest, target: SubmissionTarget, *, dry_run: bool, as_json: bool, yes: bool
 ) -> ExitCode:
     """Upload the files of the copy at `path`, print what the node has of each batch, and return the exit code."""
-    from facechain.node.client.base.api_tokens import ask_node
     from facechain.node.client.base.node_requests import persistent_for
-    from facechain.node.client.submitting.outbox.store import Outbox
     from facechain.node.client.submitting.uploads.copy_upload import upload_copy
 
     shown: list[str] = []
@@ -33,21 +31,16 @@ def upload_files(
         shown.extend(warnings)
         for warning in warnings:
             say(f"warning: {warning}")
-        if (
-            not (yes or as_json or dry_run or is_script())
-            and can_ask()
-            and not confirm("Publish these files?")
-        ):
-            raise RefusedError("nothing was uploaded, because you answered no")
+        confirm_loss("Publish these files?", is_waived=yes or as_json or dry_run)
 
     async def upload(client: NodeApi) -> UploadedCopy:
-        client, outbox = persistent_for(client, target.timeout), Outbox.of(target.data_dir)
+        client, outbox = persistent_for(client, target.timeout), target.outbox
         return await upload_copy(
             client, outbox, path, request, dry_run=dry_run, on_progress=progress, before_publishing=ask
         )
 
     with bars() as progress:
-        result = ask_node(target.api, target.data_dir, upload)
+        result = target.ask(upload)
     for warning in result.warnings:
         if warning not in shown:
             say(f"warning: {warning}")

@@ -16,7 +16,7 @@ from facechain.media.files.zip_archive import ArchiveUnreadable, open_zip
 from facechain.node.client.base.errors import UsageError
 
 
-class BatchRejected(UsageError, FileRejected):  # type: ignore[misc]  # UsageError's attributes and message win
+class BatchRejected(UsageError, FileRejected):  # UsageError's attributes and message win
     """A folder, archive or file cannot be used as a batch of images."""
 
     code: str = "batch-rejected"

@@ -21,7 +21,7 @@ from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.checkpoint_status import MARGIN_BLOCKS
 from facechain.node.client.base.errors import CheckFailedError
 from facechain.node.client.base.low_level_client import POLL_SECONDS
-from facechain.node.client.submitting.outbox.store import Outbox
+from facechain.node.client.submitting.outbox.store import RESUME_COMMAND, Outbox
 from facechain.node.client.submitting.removals.pending_erasures import PendingErasures, WaitingImage
 from facechain.node.client.submitting.statement_signing import status_if_held
 
@@ -65,7 +65,9 @@ async def describe_lost_images(api: NodeApi, data_dir: Path) -> tuple[str, str] 
         return None
     return (
         f"the node lacks {lost:,} of the marked images that were sent from here",
-        "a running marking client sends them again; otherwise run: facechain submit --resume",
+        Step(
+            "a running marking client sends them again; otherwise run ", RESUME_COMMAND, kind=StepKind.RESUMES
+        ),
     )
 
 

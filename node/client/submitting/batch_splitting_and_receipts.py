@@ -12,14 +12,15 @@ from dataclasses import asdict, dataclass
 from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING, Any, Final
 
+from facechain.consensus.image_records import RECORD_BYTES, Records
+from facechain.consensus.payloads import MAX_BATCH_RECORDS, ImageBatch
+from facechain.consensus.statement import ABSENT, BatchHeader, group_id, seed_commitment
 from facechain.node.client.base.responses import Receipt
+from facechain.node.client.batch.provenance_stages import resolve
 from facechain.node.client.submitting.uploads.upload_result import UploadResult
 
 if TYPE_CHECKING:
-    from facechain.consensus.image_records import Records
     from facechain.consensus.params import Params
-    from facechain.consensus.payloads import ImageBatch
-    from facechain.consensus.statement import BatchHeader
     from facechain.media.dataset.file_list import FolderSummary
     from facechain.node.client.submitting.outbox.store import Draft
 
@@ -63,8 +64,6 @@ class Part:
 
 def records_per_part(params: Params, *, public: bool) -> int:
     """Return how many images one statement can register within the network's size limits."""
-    from facechain.consensus.image_records import RECORD_BYTES
-    from facechain.consensus.payloads import MAX_BATCH_RECORDS
     from facechain.media.pixels.perceptual_hashing import HASH_BYTES
 
     limit = min(params.max_statement_bytes, params.max_author_bytes, params.max_body_bytes)
@@ -78,10 +77,6 @@ def split(draft: Draft, records: Records, looks: Sequence[bytes], params: Params
     The images in one statement must share their width, their height, the seed of their watermarks and their
     model's stage.
     """
-    from facechain.consensus.image_records import RECORD_BYTES, Records
-    from facechain.consensus.payloads import ImageBatch
-    from facechain.consensus.statement import seed_commitment
-
     most = records_per_part(params, public=draft.public)
     parts: list[Part] = []
     for first, last, size, seed, model in _runs(draft, len(records)):
@@ -127,8 +122,6 @@ def part_header(draft: Draft, parts: Sequence[Part], part: Part, ids: Mapping[st
     The header refers to earlier statements about how the images were made, such as the model's training.
     `ids` maps the labels of those statements to their ids.
     """
-    from facechain.consensus.statement import ABSENT, BatchHeader, group_id
-    from facechain.node.client.batch.provenance_stages import resolve
 
     def reference(name: str | None) -> bytes:
         return ABSENT if name is None else resolve(name, ids)

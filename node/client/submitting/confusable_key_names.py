@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.enums_and_permissions import Role
 from facechain.node.client.base.errors import CheckFailedError, UsageError
 
 if TYPE_CHECKING:
@@ -24,8 +26,6 @@ async def note_with_key_name(client: NodeApi, name: str, note: str, *, role: str
         UsageError: the name is invalid or resembles another key's, or the key already has the role.
     """
     from facechain.consensus.audit.key_names import NAMED_ROLES, with_name
-    from facechain.consensus.base.errors import DecodeError
-    from facechain.consensus.enums_and_permissions import Role
 
     if Role[role.upper()] not in NAMED_ROLES:
         raise UsageError(f"--name applies only to the roles producer and submitter, not to {role}")

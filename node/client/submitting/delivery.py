@@ -28,8 +28,6 @@ from facechain.node.client.submitting.checks.batch_titles import (
 )
 from facechain.node.client.submitting.checks.daily_quota import quota_warnings
 from facechain.node.client.submitting.outbox.lost_batches import BatchWithdrawn
-from facechain.node.client.submitting.outbox.sequence_numbers import SEQUENCE_REFUSALS as SEQUENCE_REFUSALS  # noqa: PLC0414 - exported
-from facechain.node.client.submitting.outbox.sequence_numbers import SIGNINGS_MAX as SIGNINGS_MAX  # noqa: PLC0414 - exported
 from facechain.node.client.submitting.outbox.store import RESUME_COMMAND
 from facechain.node.client.submitting.removals.shared_images import removed_images
 from facechain.node.client.submitting.uploads.batch_upload import BatchUpload

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import asdict, dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -80,6 +80,10 @@ class BatchPlan:
     """The warnings that the command `submit` would ask about at a terminal."""
     attached: tuple[tuple[str, int], ...] = ()
     """The files that would be published without being registered, as names or patterns with their counts."""
+
+    def with_warnings(self, further: Sequence[str]) -> BatchPlan:
+        """Return the plan with further warnings."""
+        return replace(self, warnings=(*self.warnings, *further))
 
     def to_json(self) -> dict[str, Any]:
         """Return the plan as `facechain submit --dry-run --json` prints it."""
@@ -214,7 +218,6 @@ async def plan_batch(
     await check_planned_batch(client, outbox, draft, folder.records)
     genesis = await find_genesis()
     parts = await in_thread(split, draft, folder.records, folder.looks, genesis.params)
-    risks = () if draft.published_model is None else (RISKS,)
     delays = await quota_warnings(client, (request.author,), draft, parts, genesis.params)
     return BatchPlan(
         network_id=genesis.network_id,
@@ -232,7 +235,7 @@ async def plan_batch(
         images_per_part=records_per_part(genesis.params, public=draft.public),
         payload_bytes=sum(len(part.payload.encode()) for part in parts),
         left_out=tuple(folder.omitted),
-        warnings=(*folder.warnings, *risks, *delays),
+        warnings=folder.warnings if draft.published_model is None else (*folder.warnings, RISKS),
         title=draft.title,
         replaces=None if draft.replaces is None else draft.replaces.hex(),
         terms=draft.terms,
@@ -240,4 +243,4 @@ async def plan_batch(
         registered=counted_images(folder.image_groups),
         attached=attached_folders(folder),
         likely_mistakes=folder.likely_mistakes,
-    )
+    ).with_warnings(delays)

@@ -7,13 +7,12 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from facechain.node.client.base.asyncio_bridge import in_thread
-from facechain.node.client.base.errors import RefusedError
 from facechain.node.client.submitting.outbox.lost_batches import statement_slots
 from facechain.node.client.submitting.removals.pending_erasures import PendingErasures
 from facechain.node.client.submitting.uploads.upload_result import UploadResult
 
 from .batch_splitting_and_receipts import Part, StatementProgress, split
-from .statement_signing import CHECK_THE_ADDRESS
+from .statement_signing import check_same_network
 
 if TYPE_CHECKING:
     from facechain.consensus.params import Genesis
@@ -54,23 +53,15 @@ async def prepare_batch(
 
     Raises RefusedError if the batch was first submitted to another network.
     """
-    return await in_thread(_load, outbox, saved, lineage, await client.genesis(), client.api)
+    genesis, draft = await client.genesis(), await in_thread(saved.draft)
+    check_same_network(client, genesis, draft.network, of="this batch")
+    if draft.network is None:
+        await in_thread(saved.set_network, genesis.network_id)
+    return await in_thread(_load, outbox, saved, lineage, genesis)
 
 
-def _load(
-    outbox: Outbox, saved: OutboxBatch, lineage: Sequence[bytes], genesis: Genesis, node: str
-) -> PreparedBatch:
-    if saved.draft().network is None:
-        saved.set_network(genesis.network_id)
+def _load(outbox: Outbox, saved: OutboxBatch, lineage: Sequence[bytes], genesis: Genesis) -> PreparedBatch:
     draft, receipt = saved.draft(), saved.receipt()
-    if draft.network is not None and draft.network != genesis.network_id:
-        raise RefusedError(
-            f"the node at {node} is on network {genesis.name} ({genesis.network_id.hex()}), not on the network of this batch, {draft.network.hex()}",
-            advice=CHECK_THE_ADDRESS,
-        ).with_values(
-            expected=f"the network of this batch, {draft.network.hex()}",
-            got=f"{genesis.network_id.hex()} ({genesis.name})",
-        )
     return PreparedBatch(
         outbox=outbox,
         saved=saved,

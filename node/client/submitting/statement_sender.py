@@ -148,7 +148,8 @@ class StatementSender:
                 await self._send(
                     await sign_now(key, network, Kind.CANCEL, Cancel(note=""), sequence=sequence)
                 )
-            await self._send_unless_superseded(statement)
+            await self._check_not_superseded(statement)
+            await self._send(statement)
 
     async def _send_stage(self, stage: StageDraft, item: StatementProgress, ids: dict[str, bytes]) -> None:
         network, author = self.batch.genesis.network_id, self.batch.keys[0]
@@ -247,9 +248,11 @@ class StatementSender:
                 self.signing_key()  # it may ask for a passphrase, for which no other program should wait
             try:
                 async with signing_lock(self.batch.outbox.root, self.batch.keys[0]):
-                    if statement is not None:
-                        return _update(item, await self._send_unless_superseded(statement))
-                    return _update(item, await self._send(await self._sign(item.slot, payload, header)))
+                    if statement is None:
+                        statement = await self._sign(item.slot, payload, header)
+                    else:
+                        await self._check_not_superseded(statement)
+                    return _update(item, await self._send(statement))
             except NodeRefused as error:
                 item.level = Receipt.REFUSED
                 if error.code not in SEQUENCE_REFUSALS:
@@ -326,15 +329,8 @@ class StatementSender:
             )
         return self._key
 
-    async def _send_unless_superseded(self, statement: Statement) -> StatementStatus:
-        """Send a saved statement, or raise an error if another statement has taken its sequence number.
-
-        The node would report the author for equivocation if it received such a statement.
-        """
-        await self._check_not_superseded(statement)
-        return await self._send(statement)
-
     async def _check_not_superseded(self, statement: Statement) -> None:
+        """Refuse a saved statement whose number another has taken, for which the node would report equivocation."""
         if await is_superseded(self._client, statement):
             raise NodeRefused("sequence-taken", f"another statement has the number {statement.sequence}")
 

@@ -10,9 +10,10 @@ import time
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from facechain.consensus.base.steps import Step, StepKind
+from facechain.consensus.statement import sign_statement
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import RefusedError
 from facechain.node.client.base.final_blocks import check_final_blocks
@@ -22,12 +23,11 @@ from facechain.node.client.submitting.outbox.sequence_numbers import status_if_h
 if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
     from facechain.consensus.enums_and_permissions import Kind
+    from facechain.consensus.params import Genesis
     from facechain.consensus.payloads import AnyPayload
     from facechain.consensus.statement import BatchHeader, Statement
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.base.responses import NodeStatus, StatementStatus
-
-CHECK_THE_ADDRESS: Final = Step("check the address and the data directory", kind=StepKind.CHANGES_NODE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -83,8 +83,6 @@ async def sign_now(
     batch: BatchHeader | None = None,
 ) -> Statement:
     """Sign a statement that is dated now. A thread does the signing, because an external signer may be slow."""
-    from facechain.consensus.statement import sign_statement
-
     sign = partial(
         sign_statement, key, network_id, payload=payload, kind=kind, sequence=sequence, batch=batch
     )
@@ -94,12 +92,18 @@ async def sign_now(
 async def check_network(client: NodeApi, network_id: bytes | None) -> NodeStatus:
     """Fetch the node's status. Raise RefusedError if `network_id` is given and the node is on another network."""
     status = await client.status()
-    if network_id is not None and status.network_id != network_id:
-        raise RefusedError(
-            f"the node at {client.api} is on network {status.name} ({status.network_id.hex()}), not on the network of this data directory, {network_id.hex()}",
-            advice=CHECK_THE_ADDRESS,
-        ).with_values(
-            expected=f"the network of this data directory, {network_id.hex()}",
-            got=f"{status.network_id.hex()} ({status.name})",
-        )
+    check_same_network(client, status, network_id, of="this data directory")
     return status
+
+
+def check_same_network(
+    client: NodeApi, found: NodeStatus | Genesis, expected: bytes | None, *, of: str
+) -> None:
+    """Raise RefusedError if the node is not on the `expected` network. `of` says what belongs to that network."""
+    if expected is not None and found.network_id != expected:
+        raise RefusedError(
+            f"the node at {client.api} is on network {found.name} ({found.network_id.hex()}), not on the network of {of}, {expected.hex()}",
+            advice=Step("check the address and the data directory", kind=StepKind.CHANGES_NODE),
+        ).with_values(
+            expected=f"the network of {of}, {expected.hex()}", got=f"{found.network_id.hex()} ({found.name})"
+        )

@@ -31,8 +31,9 @@ from facechain.node.client.base.errors import CheckFailedError, RefusedError, Us
 from facechain.node.client.base.final_blocks import check_final_blocks
 from facechain.node.client.base.node_requests import NodeRefused
 from facechain.node.client.base.signed_statements import signed_pages
-from facechain.node.client.submitting.delivery import SEQUENCE_REFUSALS, SIGNINGS_MAX
 from facechain.node.client.submitting.outbox.sequence_numbers import (
+    SEQUENCE_REFUSALS,
+    SIGNINGS_MAX,
     is_superseded,
     next_sequence,
     signing_lock,

@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind
+from facechain.consensus.payloads import Retract
 from facechain.media.files.atomic_write import write_durably
 from facechain.media.files.synced import sync_files
 from facechain.media.system.command_lines import join_words
@@ -93,8 +94,6 @@ async def reopen_lost(client: NodeApi, outbox: Outbox) -> bool:
 
 def _mark_from_record(outbox: Outbox, network: bytes, groups: Sequence[OutboxBatch]) -> None:
     """Mark the withdrawals of marked images that were made before their batch had left the marking queue."""
-    from facechain.consensus.payloads import Retract
-
     from .sent_decisions import SentDecisions
 
     slots = {name: (group, slot) for group in groups for name, slot in statement_slots(group).items()}

@@ -36,24 +36,28 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 from facechain.consensus.audit.batch_versions import predecessor_in, version_key
 from facechain.consensus.audit.model_terms import image_terms, model_terms
 from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import sha256
 from facechain.consensus.base.steps import Command
 from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.image_records import Records
+from facechain.consensus.statement import Statement
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.built_in_generators import (
     is_provable,
 )
+from facechain.media.dataset.label_digest import DIGEST_DETAIL
+from facechain.media.dataset.published_model import PublishedModel
 from facechain.media.dataset.title import title_in
 from facechain.media.files.atomic_write import sync_folder, write_durably
 from facechain.media.files.locks import file_lock
 from facechain.media.files.synced import make_folders
 from facechain.media.files.temporary import temporary_folder
 from facechain.node.client.base.errors import CheckFailedError, RefusedError
+from facechain.node.client.batch.batch_rejection import BatchRejected
+from facechain.node.client.batch.provenance_stages import read_stage_list
 
 if TYPE_CHECKING:
-    from facechain.consensus.image_records import Records
-    from facechain.consensus.statement import Statement
     from facechain.media.dataset.published_labels import RecordedFile
-    from facechain.media.dataset.published_model import PublishedModel
     from facechain.node.client.batch.provenance_stages import StageDraft
     from facechain.node.settings.data_dir import DataDir
 
@@ -134,8 +138,6 @@ class Draft:
     @property
     def labels_digest(self) -> str | None:
         """The salted digest of the batch's labels, in hex, if a stage records one."""
-        from facechain.media.dataset.label_digest import DIGEST_DETAIL
-
         return dict(self._details(self.clustering)).get(DIGEST_DETAIL)
 
     @property
@@ -155,8 +157,6 @@ class Draft:
     @property
     def published_model(self) -> PublishedModel | None:
         """The generator's file that is published with the batch, if the clustering stage records one."""
-        from facechain.media.dataset.published_model import PublishedModel
-
         return PublishedModel.in_stage(self._details(self.clustering))
 
     @property
@@ -256,9 +256,6 @@ class Draft:
 
         Raises CheckFailedError if the content is damaged. `what` names the file in that error.
         """
-        from facechain.node.client.batch.batch_rejection import BatchRejected
-        from facechain.node.client.batch.provenance_stages import read_stage_list
-
         try:
             # Outboxes of earlier releases lack these fields.
             given = {"sizes": [], "sealed": False, "seeds": [], "models": [], **content}
@@ -458,8 +455,6 @@ class Outbox:
         return bool(files)
 
     def _stage_path(self, network: bytes, author: bytes, payload: bytes) -> Path:
-        from facechain.consensus.base.hashing import sha256
-
         return self.root / "stages" / sha256(network + author + sha256(payload)).hex()
 
 
@@ -473,8 +468,6 @@ def _name(draft: Draft, records: Records, seeds: bytes = b"") -> str:
     The name is a hash of the author, the image hashes, the privacy level, the network if known, the
     predecessor and the file list, and any `seeds`.
     """
-    from facechain.consensus.base.hashing import sha256
-
     openness = 2 if draft.publication is Publication.UNPUBLISHED else int(draft.public)
     parts = draft.author + sha256(records.packed) + bytes([openness]) + (draft.network or b"")
     return sha256(parts + draft.version_key.encode() + seeds)[:NAME_BYTES].hex()
@@ -531,8 +524,6 @@ class OutboxBatch:
         return Draft.from_json(content, what)
 
     def records(self) -> Records:
-        from facechain.consensus.image_records import Records
-
         return Records((self.path / "records.bin").read_bytes())
 
     def looks(self) -> tuple[bytes, ...]:
@@ -562,8 +553,6 @@ class OutboxBatch:
 
     def statement(self, slot: str) -> Statement | None:
         """Load one of the batch's signed statements, by a name such as `part-0000`; None if it is not signed yet."""
-        from facechain.consensus.statement import Statement
-
         try:
             return Statement.decode((self.path / f"{slot}.statement").read_bytes())
         except FileNotFoundError:

@@ -31,7 +31,7 @@ from facechain.node.client.base.final_blocks import check_final_blocks
 from facechain.node.client.base.links import batch_link
 from facechain.node.client.base.versions import versions_of
 from facechain.node.client.submitting.batch_parts import all_parts, author_of_pruned, stage_details
-from facechain.node.client.submitting.outbox.archive import with_archived
+from facechain.node.client.submitting.outbox.lost_batches import batches_with
 
 from .pending_erasures import PendingErasures
 from .withdrawal_targets import claims_of, is_administrator
@@ -168,11 +168,7 @@ async def _attached_files(client: NodeApi, outbox: Outbox | None, batch: bytes) 
 
 
 def _saved_list(outbox: Outbox, batch: bytes) -> bytes | None:
-    for group in outbox.groups():
-        with suppress(ClientError):
-            if batch.hex() in (group.receipt() or {}).get("batches", ()):
-                return group.file_list()
-    return None
+    return next((group.file_list() for _, group, _ in batches_with(outbox, {batch})), None)
 
 
 def erasure_name(group: OutboxBatch) -> bytes:
@@ -188,12 +184,11 @@ def _remember(outbox: Outbox, request: Erasure, statement: bytes) -> None:
 
     If the batch is lost and sent again, the request is then repeated, and no attachment is uploaded.
     """
-    for group in with_archived(outbox):
+    for _, group, _ in batches_with(outbox, {request.batch}):
         with suppress(ClientError, FileNotFoundError):  # a damaged batch cannot be sent either
-            if request.batch.hex() in (group.receipt() or {}).get("batches", ()):
-                PendingErasures(outbox.root, group.draft().network).keep_sent(
-                    erasure_name(group), request, statement
-                )
+            PendingErasures(outbox.root, group.draft().network).keep_sent(
+                erasure_name(group), request, statement
+            )
 
 
 async def _plan(client: NodeApi, target: WithdrawalTarget, key: bytes) -> Erasure:

@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING, Final
 from facechain.consensus.audit.combine_registrations import Result, oldest_undisputed
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.payloads import ImageBatch
+from facechain.consensus.statement import Statement
 from facechain.node.client.base.errors import NotFoundError, RefusedError
 from facechain.node.client.submitting.key_rotation_lookup import predecessors
 
@@ -93,9 +95,6 @@ async def valid_elsewhere(
 
     If the node cannot tell, for example because it has pruned a part, that is reported through `on_warning`.
     """
-    from facechain.consensus.payloads import ImageBatch
-    from facechain.consensus.statement import Statement
-
     found, unknown = {}, None
     for part in parts:
         try:

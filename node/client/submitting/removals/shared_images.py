@@ -14,6 +14,8 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, Literal, Self
 
 from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.payloads import ImageBatch
+from facechain.consensus.statement import Statement
 from facechain.media.dataset.title import safe_title
 from facechain.media.files.image_finder import join_names
 from facechain.node.client.base.errors import ClientError, NotFoundError, RefusedError
@@ -168,9 +170,6 @@ async def _attached_losses(
 
 async def registered_files(client: NodeApi, part: bytes) -> Sequence[bytes]:
     """Return the file hash of each record of a part. A statement that is no batch has none."""
-    from facechain.consensus.payloads import ImageBatch
-    from facechain.consensus.statement import Statement
-
     payload = Statement.decode(await client.statement_bytes(part)).decode_payload()
     return payload.records.file_hashes() if isinstance(payload, ImageBatch) else ()
 

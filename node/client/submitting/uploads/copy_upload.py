@@ -32,7 +32,7 @@ from facechain.node.client.submitting.outbox.store import RESUME_COMMAND
 
 from .attachment_upload import CHECKED_BYTES, send_attachments
 from .copied_batches import BatchSearch, CopiedBatch
-from .file_upload import ImageUpload, Progress, unserved_files
+from .file_upload import ImageUpload, Progress, files_in_states
 from .upload_result import UploadResult, UploadState
 
 if TYPE_CHECKING:
@@ -43,6 +43,8 @@ if TYPE_CHECKING:
 
 SAMPLE_IMAGES: Final = 256
 """Most images of a batch that are looked up, to find one that the node can only have got with that batch."""
+
+_UNSERVED: Final = tuple(state for state in FileState if state is not FileState.PUBLISHED)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -384,7 +386,7 @@ class _BatchRepair:
         missing = await client.missing_objects(hashes)
         lost = [digest for digest in hashes if missing is None or digest in missing]
         # Anybody can register the hashes of a private batch as published. Its files must not even be sent then.
-        removed = await unserved_files(client, lost, self._on_progress)
+        removed = await files_in_states(client, lost, self._on_progress, _UNSERVED)
         kept_back = sum(state in {FileState.PRIVATE, FileState.UNPUBLISHED} for state in removed.values())
         if kept_back:
             self._gone.append(f"{kept_back:,} of the images (registered first as private or unpublished)")

@@ -151,18 +151,10 @@ async def removed_files(
     client: NodeApi, digests: Iterable[bytes], on_progress: Progress = lambda *_: None
 ) -> frozenset[bytes]:
     """Return those of the files that were erased or withdrawn on the chain, and so must not be sent to a node."""
-    return frozenset(await _removals(client, digests, on_progress))
+    return frozenset(await files_in_states(client, digests, on_progress))
 
 
-async def unserved_files(
-    client: NodeApi, digests: Iterable[bytes], on_progress: Progress
-) -> dict[bytes, FileState]:
-    """Return the state of each file that is erased, withdrawn, private or unpublished."""
-    states = [state for state in FileState if state is not FileState.PUBLISHED]
-    return await _removals(client, digests, on_progress, states)
-
-
-async def _removals(
+async def files_in_states(
     client: NodeApi,
     digests: Iterable[bytes],
     on_progress: Progress = lambda *_: None,
@@ -197,7 +189,7 @@ async def files_at_node(client: NodeApi, digests: Sequence[bytes]) -> UploadStat
         return UploadState.NOT_TAKEN
     if missing is None:
         return None
-    removals = await _removals(client, filter(missing.__contains__, digests)) if missing else {}
+    removals = await files_in_states(client, filter(missing.__contains__, digests)) if missing else {}
     if missing - removals.keys():
         return UploadState.FAILED
     if FileState.WITHDRAWN in removals.values():
