@@ -351,7 +351,7 @@ async def _fill(
         await in_thread(files.sync)
         rows = await in_thread(lambda: list(read_metadata(folder)))
         texts = await in_thread(
-            lambda: fetched_texts(saved, files.saved, link, published=authors.labels, earlier_rows=rows)
+            lambda: fetched_texts(saved, files.present, link, published=authors.labels, earlier_rows=rows)
         )
         kept = await in_thread(save_texts, folder, texts)
     found = _result(folder, batch, files, wanted=wanted, gone=gone, texts=texts, obstacles=obstacles)
@@ -486,14 +486,15 @@ async def _remove_gone(nodes: FetchNodes | None, gone: Mapping[str, BatchMember]
     """Delete the files of withdrawn and erased images, but only where a node proves that status."""
     present = [gone[stem] for stem in sorted(gone.keys() & files.earlier.keys())]
     if nodes is None:
-        files.undeleted += (name for image in present for name in files.earlier[image.stem])
+        for image in present:
+            files.leave(image)
         return
     # All are confirmed first. After a failure, no proof would record why a file went, and it could come back.
     for image, is_proven in [answer async for answer in nodes.confirm_each_gone(present)]:
         if is_proven:
             await in_thread(files.remove, image)
         else:
-            files.undeleted += files.earlier[image.stem]
+            files.leave(image)
 
 
 def _warnings(batch: RegisteredBatch, files: ImageFiles, obstacles: Sequence[str]) -> Iterator[str]:

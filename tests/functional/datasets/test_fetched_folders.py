@@ -24,6 +24,8 @@ from facechain.node.client import (
 )
 from support.api_thread import ApiThread
 from support.chain import PRODUCER, SUBMITTER
+from support.commands import output
+from support.pictures import make_picture
 from support.portrait_batches import checkpoint, photograph, portrait, put, register
 from support.relay import refusal, relay
 
@@ -60,6 +62,28 @@ def test_withdrawal_deletes_only_the_registered_image(image_node, client):
     assert client.fetch(batch.group, FACES).warnings[-1].endswith("not deleted: 00000000.jpg, 00000001.png")
     left = {path.name: path.read_bytes() for path in (FACES / "images").iterdir() if path.stem != "00000002"}
     assert left == own
+
+
+@pytest.mark.parametrize("options", [[], ["--publish-folder"]])
+def test_file_that_stays_after_another_batchs_erasure_keeps_its_row(image_node, client, capsys, options):
+    for folder in (Path("sample"), Path("set")):
+        folder.mkdir()
+    for number in range(3):
+        Path(f"set/{number}.png").write_bytes(make_picture(number).data)
+    plain = make_picture(0).data
+    Path("sample/0.png").write_bytes(plain[:-12] + png_chunk(b"tEXt", b"Comment\0sample") + plain[-12:])
+    sample, later = (
+        output(capsys, "submit", "--batch", name, "--key", "sam", "--wait", "1", *options)["link"]
+        for name in ("sample", "set")
+    )
+    checkpoint(image_node)
+    client.fetch(later, FACES)
+    before = sorted(FACES.rglob("*.png")), list(read_metadata(FACES))
+    assert run(["erase", sample, "--wait", "1", "--yes", "--key", "sam"]) == 0
+    checkpoint(image_node)
+    assert len(client.fetch(later, FACES).erased) == 1
+    assert (sorted(FACES.rglob("*.png")), list(read_metadata(FACES))) == before
+    assert [run([command, str(FACES)]) for command in ("verify", "audit")] == [0, 0]
 
 
 def test_withdrawal_of_a_strangers_registration_deletes_nothing(image_node, client):
