@@ -21,6 +21,7 @@ _REASONS: Final = {
     "no-peer": "no connected peer can pass on whole sets",
     "waiting": "the missing files have not arrived yet",
     "pruned": "its block is pruned on this node",
+    "not-counted": "it is new, and its files are being counted",
     "hidden": "this node's operator has hidden some of its files",
     "not-uploaded": "its files were not uploaded here or to a peer, so its author may host them elsewhere",
     "disputed": "its key is disputed, so it is not mirrored",

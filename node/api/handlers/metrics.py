@@ -126,7 +126,7 @@ def _data_sets(sets: JsonObject | None) -> Iterator[Metric]:
     """Yield the metrics on published sets.
 
     The counts are NaN until the node has counted the sets once. The last metric is labelled with the id of
-    each incomplete set in the node's status, except those in the state `not-mirrored`.
+    each incomplete set in the node's status, except those that are not mirrored or not counted yet.
     """
     counts: JsonObject = sets or {"total": math.nan, "whole": math.nan, "incomplete": math.nan}
     yield gauge("data_sets", "Published sets on the chain", counts["total"])
@@ -134,7 +134,11 @@ def _data_sets(sets: JsonObject | None) -> Iterator[Metric]:
     yield gauge(
         "data_sets_incomplete", "Sets that this node should have whole, and does not", counts["incomplete"]
     )
-    named = {item["id"]: 1 for item in counts.get("others", ()) if item["state"] != "not-mirrored"}
+    named = {
+        item["id"]: 1
+        for item in counts.get("others", ())
+        if item["state"] not in {"not-mirrored", "not-counted"}
+    }
     yield labelled(
         GaugeMetricFamily, "data_set_not_whole", "A mirrored or lost set that is not whole", "id", named
     )

@@ -22,7 +22,6 @@ from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.media.dataset.title import title_in
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.index.chain_index import Place, RecordPlace
-from facechain.node.index.record_hashes import file_hash_at
 from facechain.node.proofs.file_serving_status import CLAIMS_MAX
 from facechain.node.proofs.key_successors import with_successors
 from facechain.node.proofs.left_out_images import LeftOut
@@ -111,19 +110,16 @@ def _withdrawn(
 def _erased(
     snapshot: ChainSnapshot, author: bytes, records: Mapping[int, Record]
 ) -> Iterator[tuple[bytes, Sequence[RecordPlace]]]:
-    """Yield the pixel hash of each file that `author` can still erase, with the registrations that would lose it.
-
-    Those are the file's own, and those of later files with its pixels.
-    """
+    """Yield the pixel hash of each file that `author` can still erase, with the registrations that would lose it."""
     chain = snapshot.chain
     for record in records.values():
         status = snapshot.files.status(chain, record.file_hash)
         if status is None or status.author != author or status.state is FileState.ERASED:
             continue
-        own = chain.claims_of_file(record.file_hash, limit=CLAIMS_MAX)
-        others = set(chain.claims_of_pixels(record.pixel_hash, limit=CLAIMS_MAX)).difference(own)
-        later = (at for at in others if chain.claims_of_file(file_hash_at(chain, at), limit=1) > own[:1])
-        yield record.pixel_hash, (*own, *later)
+        yield (
+            record.pixel_hash,
+            list(snapshot.files.lost_by_erasing(chain, record.file_hash, record.pixel_hash)),
+        )
 
 
 def _mined_losses(

@@ -6,7 +6,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.consensus.block import Block
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.payloads import Stage
+from facechain.consensus.withhold_or_erase_requests import Publication, is_unpublished
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.proofs.file_serving_status import FileStates
@@ -34,6 +37,8 @@ class SetCatalogue:
         self._chain, self._states = chain, FileStates()
         self._read_up_to: tuple[int, bytes | None] = (0, None)
         self._read_blocks: set[bytes] = set()
+        self._unpublishing: set[bytes] = set()
+        """The ids of the known models whose batches give no files to nodes."""
         self.sets: dict[bytes, PublishedSet] = {}
         """By id, oldest first. A set stays here after a reorganisation has removed it from the chain."""
 
@@ -56,6 +61,15 @@ class SetCatalogue:
             yield found
         self._read_up_to = tip
 
+    def public_sets_in(self, block: Block) -> Iterator[PublishedSet]:
+        """Yield the public sets that a new block begins. This reads no store, so it may run on the event loop."""
+        for item in block.body.statements:
+            if item.kind is Kind.STAGE and is_unpublished(Stage.decode(item.payload).details):
+                self._unpublishing.add(item.id)
+            batch = item.header.batch
+            if batch and batch.public and not batch.part_index and batch.model not in self._unpublishing:
+                yield PublishedSet(id=item.id, author=item.author)
+
     def _unread_heights(self, chain: ChainReader, tip: int) -> list[int]:
         height, block = self._read_up_to
         if block is None or chain.block_hash(height) != block:
@@ -66,9 +80,10 @@ class SetCatalogue:
 
     def _sets_at(self, chain: ChainReader, height: int) -> Iterator[PublishedSet]:
         for place, batch, _ in chain.batches_at(height):
-            if (
-                not batch.part_index
-                and self._states.publication_at(chain, place) is not Publication.UNPUBLISHED
-            ):
+            if batch.part_index:
+                continue
+            if self._states.publication_at(chain, place) is Publication.UNPUBLISHED:
+                self._unpublishing.add(batch.model)
+            else:
                 first, header = chain.header_at(place)
                 yield PublishedSet(id=first, author=header.author)

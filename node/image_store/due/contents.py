@@ -22,8 +22,9 @@ from facechain.media.formats.identification import IMAGE_SUFFIXES
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.stored_list import StoredList
+from facechain.node.image_store.storage.upload_list import SetNote
 from facechain.node.index.batch_groups import GroupIndex
-from facechain.node.index.chain_index import ChainReader
+from facechain.node.index.chain_index import ChainReader, Place
 from facechain.node.proofs.file_serving_status import CLAIMS_MAX, FileStates
 from facechain.node.proofs.key_successors import with_successors
 from facechain.node.proofs.revocation_status import RevocationReader
@@ -45,11 +46,11 @@ class SetFacts:
     """What the chain and the settings say about one set."""
 
     batch: AttachingBatch
+    place: Place
     is_mirrored: bool
     """Whether the settings ask this node to keep the sets of this author."""
     is_disputed: bool
     is_pruned: bool
-    is_never_uploaded: bool
     has_portraits: bool
     """Whether any node can regenerate the images, so that their author need not have uploaded them."""
 
@@ -60,14 +61,6 @@ class SetFacts:
         Disputed sets are not fetched, because a thief with a stolen key could use them to fill the disk.
         """
         return self.is_mirrored and not self.is_disputed
-
-    def unseen(self, *, is_image: bool, is_list: bool = False) -> Holding:
-        """Return the state of a file of this set that the node has never had."""
-        if self.is_never_uploaded and not is_list:  # `--no-objects` uploads the list
-            return Holding.NEVER_UPLOADED
-        if self.is_kept or (is_image and not self.has_portraits):  # every node caches images
-            return Holding.NOT_ARRIVED
-        return Holding.NOT_WANTED
 
     @property
     def lacks_parts(self) -> bool:
@@ -98,7 +91,7 @@ class FileGroup:
         """Return the files to store as uploads. A mirror keeps asking for those that an author may upload later."""
         found = self.having(Holding.LOST)
         if facts.is_kept:
-            found += self.having(Holding.NOT_ARRIVED, Holding.NEVER_UPLOADED)
+            found += self.having(Holding.NOT_ARRIVED)
             found += (digest for digest in self.cached if self.states[digest] is Holding.HERE)
         return [SoughtFile(digest=digest, size_bytes=self.sizes.get(digest, 0)) for digest in found]
 
@@ -109,8 +102,6 @@ class SetContents:
     def __init__(self, chain: ActiveChain, folders: ImageFolders) -> None:
         self._chain, self.folders = chain, folders
         self._states, self._groups, self._recipes = FileStates(), GroupIndex(), PortraitRecipes()
-        self.never_uploaded: set[bytes] = set()
-        """The ids of the sets whose files no node was given, as `holdings` has last found."""
 
     @contextmanager
     def rule(self, batch: AttachingBatch | None = None) -> Iterator[FileRule]:
@@ -144,6 +135,13 @@ class SetContents:
 
         return is_dropped
 
+    def note_dropped_sets(self) -> None:
+        """Save which mirrored sets this node no longer keeps, so that backups do not call their files lost."""
+        listed = self.folders.uploaded.listed
+        with self.rule() as rule:
+            dropped = set(filter(rule.is_dropped, listed.mirrored_batches()))
+        listed.replace_noted(SetNote.DROPPED, dropped)
+
     def facts(self, set_id: bytes) -> SetFacts | None:
         """Return the facts about a set.
 
@@ -159,10 +157,10 @@ class SetContents:
             result = RevocationReader(chain, StateView(chain.reader)).result_of_batch(batch.id, batch.header)
             return SetFacts(
                 batch=batch,
+                place=place,
                 is_mirrored=self.folders.policy.kept_authors(chain)(batch.author),
                 is_disputed=result is Result.DISPUTED,
                 is_pruned=place.height < self._chain.pruned_below,
-                is_never_uploaded=set_id in self.never_uploaded,
                 has_portraits=self._recipes.at(chain, place) is not None,
             )
 
@@ -173,7 +171,7 @@ class SetContents:
     def groups(self, facts: SetFacts) -> Iterator[FileGroup]:
         """Yield the states of all files of a set, one group at a time.
 
-        To save time, an upload that is stored and not hidden counts as here without a look at the chain. The first
+        To save time, a stored upload counts as here unless it is hidden or erased. The first
         group contains the file list. The attachments are included only if that list is on disk, so the caller
         should store it before taking the next group.
         """
@@ -230,9 +228,8 @@ class SetContents:
         found = dict.fromkeys(digests, Bytes.NEVER_SEEN) | dict.fromkeys(cached, Bytes.STORED)
         found |= dict.fromkeys(uploads.vanished(digests), Bytes.VANISHED)
         found |= dict.fromkeys(uploads.damaged.digests.intersection(digests), Bytes.DAMAGED)
-        unseen = Holding.NOT_ARRIVED if facts is None else facts.unseen(is_image=True)
         with self.rule(None if facts is None else facts.batch) as rule:
-            return {digest: rule.state(digest, None, what, unseen=unseen) for digest, what in found.items()}
+            return {digest: rule.state(digest, None, what) for digest, what in found.items()}
 
     def first_published_by(self, batch: AttachingBatch, digests: Sequence[bytes]) -> list[bytes]:
         """Return those images of a batch that no older, unpruned batch publishes, so that each is counted once."""
@@ -262,7 +259,8 @@ class SetContents:
         cached, hidden = self.folders.fetched.among(absent), self.folders.hidden.by_operator(states)
         states |= self.absent_images(absent, facts, cached)
         with self.rule(facts.batch) as rule:
-            states |= {digest: rule.state(digest) for digest in hidden}
+            erased = rule.states.erased_among(rule.chain, states.keys() - absent)
+            states |= {digest: rule.state(digest) for digest in hidden | erased}
             _excuse_withheld(states, rule)
         return FileGroup(batch=IMAGES, states=states, cached=cached, height=height)
 
@@ -276,12 +274,7 @@ class SetContents:
                 if found is Bytes.STORED and not rule.hides(file.digest, batch):
                     states.setdefault(file.digest, Holding.HERE)
                     continue
-                unseen = facts.unseen(
-                    is_image=False, is_list=file == batch.recorded.get(AttachmentKind.FILE_LIST)
-                )
-                states[file.digest] = rule.state(
-                    file.digest, batch, found, unseen=unseen, is_image=is_named_as_image(path)
-                )
+                states[file.digest] = rule.state(file.digest, batch, found, is_image=is_named_as_image(path))
                 sizes[file.digest] = file.size_bytes
             _excuse_withheld(states, rule, batch)
         return FileGroup(batch=batch.id, states=states, sizes=sizes, is_recorded=is_recorded)

@@ -35,8 +35,8 @@ class Holding(StrEnum):
 
     HERE = "here"
     NOT_ARRIVED = "not-arrived"
+    """The node has never had the file. `holdings` decides whether that is expected of its set."""
     LOST = "lost"
-    NEVER_UPLOADED = "never-uploaded"
     WITHDRAWN = "withdrawn"
     """The file was withdrawn, or its first registration does not publish it."""
     ERASED = "erased"
@@ -82,7 +82,6 @@ class FileRule:
         attached_to: AttachingBatch | None = None,
         found: Bytes = Bytes.STORED,
         *,
-        unseen: Holding = Holding.NOT_ARRIVED,
         is_image: bool | None = None,
     ) -> Holding:
         """Return the state of a registered image, or of a file that is `attached_to` a batch.
@@ -93,7 +92,7 @@ class FileRule:
         2. The operator has hidden it.
         3. It is gone, and the operator has given it up, or has dropped its author.
         4. The chain withholds it.
-        5. What was `found` in the storage. If the node never had the file, its set decides (`unseen`).
+        5. What was `found` in the storage.
 
         Any key can register any hash, so registrations affect an attached file only if it `is_image`. By
         default the stored bytes show that, and a file that is not stored counts as an image.
@@ -111,7 +110,7 @@ class FileRule:
         if on_chain.is_withheld:
             return Holding.WITHDRAWN
         if found is Bytes.NEVER_SEEN:
-            return unseen
+            return Holding.NOT_ARRIVED
         return Holding.HERE if found is Bytes.STORED else Holding.LOST
 
     def serves(

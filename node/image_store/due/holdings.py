@@ -1,12 +1,13 @@
 """Counts the published sets that are whole on this node, and says why the others are not.
 
-`node status`, `doctor` and the metrics show the result. Calls block, so make them in an executor.
+`SetCount` counts some or all sets. Its calls block, so make them in an executor. `SetTally` keeps the latest count
+of each set. `node status`, `doctor` and the metrics show its summary.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Container, Generator, Iterable, Iterator
+from collections.abc import Callable, Collection, Container, Generator, Iterator
 from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import partial
@@ -47,6 +48,7 @@ class SetState(StrEnum):
     NO_PEER = "no-peer"
     WAITING = "waiting"
     PRUNED = "pruned"
+    NOT_COUNTED = "not-counted"
     HIDDEN = "hidden"
     NOT_UPLOADED = "not-uploaded"
     DISPUTED = "disputed"
@@ -56,13 +58,14 @@ class SetState(StrEnum):
 
 _NOT_EXPECTED: Final = {
     SetState.WHOLE,
+    SetState.NOT_COUNTED,
     SetState.NOT_MIRRORED,
     SetState.DISPUTED,
     SetState.NOT_UPLOADED,
     SetState.HIDDEN,
 }
 _SEEN: Final = (Holding.HERE, Holding.LOST)
-_UNSEEN: Final = (Holding.NOT_ARRIVED, Holding.NEVER_UPLOADED, Holding.NOT_WANTED)
+_UNSEEN: Final = (Holding.NOT_ARRIVED, Holding.NOT_WANTED)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -88,30 +91,6 @@ class SetHoldings:
     others: tuple[SetHolding, ...]
     """Some of the sets that are not whole: the most urgent first, and among those the newest."""
 
-    @classmethod
-    def of(cls, states: Iterable[tuple[SetFacts, SetState]], *, mirror: bool) -> SetHoldings:
-        """Summarise the sets, which are given newest first."""
-        counts, named = Counter[SetState](), {state: list[SetHolding]() for state in SetState}
-        for facts, state in states:
-            counts[state] += 1
-            if state is not SetState.WHOLE and counts[state] <= NAMED_MAX:
-                named[state].append(
-                    SetHolding(
-                        id=facts.batch.id.hex(),
-                        author=facts.batch.author.hex(),
-                        state=state.value,
-                        never_uploaded=facts.is_never_uploaded,
-                    )
-                )
-        intended = _NOT_EXPECTED if mirror else {*_NOT_EXPECTED, SetState.PRUNED}
-        return cls(
-            mirror=mirror,
-            total=counts.total(),
-            whole=counts[SetState.WHOLE],
-            incomplete=sum(number for state, number in counts.items() if state not in intended),
-            others=tuple(item for items in named.values() for item in items)[:NAMED_MAX],
-        )
-
 
 @dataclass(slots=True, kw_only=True)
 class FileCounts:
@@ -121,20 +100,47 @@ class FileCounts:
     obstacle: Obstacle
     """The result of the last attempt to complete the set."""
     is_given_up: bool
-    is_own: bool = False
-    """Whether the author publishes through this node: the key is here, or has uploaded attached files."""
+    is_submitted: bool
+    """Whether its author has uploaded attached files to this node."""
     images: set[Holding] = field(default_factory=set)
     attached: set[Holding] = field(default_factory=set)
-    lacks_recorded: bool = False
-    """Whether the node has never had the file list, the labels or the model, although they were uploaded."""
+    unseen_recorded: set[AttachmentKind] = field(default_factory=set)
+    """Which of the file list, the labels and the model this node has never had."""
     needs_attempt: bool = False
-    missing: int = 0
-    """The number of published images that have not arrived or are lost, without those of an older set."""
-    unavailable: list[bytes] = field(default_factory=list)
-    """Those of the `missing` images that no peer had."""
+    absent: Counter[Holding] = field(default_factory=Counter)
+    """The numbers of published images that have not arrived or are lost, without those of an older set."""
+    not_at_peers: dict[bytes, Holding] = field(default_factory=dict)
+    """Those of the `absent` images that no peer had."""
     sought: Counter[int] = field(default_factory=Counter)
     """The number of images that the cache should ask for, by the height of their block."""
     is_at_no_peer: bool = False
+    shared_with: set[frozenset[bytes]] | None = None
+    """The groups of other sets that have this set's stored files too. None if the set has certainly been uploaded."""
+    is_own: bool = False
+    """Whether the author publishes through this node: the key is here, or has uploaded attached files."""
+    is_never_uploaded: bool = False
+    """Whether no node was given more than the file list, which `--no-objects` uploads."""
+
+    @property
+    def _missing_states(self) -> tuple[Holding, ...]:
+        return (Holding.LOST,) if self.is_never_uploaded else (Holding.LOST, Holding.NOT_ARRIVED)
+
+    @property
+    def missing(self) -> int:
+        """The number of `absent` images that were uploaded to some node."""
+        return sum(self.absent[state] for state in self._missing_states)
+
+    @property
+    def unavailable(self) -> list[bytes]:
+        """Those of the `missing` images that no peer had."""
+        return [digest for digest, state in self.not_at_peers.items() if state in self._missing_states]
+
+    @property
+    def lacks_recorded(self) -> bool:
+        """Whether the node has never had the file list, the labels or the model, although they were uploaded."""
+        if self.is_never_uploaded:
+            return AttachmentKind.FILE_LIST in self.unseen_recorded
+        return bool(self.unseen_recorded)
 
     @property
     def has_lost_attached(self) -> bool:
@@ -157,25 +163,90 @@ class FileCounts:
             return None
         if not facts.batch.header.public and found.isdisjoint(_SEEN):
             return None  # most private batches have no files on any node
+        is_fetched = facts.is_kept and not self.is_never_uploaded
         if facts.has_portraits:  # any node regenerates them
-            found = self.attached | (self.images - {Holding.NEVER_UPLOADED, Holding.NOT_WANTED})
+            found = self.attached | self.images.difference((Holding.NOT_WANTED,) if is_fetched else _UNSEEN)
         is_short = facts.lacks_parts or not found.isdisjoint(_UNSEEN)
+        is_awaited = facts.lacks_parts or self.lacks_recorded or (is_fetched and Holding.NOT_ARRIVED in found)
+        is_kept_back = self.is_never_uploaded and Holding.NOT_ARRIVED in found
         lacks_room = self.needs_attempt and self.obstacle in {Obstacle.NO_ROOM, Obstacle.OVERSIZED}
         reasons = (
             (lacks_room and (is_short or Holding.LOST in found), SetState(self.obstacle)),
             (Holding.LOST in found or self.has_lost_attached, SetState.LOST),
             (facts.is_pruned, SetState.PRUNED),
-            (facts.is_kept and (facts.lacks_parts or Holding.NOT_ARRIVED in found), SetState(self.obstacle)),
+            (facts.is_kept and is_awaited, SetState(self.obstacle)),
             (Holding.HIDDEN in found, SetState.HIDDEN),
-            (Holding.NEVER_UPLOADED in found and (facts.is_kept or self.is_own), SetState.NOT_UPLOADED),
+            (is_kept_back and (facts.is_kept or self.is_own), SetState.NOT_UPLOADED),
             (is_short, SetState.DISPUTED if facts.is_mirrored else SetState.NOT_MIRRORED),
         )
         return next((state for applies, state in reasons if applies), SetState.WHOLE)
 
 
+class SetTally:
+    """The latest count of each set. Adding a count and summarising take no longer if more sets are whole."""
+
+    def __init__(self) -> None:
+        self.counts: dict[bytes, FileCounts] = {}
+        self.not_whole: dict[bytes, SetState | None] = {}
+        self.expected: dict[bytes, bytes] = {}
+        """The authors of the sets that are on the chain and not counted yet, by id."""
+        self.uploaders = Counter[bytes]()
+        """For each author, the number of its sets that were submitted through this node."""
+        self.rounds: dict[bytes, int] = {}
+        """For each set that was counted, even if it is gone, the number of the round that did so."""
+
+    def update(self, ids: Collection[bytes], found: dict[bytes, FileCounts], number: int) -> None:
+        """Take the results of the round with this `number`, unless one that began later has counted a set already."""
+        for set_id in ids:
+            self.expected.pop(set_id, None)
+            if self.rounds.get(set_id, number) > number:
+                continue
+            self.rounds[set_id] = number
+            self.not_whole.pop(set_id, None)
+            if (before := self.counts.pop(set_id, None)) is not None:
+                self.uploaders[before.facts.batch.author] -= _is_uploader(before)
+            if (counts := found.get(set_id)) is not None:
+                self.counts[set_id] = counts
+                self.uploaders[counts.facts.batch.author] += _is_uploader(counts)
+                if (state := counts.state()) is not SetState.WHOLE:
+                    self.not_whole[set_id] = state
+
+    def lacking(self) -> list[FileCounts]:
+        """Return the counts of the sets that are not whole, newest first."""
+        found = map(self.counts.__getitem__, self.not_whole)
+        return sorted(found, key=lambda counts: counts.facts.place, reverse=True)
+
+    def summary(self, *, mirror: bool) -> SetHoldings:
+        """Return what the node's status says about its sets."""
+        by_state = {state: list[tuple[bytes, bytes, bool]]() for state in SetState}
+        by_state[SetState.NOT_COUNTED] += ((*item, False) for item in reversed(self.expected.items()))
+        for counts in self.lacking():
+            batch = counts.facts.batch
+            if (state := self.not_whole[batch.id]) is not None:
+                by_state[state].append((batch.id, batch.author, counts.is_never_uploaded))
+        named = (
+            SetHolding(id=set_id.hex(), author=author.hex(), state=state.value, never_uploaded=is_bare)
+            for state, sets in by_state.items()
+            for set_id, author, is_bare in sets
+        )
+        whole = len(self.counts) - len(self.not_whole)
+        intended = _NOT_EXPECTED if mirror else {*_NOT_EXPECTED, SetState.PRUNED}
+        return SetHoldings(
+            mirror=mirror,
+            total=whole + sum(map(len, by_state.values())),
+            whole=whole,
+            incomplete=sum(len(sets) for state, sets in by_state.items() if state not in intended),
+            others=tuple(islice(named, NAMED_MAX)),
+        )
+
+
+def _is_uploader(counts: FileCounts) -> bool:
+    return counts.is_submitted and not counts.facts.is_mirrored
+
+
 @dataclass(slots=True, kw_only=True)
 class SetCount:
-    """One count of all sets.
+    """One round of counting, which reads each of its sets once.
 
     The chain does not say whether a set's files were uploaded. They count as never uploaded if this node has
     never had one of them, and has no reason to wait for a peer. The file list is no sign of an upload, and neither
@@ -187,37 +258,39 @@ class SetCount:
     unavailable: Container[bytes]
     """The images that no peer had."""
     has_peers: bool
+    earlier: SetTally
+    """What is known of the sets that this round does not count."""
     sets: dict[bytes, FileCounts] = field(default_factory=dict)
 
-    def run(self, ids: Iterable[bytes]) -> Iterator[bool]:
-        """Fill `sets`, and save what backups and the next start must know. Yields True after each short step."""
-        contents, listed = self.contents, self.contents.folders.uploaded.listed
-        for set_id in ids:
-            yield from self._count(set_id)
-        mirrored = listed.mirrored_batches()
-        with contents.rule() as rule:
-            dropped = set(filter(rule.is_dropped, mirrored))
-        listed.replace_noted(SetNote.DROPPED, dropped)
-        submitted = self.sets.keys() & set(listed.attaching_batches()) - mirrored
-        uploaders = (self.sets[set_id].facts for set_id in submitted)
-        authors = contents.folders.own_keys() | {
-            facts.batch.author for facts in uploaders if not facts.is_mirrored
-        }
-        bare = yield from self._without_uploads()
-        denied = {set_id for set_id in bare if self.sets[set_id].is_at_no_peer}
-        denied |= bare & listed.noted(SetNote.AT_NO_PEER)
-        listed.replace_noted(SetNote.AT_NO_PEER, denied)
-        never = denied | (bare & submitted)
-        never |= {set_id for set_id in bare if not self._awaits_peers(self.sets[set_id], authors)}
-        changed, contents.never_uploaded = never ^ contents.never_uploaded, never
-        for set_id in changed & self.sets.keys():
-            yield from self._count(set_id)
-        for counts in self.sets.values():
-            counts.is_own = counts.facts.batch.author in authors
+    def run(self, ids: Collection[bytes]) -> Iterator[bool]:
+        """Fill `sets`, and save what the next start must know. Yields True after each short step.
 
-    def _awaits_peers(self, counts: FileCounts, own_authors: set[bytes]) -> bool:
-        facts = counts.facts
-        is_own = facts.batch.author in own_authors
+        1. Compare each set with the storage, and find the sets with which it shares its stored files.
+        2. Decide from all those results which sets were never uploaded.
+        """
+        listed = self.contents.folders.uploaded.listed
+        at_no_peer = listed.noted(SetNote.AT_NO_PEER)
+        for set_id in ids:
+            if (counts := (yield from self._count(set_id))) is not None:
+                counts.shared_with = yield from self._sharing(counts, is_at_no_peer=set_id in at_no_peer)
+                self.sets[set_id] = counts
+        own = self.contents.folders.own_keys()
+        own.update(counts.facts.batch.author for counts in self.sets.values() if _is_uploader(counts))
+        denied = set[bytes]()
+        for set_id, counts in self.sets.items():
+            author = counts.facts.batch.author
+            counts.is_own = author in own or self.earlier.uploaders[author] > 0
+            if not self._shows_no_upload(counts):
+                continue
+            if counts.is_at_no_peer or set_id in at_no_peer:
+                denied.add(set_id)
+            counts.is_never_uploaded = (
+                set_id in denied or counts.is_submitted or not self._awaits_peers(counts)
+            )
+        listed.replace_noted(SetNote.AT_NO_PEER, listed.noted(SetNote.AT_NO_PEER).difference(ids) | denied)
+
+    def _awaits_peers(self, counts: FileCounts) -> bool:
+        facts, is_own = counts.facts, counts.is_own
         if self.contents.has_shards(facts.batch):
             return False
         if facts.is_kept:
@@ -226,29 +299,34 @@ class SetCount:
             return False
         return self.has_peers
 
-    def _without_uploads(self) -> Generator[bool, None, set[bytes]]:
-        """Return the sets of which this node has seen no sign of an upload."""
-        shared: dict[bytes, set[frozenset[bytes]]] = {}
-        known = self.contents.folders.uploaded.listed.noted(SetNote.AT_NO_PEER)
-        for set_id, counts in self.sets.items():
-            if not counts.has_unseen_files and not self._has_lost_bare_list(counts):
-                continue
-            shared[set_id] = set()
-            # A shared licence may outlive the set that it came with. A late upload would begin with the images.
-            only_images = set_id in known and not counts.images.isdisjoint(_UNSEEN)
-            for owners in self._owners_of_seen_files(counts, only_images=only_images):
-                if frozenset((set_id,)) in owners:
-                    del shared[set_id]
-                    break
-                shared[set_id] |= owners
-                yield True
-        short = {set_id for set_id in shared if self.sets[set_id].has_unseen_files}
-        # If only such sets have a file, one of them was uploaded, and it may be any.
-        return {
-            set_id
-            for set_id, owners in shared.items()
-            if not any(some - {set_id} <= short for some in owners)
-        }
+    def _sharing(
+        self, counts: FileCounts, *, is_at_no_peer: bool
+    ) -> Generator[bool, None, set[frozenset[bytes]] | None]:
+        """Return `FileCounts.shared_with`. A file that only this set has proves an upload."""
+        if not counts.has_unseen_files and not self._has_lost_bare_list(counts):
+            return None
+        # A shared licence may outlive the set that it came with. A late upload would begin with the images.
+        only_images, found = is_at_no_peer and not counts.images.isdisjoint(_UNSEEN), set[frozenset[bytes]]()
+        for owners in self._owners_of_seen_files(counts, only_images=only_images):
+            found.update(some - {counts.facts.batch.id} for some in owners)
+            if frozenset() in found:
+                return None
+            yield True
+        return found
+
+    def _shows_no_upload(self, counts: FileCounts) -> bool:
+        """Return whether each of a set's stored files can have come with another set.
+
+        If only sets without a file of their own have a file, one of them was uploaded, and it may be any.
+        """
+
+        def has_no_own_file(set_id: bytes) -> bool:
+            other = self.sets.get(set_id) or self.earlier.counts.get(set_id)
+            return other is not None and other.shared_with is not None and other.has_unseen_files
+
+        if counts.shared_with is None:
+            return False
+        return not any(all(map(has_no_own_file, others)) for others in counts.shared_with)
 
     def _has_lost_bare_list(self, counts: FileCounts) -> bool:
         """Return whether a set's file list came without attachments and is lost, so that it may name unseen ones."""
@@ -284,40 +362,46 @@ class SetCount:
                 # The look-up of an attachment is cut short, so it may have left out the set that brought the file.
                 yield {some for some in owners if group.batch == IMAGES or len(some) < ATTACHING_MAX}
 
-    def _count(self, set_id: bytes) -> Iterator[bool]:
+    def _count(self, set_id: bytes) -> Generator[bool, None, FileCounts | None]:
         yield True
         if (facts := self.contents.facts(set_id)) is None:
-            return
+            return None
+        uploads, obstacle = self.contents.folders.uploaded, self.obstacle(set_id)
         counts = FileCounts(
-            facts=facts, obstacle=self.obstacle(set_id), is_given_up=self.contents.is_given_up(set_id)
+            facts=facts,
+            obstacle=obstacle,
+            is_given_up=self.contents.is_given_up(set_id),
+            is_submitted=any(uploads.listed.attachments_of(set_id))
+            and not uploads.listed.is_mirrored(set_id),
+            is_at_no_peer=facts.is_kept and obstacle is Obstacle.UNAVAILABLE,
         )
-        counts.is_at_no_peer = facts.is_kept and counts.obstacle is Obstacle.UNAVAILABLE
-        self.sets[set_id], uploads = counts, self.contents.folders.uploaded
         is_of_interest = (
             facts.batch.header.public or facts.is_kept or uploads.listed.lost_count or uploads.damaged.digests
         )
         for group in self.contents.groups(facts):
             counts.needs_attempt |= bool(group.sought(facts))
             (counts.images if group.batch == IMAGES else counts.attached).update(group.states.values())
-            if group.is_recorded and not counts.is_given_up:
-                unseen = group.having(Holding.NOT_ARRIVED, Holding.NOT_WANTED)
-                counts.lacks_recorded = any(
-                    uploads.listed.is_attachment_lost(set_id, item) is None for item in unseen
-                )
+            if group.is_recorded:
+                counts.unseen_recorded = {
+                    facts.batch.kind_of(digest)
+                    for digest in group.having(Holding.NOT_ARRIVED)
+                    if uploads.listed.is_attachment_lost(set_id, digest) is None
+                }
             if group.batch == IMAGES and facts.batch.header.public:
                 self._count_images(counts, group)
             if counts.has_unseen_files and not is_of_interest:
-                return
+                break
             yield True
+        return counts
 
     def _count_images(self, counts: FileCounts, group: FileGroup) -> None:
-        missing = [digest for digest in group.having(Holding.LOST) if digest not in group.cached]
+        absent = [digest for digest in group.having(Holding.LOST) if digest not in group.cached]
         if not counts.facts.has_portraits:
-            missing += group.having(Holding.NOT_ARRIVED)
-            counts.sought[group.height] += len(group.having(Holding.NEVER_UPLOADED))
+            absent += group.having(Holding.NOT_ARRIVED)
         if not counts.facts.is_kept:
             counts.is_at_no_peer |= any(digest in self.unavailable for digest in group.having(*_UNSEEN))
-        counts.sought[group.height] += len(missing)
-        missing = self.contents.first_published_by(counts.facts.batch, missing)
-        counts.missing += len(missing)
-        counts.unavailable += (digest for digest in missing if digest in self.unavailable)
+        counts.sought[group.height] += len(absent)
+        for digest in self.contents.first_published_by(counts.facts.batch, absent):
+            counts.absent[group.states[digest]] += 1
+            if digest in self.unavailable:
+                counts.not_at_peers[digest] = group.states[digest]

@@ -1,7 +1,12 @@
 """Counts the published files that this node lacks, and gets its damaged and lost uploads back, in the background.
 
 The count compares the chain with the folders, so it also notices files that were deleted behind the node's
-back. It is repeated after a change, and rests in proportion to its cost, so on a long chain it lags behind.
+back. It rests in proportion to its cost, so a full pass over a long chain lags behind. The work therefore follows
+what has changed:
+
+- A new set is in the total at once. It is counted by a task of its own, which waits for no other count.
+- A file that arrives can only complete a set, so then the sets that are not whole are counted again.
+- A full pass follows whatever can take something from a whole set, and runs from time to time anyway.
 
 Vanished uploads are fetched from peers and kept as uploads again, even if the node caches no other images. Public
 portraits count as missing only on the node to which they were uploaded.
@@ -14,18 +19,20 @@ import itertools
 import logging
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
+from facechain.consensus.enums_and_permissions import Kind
 from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.chain.tip_change_types import ChainUpdate
 from facechain.node.image_store.due.catalogue import SetCatalogue
-from facechain.node.image_store.due.holdings import FileCounts, SetCount, SetHoldings
+from facechain.node.image_store.due.holdings import SetCount, SetHoldings, SetTally
 from facechain.node.image_store.due.operator_deletion import delete_marked
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.rehashing import BYTES_PER_SECOND, STEP_BYTES, rehash
 from facechain.node.index.lazy_block import blocks_in_memory
+from facechain.node.index.removals import is_removal
 from facechain.node.mempool import Drop
 
 from .fetching import ImageFetcher
@@ -41,6 +48,10 @@ REST_FACTOR: Final = 20
 IDLE_FACTOR: Final = 10
 """While nothing changes, the next run also waits this many times as long as the last one took."""
 EXAMPLES_MAX: Final = 3
+NEWEST_SETS: Final = 16
+"""So many of the newest sets stay with the task for new sets, because their files may still be arriving."""
+_DECISIONS: Final = frozenset({Kind.ROLE_PROPOSAL, Kind.ROLE_APPROVAL})
+"""The statements that can dispute a key, or reinstate what was withdrawn."""
 SURVEY_STEP_SECONDS: Final = 0.05
 """The survey of the uploads works for so long at a time. A stopping node waits for that."""
 SURVEY_IDLE_FACTOR: Final = 100
@@ -93,8 +104,14 @@ class ImageUpkeep:
         self, runner: ChainWriter, folders: ImageFolders, fetcher: ImageFetcher, mirror: SetMirror
     ) -> None:
         self._folders, self._fetcher, self._mirror = folders, fetcher, mirror
-        self._catalogue, self._counting = SetCatalogue(runner.chain), asyncio.Lock()
-        self._chain_changes = 0
+        self._catalogue, self._tally = SetCatalogue(runner.chain), SetTally()
+        self._reading, self._counting = asyncio.Lock(), asyncio.Lock()
+        self._rounds = itertools.count()
+        self._filled_blocks = 0
+        self._chain_losses = 0
+        """How many reorganisations, removals and decisions there have been."""
+        self._lost = 0
+        """The number of lost images that the last full pass found."""
         self._logged_unavailable = 0
         self._unavailable_since: dict[bytes, float] = {}
         self._logged_damaged: set[bytes] = set()
@@ -104,8 +121,15 @@ class ImageUpkeep:
         runner.moved.subscribe(self._on_update)
 
     def _on_update(self, update: ChainUpdate, _drops: Sequence[Drop]) -> None:
-        empty = sum(not block.body.statements for block in blocks_in_memory(update.connected))
-        self._chain_changes += len(update.disconnected) + len(update.connected) - empty
+        blocks = list(blocks_in_memory(update.connected))
+        statements = [item for block in blocks for item in block.body.statements]
+        self._filled_blocks += bool(statements)
+        self._chain_losses += len(update.disconnected) + len(update.connected) - len(blocks)
+        self._chain_losses += sum(item.kind in _DECISIONS or is_removal(item) for item in statements)
+        found = (item for block in blocks for item in self._catalogue.public_sets_in(block))
+        if new := {item.id: item.author for item in found if item.id not in self._tally.counts}:
+            self._tally.expected |= new
+            self._summarise()
 
     async def run(self) -> None:
         uploaded, on_demand = self._folders.uploaded, self._fetcher.on_demand
@@ -121,27 +145,27 @@ class ImageUpkeep:
                 self.delete_hidden, self._folders.hidden.changed_ns, idle_factor=SURVEY_IDLE_FACTOR
             )
             tasks.create_task(deletions, name="delete hidden files")
-            await _repeat(self.count, self._changes)
+            tasks.create_task(_repeat(self.count_newest, self._arrivals), name="count new sets")
+            tasks.create_task(_repeat(self.count_lacking, self._arrivals), name="count incomplete sets")
+            await _repeat(self.count, self._losses)
 
     async def _keep_rehashing(self) -> None:
         await asyncio.sleep(REHASH_DELAY_SECONDS)
         await _repeat(self.rehash, lambda: True, idle_factor=SURVEY_IDLE_FACTOR)
 
-    def _changes(self) -> object:
-        """Return a value that changes whenever the count may have another result."""
-        uploaded = self._folders.uploaded
-        return (
-            self._chain_changes,
-            (
-                uploaded.count,
-                uploaded.listed.lost_count,
-                uploaded.attached.changes,
-                self._folders.fetched.count,
-            ),
-            (uploaded.attached.size_bytes, len(uploaded.damaged.digests)),
-            (self._mirror.changes, len(self._fetcher.on_demand.unavailable), self._fetcher.has_peers),
-            self._folders.hidden.changed_ns(),
-        )
+    def _arrivals(self) -> object:
+        """Return a value that changes whenever there may be a new set, or one that is not whole may have changed."""
+        folders = self._folders
+        files = folders.uploaded.count, folders.uploaded.attached.changes, folders.fetched.count
+        searches = self._mirror.changes, len(self._fetcher.on_demand.unavailable)
+        return self._filled_blocks, files, searches, self.missing_files is None
+
+    def _losses(self) -> object:
+        """Return a value that changes whenever a set may have stopped being whole, or may be back on the chain."""
+        folders, uploaded = self._folders, self._folders.uploaded
+        files = uploaded.listed.lost_count, len(uploaded.damaged.digests), uploaded.attached.losses
+        policy = folders.hidden.changed_ns(), self._fetcher.has_peers
+        return self._chain_losses, files, folders.fetched.evictions, policy
 
     async def survey(self) -> None:
         """Compare the list of uploads with the files."""
@@ -177,28 +201,79 @@ class ImageUpkeep:
                     tasks.create_task(fetch_each(lost[start::RECOVERED_AT_ONCE]))
 
     async def count(self) -> MissingFiles:
-        """Count the whole sets and the missing files, and have the mirror or the cache fetch what is due."""
+        """Count all sets and the missing files, and have the mirror or the cache fetch what is due."""
         async with self._counting:
+            await self._read_new_blocks()
+            contents = self._mirror.contents
+            await self._count(list(reversed(self._catalogue.sets)), earlier=SetTally())
+            await asyncio.to_thread(contents.note_dropped_sets)
+            lost = sum([len(some) async for some in _with_rests(contents.lost_images())])
+            if lost > self._lost:
+                _log.warning("this node has lost %d of its uploads, and asks its peers for them", lost)
+            self._lost = lost
+            return await self._publish()
+
+    async def count_newest(self) -> None:
+        """Count the new sets, and those of the `NEWEST_SETS` that are not whole. This waits for no other count."""
+        if self.missing_files is None:
+            return
+        await self._read_new_blocks()
+        tally, newest = self._tally, self._newest()
+        new = itertools.takewhile(lambda set_id: set_id not in tally.rounds, reversed(self._catalogue.sets))
+        back = filter(self._catalogue.sets.__contains__, tally.expected)  # after a reorganisation
+        await self._count({*new, *back, *filter(tally.not_whole.__contains__, newest)}, earlier=tally)
+        await self._publish()
+
+    async def count_lacking(self) -> None:
+        """Count the older sets that are not whole."""
+        async with self._counting:
+            async with self._reading:
+                ids = self._tally.not_whole.keys() - self._newest()
+            if ids:
+                await self._count(ids, earlier=self._tally)
+                await self._publish()
+
+    def _newest(self) -> list[bytes]:
+        return list(itertools.islice(reversed(self._catalogue.sets), NEWEST_SETS))
+
+    async def _read_new_blocks(self) -> None:
+        """Bring the catalogue up to date. No thread changes it until the caller's next `await`."""
+        async with self._reading:
+            expected = list(self._tally.expected)
             async for _ in _with_rests(self._catalogue.refresh()):
                 pass
-            found = SetCount(
-                contents=self._mirror.contents,
-                obstacle=self._mirror.obstacle,
-                unavailable=self._fetcher.on_demand.unavailable,
-                has_peers=self._fetcher.has_peers,
-            )
-            async for _ in _with_rests(found.run(reversed(self._catalogue.sets))):
-                pass
-            for set_id, counts in found.sets.items():
-                if counts.needs_attempt:
-                    self._mirror.want(self._catalogue.sets[set_id])
-            self.missing_files = await self._missing_files(list(found.sets.values()))
-            states = ((counts.facts, state) for counts in found.sets.values() if (state := counts.state()))
-            self.data_sets = SetHoldings.of(states, mirror=self._folders.policy.is_mirror)
-            return self.missing_files
+        for set_id in expected:
+            if set_id not in self._catalogue.sets:
+                self._tally.expected.pop(set_id, None)
 
-    async def _missing_files(self, sets: Sequence[FileCounts]) -> MissingFiles:
-        by_height, labels, elsewhere = Counter[int](), list[str](), list[str]()
+    async def _count(self, ids: Collection[bytes], *, earlier: SetTally) -> None:
+        number = next(self._rounds)
+        found = SetCount(
+            contents=self._mirror.contents,
+            obstacle=self._mirror.obstacle,
+            unavailable=self._fetcher.on_demand.unavailable,
+            has_peers=self._fetcher.has_peers,
+            earlier=earlier,
+        )
+        async for _ in _with_rests(found.run(ids)):
+            pass
+        self._tally.update(ids, found.sets, number)
+        for set_id, counts in found.sets.items():
+            if counts.needs_attempt:
+                self._mirror.want(self._catalogue.sets[set_id])
+
+    def _summarise(self) -> None:
+        if self.missing_files is not None:  # before the first full pass, the total is unknown
+            self.data_sets = self._tally.summary(mirror=self._folders.policy.is_mirror)
+
+    async def _publish(self) -> MissingFiles:
+        is_cache_full = await asyncio.to_thread(self._folders.fetched.is_full)
+        self.missing_files = self._missing_files(is_full=is_cache_full)
+        self._summarise()
+        return self.missing_files
+
+    def _missing_files(self, *, is_full: bool) -> MissingFiles:
+        sets, by_height, labels, elsewhere = self._tally.lacking(), Counter[int](), list[str](), list[str]()
         for counts in sets:
             by_height.update(counts.sought)
             if counts.has_lost_attached:
@@ -206,11 +281,6 @@ class ImageUpkeep:
             elif counts.lacks_recorded and not counts.facts.is_mirrored:
                 elsewhere.append(counts.facts.batch.id.hex())
         unavailable = [digest for counts in sets for digest in counts.unavailable]
-        lost = sum([len(some) async for some in _with_rests(self._mirror.contents.lost_images())])
-        before = self.missing_files
-        if lost > (0 if before is None else before.lost - before.lost_labels):
-            _log.warning("this node has lost %d of its uploads, and asks its peers for them", lost)
-        is_full = await asyncio.to_thread(self._folders.fetched.is_full)
         if not is_full:
             self._fetcher.on_lacking(+by_height)
         self._log_unavailable(unavailable)
@@ -220,7 +290,7 @@ class ImageUpkeep:
             examples=tuple(digest.hex() for digest in unavailable[:EXAMPLES_MAX]),
             damaged=len(self._folders.uploaded.damaged.digests),
             cache=("full" if is_full else "ok") if self._folders.fetched.is_wanted else "off",
-            lost=lost + len(labels),
+            lost=self._lost + len(labels),
             lost_labels=len(labels),
             lost_label_batches=tuple(labels[:EXAMPLES_MAX]),
             labels_elsewhere=len(elsewhere),

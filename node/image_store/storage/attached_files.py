@@ -75,6 +75,8 @@ class AttachedFiles:
         self.size_bytes = 0
         self.changes = 0
         """A counter that increases whenever a file is stored, deleted or found to be lost."""
+        self.losses = 0
+        """How often a file was found to be lost or damaged."""
 
     def path(self, batch: bytes, digest: bytes) -> Path:
         """Return the path of a batch's file, whether or not the file exists."""
@@ -167,6 +169,7 @@ class AttachedFiles:
                 )
             self._listed.note_attachments(batch, (digest,), is_lost=is_lost)
             self.changes += 1
+            self.losses += is_lost
 
     def size_of(self, batch: bytes, digest: bytes) -> int:
         """Return the size of a batch's file without checking its content, or 0 if it is missing."""

@@ -51,6 +51,8 @@ class FetchedImages:
         self._is_counted = False
         self.size_bytes = 0
         self.count = 0
+        self.evictions = 0
+        """How often files were deleted to make room."""
 
     @property
     def is_wanted(self) -> bool:
@@ -196,6 +198,7 @@ class FetchedImages:
             else:
                 stay.add(date)
         self._oldest_s = min(stay, default=0)
+        self.evictions += last >= 0
 
     def _scan(self) -> None:
         self.size_bytes = self.count = self._oldest_s = 0

@@ -29,10 +29,13 @@ from support.pictures import make_picture
 authors, lab, short_pauses, start = mirrors.authors, mirrors.lab, mirrors.short_pauses, mirrors.start
 
 KINDS = ("image", "encrypted image", "list", "labels", "model", "table", "attached image")
+NEVER_UPLOADED = "never-uploaded"
+"""The state of a file that has not arrived, in a set whose author has uploaded nothing."""
+STATES = (*Holding, NEVER_UPLOADED)
 SET_STATES = {
     Holding.NOT_ARRIVED: "no-peer",
     Holding.LOST: "lost",
-    Holding.NEVER_UPLOADED: "not-uploaded",
+    NEVER_UPLOADED: "not-uploaded",
     Holding.HIDDEN: "hidden",
     Holding.NOT_WANTED: "not-mirrored",
 }
@@ -45,7 +48,7 @@ class Cell:
     def __init__(self, authors, kind, state):
         self.authors, self.kind, self.state = authors, kind, state
         self.key = STRANGER if state is Holding.NOT_WANTED else SUBMITTER
-        *self.images, mask = (make_picture(3 * list(Holding).index(state) + at) for at in range(3))
+        *self.images, mask = (make_picture(3 * STATES.index(state) + at) for at in range(3))
         self.is_public = kind != "encrypted image"
         if not self.is_public:
             files = [encrypt_image(item.data, bytes(32)) for item in self.images]
@@ -61,8 +64,10 @@ class Cell:
         self.attached = {"list": listed, "attached image": mask.data} | texts
         self.data, self.is_attached = self.attached.get(kind, self.images[0].data), kind in self.attached
         self.digest = sha256(self.data)
-        is_list_alone = (kind, state) == ("list", Holding.NEVER_UPLOADED)  # which `--no-objects` uploads
-        self.expected = Holding.HERE if is_list_alone else state
+        is_list_alone = (kind, state) == ("list", NEVER_UPLOADED)  # which `--no-objects` uploads
+        self.expected = (
+            Holding.HERE if is_list_alone else {NEVER_UPLOADED: Holding.NOT_ARRIVED}.get(state, state)
+        )
 
     async def register(self, lab):
         details = {}
@@ -84,7 +89,7 @@ class Cell:
             self.key, self.images, clustering=self.stage.id, public=self.is_public
         )
         await self.authors.mine(lab, self.stage, self.batch)
-        if self.state is Holding.NEVER_UPLOADED:
+        if self.state is NEVER_UPLOADED:
             await put(lab, self.batch, self.attached["list"])
         else:
             await self.upload(lab, without=self.data if self.state is Holding.NOT_ARRIVED else None)
@@ -124,7 +129,7 @@ async def check_reports(node, cells):
     named = {cells[state]: name for state, name in SET_STATES.items()}
     lost = cells[Holding.LOST]
     if not lost.is_public:  # a private batch without files is no data set
-        del named[cells[Holding.NEVER_UPLOADED]]
+        del named[cells[NEVER_UPLOADED]]
     await counted(node, 3, *((cell.batch, name) for cell, name in named.items()))
     await node.node.hub.images.upkeep.count()
     assert [cell.state_on(node) for cell in cells.values()] == [cell.expected for cell in cells.values()]
@@ -146,11 +151,9 @@ async def check_reports(node, cells):
 
 @pytest.mark.parametrize("kind", KINDS)
 async def test_all_parts_of_a_node_agree_on_each_state(lab, authors, start, tmp_path, capsys, *, kind):
-    cells, root = {state: Cell(authors, kind, state) for state in Holding}, tmp_path / "mirror"
+    cells, root = {state: Cell(authors, kind, state) for state in STATES}, tmp_path / "mirror"
     here = {state for state, cell in cells.items() if cell.expected is Holding.HERE}
-    lost, late, never = (
-        cells[state] for state in (Holding.LOST, Holding.NOT_ARRIVED, Holding.NEVER_UPLOADED)
-    )
+    lost, late, never = (cells[state] for state in (Holding.LOST, Holding.NOT_ARRIVED, NEVER_UPLOADED))
     only_one_author = {"mirror_authors": (SUBMITTER.public.hex(),)}
 
     def stored(folder):
@@ -175,7 +178,8 @@ async def test_all_parts_of_a_node_agree_on_each_state(lab, authors, start, tmp_
             (late.batch, "unavailable"),
             *([(never.batch, "not-uploaded")] if never.is_public else []),
         )
-        await node.until(lambda: never.batch.id in node.node.hub.images.mirror.contents.never_uploaded)
+        tally = node.node.hub.images.upkeep._tally
+        await node.until(lambda: getattr(tally.counts.get(never.batch.id), "is_never_uploaded", False))
     layout = node.node.config.layout
     await asyncio.to_thread(back_up, layout, tmp_path / "backups/latest")
     hide(layout.hidden_pictures, cells[Holding.HIDDEN].digest)
