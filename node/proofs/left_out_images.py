@@ -14,7 +14,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from functools import cached_property
-from typing import Final, TypeVar, cast
+from typing import Final, NamedTuple, TypeVar, cast
 
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.image_records import Records
@@ -27,7 +27,7 @@ from facechain.node.sized_cache import SizedCache
 from .batch_cache import BatchCache
 from .file_serving_status import CLAIMS_MAX, FileStates
 from .related_statements import RelatedStatements
-from .revocation_status import REGISTRATIONS_MAX, RevocationReader
+from .revocation_status import RevocationReader
 
 T = TypeVar("T")
 
@@ -95,7 +95,26 @@ class PartImages:
     """File hashes of the remaining images, sampled evenly. None if the part's records were pruned."""
 
 
-PartImagesCache = SizedCache[tuple[bytes | None, Place], tuple[_Sharing, list[_Status], PartImages]]
+class Removals(NamedTuple):
+    """The positions of a part's removed images, as audits need them. An image can be in several of the lists."""
+
+    withdrawn: list[int]
+    erased: list[int]
+    withdrawn_before: list[int]
+    """The images that would be withdrawn, if the key of their oldest registration were not disputed."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Examined:
+    """What was found out about a part. It holds while the `statuses` of the part and of those it shares with do."""
+
+    sharing: _Sharing
+    statuses: list[_Status]
+    images: PartImages
+    removals: Removals | None = None
+
+
+PartImagesCache = SizedCache[tuple[bytes | None, Place], _Examined]
 
 
 class LeftOutReader:
@@ -122,18 +141,49 @@ class LeftOutReader:
         if own.result is Result.WITHDRAWN:
             everything = range(self._header(place)[1].record_count)
             return PartImages(result=own.result, left_out={LeftOut.WITHDRAWN: everything}, sample=())
-        key = (self._chain.block_hash(place.height), place)
-        known, earlier, images = self._cache.get(key) or (None, None, None)
-        if known is not None and known.block_hash != self._chain.tip_hash() and _is_unsettled(images):
-            known = images = None
-        sharing = self._if_valid(known, place) or self._look_up(place)
-        statuses = [own, *map(self._status, sharing.others)]
-        if images is None or statuses != earlier:
-            images = self._examine(place, sharing)
-        positions = len(sharing.positions) + sum(map(len, images.left_out.values()))
-        size_bytes = 1_000 * len(statuses) + 4 * positions + 80 * len(images.sample or ())
-        self._cache.put(key, (sharing, statuses, images), size_bytes)
-        return images
+        return self._keep(place, self._examined(place)).images
+
+    def removals(self, place: Place, records: Records) -> Removals:
+        """Return the withdrawn and erased images of the part at `place`, also those removed through other batches."""
+        found = self._examined(place)
+        removals = found.removals or self._find_removals(place, records, found.sharing)
+        self._keep(place, replace(found, removals=removals))
+        return removals
+
+    def _examined(self, place: Place) -> _Examined:
+        known = self._cache.get((self._chain.block_hash(place.height), place))
+        if known and known.sharing.block_hash != self._chain.tip_hash() and _is_unsettled(known.images):
+            known = None
+        sharing = (known and self._if_valid(known.sharing, place)) or self._look_up(place)
+        statuses = [self._status(place), *map(self._status, sharing.others)]
+        if known is not None and known.statuses == statuses:
+            return replace(known, sharing=sharing)
+        return _Examined(sharing=sharing, statuses=statuses, images=self._examine(place, sharing))
+
+    def _keep(self, place: Place, found: _Examined) -> _Examined:
+        positions = len(found.sharing.positions) + sum(map(len, found.images.left_out.values()))
+        size_bytes = 1_000 * len(found.statuses) + 4 * positions + 80 * len(found.images.sample or ())
+        size_bytes += 36 * sum(map(len, found.removals or ()))
+        self._cache.put((self._chain.block_hash(place.height), place), found, size_bytes)
+        return found
+
+    def _find_removals(self, place: Place, records: Records, sharing: _Sharing) -> Removals:
+        chain, own, everything = self._chain, self._status(place), range(len(records))
+        named = (
+            _positions(own.withdrawn | own.erased, everything)
+            if own.result is Result.VERIFIED
+            else everything
+        )
+        found = Removals([], [], [])
+        for index in sorted({*named, *self._in_doubt(records, sharing)}):
+            record, at = records[index], RecordPlace(place.height, place.index, index)
+            if self._revocations.in_list(at, record.pixel_hash) is Result.WITHDRAWN:
+                found.withdrawn.append(index)
+            elif self._files.is_withdrawal_passed_over(chain, record.pixel_hash):
+                found.withdrawn_before.append(index)
+            if own.erased & {None, index} or self._files.state(chain, record.file_hash) is FileState.ERASED:
+                found.erased.append(index)
+        return found
 
     def _header(self, place: Place) -> tuple[bytes, BatchHeader]:
         part, header = self._chain.header_at(place)
@@ -156,13 +206,13 @@ class LeftOutReader:
             )
         return self._statuses[place]
 
-    def _if_valid(self, known: _Sharing | None, place: Place) -> _Sharing | None:
+    def _if_valid(self, known: _Sharing, place: Place) -> _Sharing | None:
         """Return the cached lookup `known` if it is still valid, and otherwise None.
 
         A batch that was mined after the lookup invalidates it only if that batch is erased or hidden.
         """
         chain = self._chain
-        if known is None or chain.block_hash(known.height) != known.block_hash:
+        if chain.block_hash(known.height) != known.block_hash:
             return None
         erased = [item.erasure.batch for item in chain.erasures_since(known.erasures_read)]
         places = filter(None, map(chain.place_of, erased))
@@ -185,7 +235,7 @@ class LeftOutReader:
     def _find_sharing(self, place: Place) -> _Sharing:
         chain, positions, others = self._chain, array("I"), set[Place]()
         for index, record in enumerate(self._records(place) or ()):
-            of_pixels = chain.claims_of_pixels(record.pixel_hash, limit=REGISTRATIONS_MAX)
+            of_pixels = chain.claims_of_pixels(record.pixel_hash, limit=CLAIMS_MAX)
             of_file = chain.claims_of_file(record.file_hash, limit=CLAIMS_MAX)
             if len(of_pixels) > 1 or len(of_file) > 1:
                 positions.append(index)
@@ -254,13 +304,13 @@ class LeftOutReader:
         return None if self._hidden_ids.isdisjoint(deciding) else LeftOut.HIDDEN
 
 
-def _is_unsettled(images: PartImages | None) -> bool:
+def _is_unsettled(images: PartImages) -> bool:
     """Return whether a newer batch could change the status of a part's images.
 
     A newer batch can publish images that are unpublished. It can also become the deciding registration of
     images whose key is disputed.
     """
-    return images is not None and (LeftOut.UNPUBLISHED in images.left_out or images.result is Result.DISPUTED)
+    return LeftOut.UNPUBLISHED in images.left_out or images.result is Result.DISPUTED
 
 
 def spread(items: Sequence[T], count: int) -> list[T]:

@@ -7,7 +7,7 @@ The node has validated its blocks, so it reads the facts directly instead of ver
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Final, Protocol, TypeAlias
@@ -111,19 +111,6 @@ class RevocationReader:
         """Return whether the image at `place` is verified, withdrawn or disputed as an image of its batch."""
         outcome = self.of_pixels(pixel_hash) if self._is_shared(pixel_hash) else None
         return status_in_batch(self.of_record(place) or (), () if outcome is None else outcome.reasons)
-
-    def withdrawn_images(self, place: Place, pixel_hashes: Iterable[bytes]) -> Iterator[int]:
-        """Yield the positions of the withdrawn images of the batch at `place`, which has these pixel hashes."""
-        batch = self._batch(place)
-        if batch is None:
-            return
-        is_whole = result_of(reasons_of(batch.facts)) is Result.WITHDRAWN
-        for index, pixel_hash in enumerate(pixel_hashes):
-            # Any other image has the status of its batch.
-            if is_whole or index in batch.withdrawals or self._is_shared(pixel_hash):
-                found = self.in_list(RecordPlace(place.height, place.index, index), pixel_hash)
-                if found is Result.WITHDRAWN:
-                    yield index
 
     def _is_shared(self, pixel_hash: bytes) -> bool:
         return len(self._chain.claims_of_pixels(pixel_hash, limit=2)) > 1

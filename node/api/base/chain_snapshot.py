@@ -55,6 +55,7 @@ _READER_THREADS: Final = {
     Lane.DOWNLOADS: 1,
     Lane.FACE_FILTERS: 1,
     Lane.LOSSES: 1,
+    Lane.WITHDRAWALS: 1,
     Lane.UPLOADED_PROOFS: 1,
 }
 

@@ -10,7 +10,7 @@ import logging
 import shutil
 import threading
 import time
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -30,6 +30,7 @@ from facechain.node.image_store.storage.operator_hidden import HiddenImages
 from facechain.node.image_store.storage.s3_bucket import StorageUnavailable
 from facechain.node.image_store.storage.uploaded import UploadedFiles
 from facechain.node.keys.image_encryption import MAGIC, is_encrypted_image
+from facechain.node.sized_cache import SizedCache
 from facechain.node.sync.byte_rate_limit import ByteAllowance
 
 from .error_responses import ApiProblem
@@ -40,6 +41,7 @@ from .limits import (
     OBJECT_QUOTA_BYTES,
     OBJECT_WARNING_SHARE,
     RETRY_AFTER_SECONDS,
+    SIZES_KEPT,
     TRANSFER_THREADS,
 )
 
@@ -114,6 +116,8 @@ class ImageFileStore:
         """Returns whether a missing published file can probably be fetched on demand."""
         self.portraits: RegeneratedPortraits | None = None
         """Stands in for the missing files of public portraits, in pages and comparisons."""
+        self.estimated_sizes = SizedCache[Hashable, int](SIZES_KEPT)
+        """The estimated sizes of batches' images. Each entry counts as its number of parts."""
         self.promises = 0
         """Counts the times that a client may have been told "this node already has your file".
 

@@ -6,7 +6,7 @@ Each lane has its own threads and its own limit on requests. The middleware choo
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from enum import StrEnum
 from typing import Final
@@ -31,11 +31,18 @@ class Lane(StrEnum):
 
     Each query looks up every image of a part.
     """
+    WITHDRAWALS = "withdrawals"
+    """Visitors' queries for a part's withdrawn images. The first looks up every image, and the others use its result."""
     UPLOADED_PROOFS = "uploaded-proofs"
     """The checks of batches' proof files that visitors send, which may have thousands of parts."""
 
 
 LANE: Final[ContextVar[Lane]] = ContextVar("lane", default=Lane.VISITORS)
+
+
+def apart_from_visitors(lane: Lane) -> AbstractContextManager[None]:
+    """Do a visitor's slow request in `lane`, so that other visitors do not wait. Authors keep their own lane."""
+    return in_lane(lane if LANE.get() is Lane.VISITORS else LANE.get())
 
 
 @contextmanager

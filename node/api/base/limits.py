@@ -198,3 +198,7 @@ LOOK_MATCH_DISTANCE: Final = MATCH_DISTANCE
 LOOK_PAIRS_MEASURED: Final = MATCH_PAIRS_MEASURED
 LOOK_FALSE_MATCH_BOUND: Final = MATCH_FALSE_RATE_BOUND
 """Upper bound, with 95% confidence, on the chance that the perceptual hashes of two different faces match."""
+TABLES_KEPT_BYTES: Final = 48 * 2**20
+"""Size limit of the cache of batches' tables. A larger table is made again for each request."""
+SIZES_KEPT: Final = 8_192
+"""Most parts of batches whose estimated download sizes are cached."""

@@ -7,11 +7,11 @@ is withdrawn, erased or hidden before it ends. Nothing is written to disk.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Hashable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from enum import StrEnum
-from itertools import groupby, islice
+from itertools import chain, groupby, islice
 from threading import Lock
 from typing import Final
 
@@ -35,8 +35,9 @@ from facechain.media.portraits.recipe import CannotRegenerate, portrait_recipe
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.api.base.image_file_storage import ImageFileStore
+from facechain.node.api.base.limits import TABLES_KEPT_BYTES
 from facechain.node.api.views.batch_parts import linked_parts
-from facechain.node.api.views.batch_proof import BatchProof, has_statements_after
+from facechain.node.api.views.batch_proof import BatchProof
 from facechain.node.api.views.batch_summary import BatchSummary, SummaryReader
 from facechain.node.api.views.served_folder import file_rule, is_served, served_folder
 from facechain.node.image_store.due.attachment_status import AttachingBatch
@@ -45,6 +46,7 @@ from .folder_archive import ZIP_TOO_LARGE, FolderArchive
 from .server_config_and_context import ApiContext
 
 PORTRAITS_PER_STEP: Final = 4
+ROWS_PER_PIECE: Final = 64
 HEAD_BYTES: Final = 1_024
 """This much of a file tells its format."""
 
@@ -80,18 +82,14 @@ class BatchContents:
     lacking: frozenset[bytes]
     """The hashes of the files that it must regenerate."""
     labels_file: bytes | None
-    tip: tuple[int, bytes]
-    """The height and the hash of the snapshot's newest block."""
     folder: FolderArchive | None = None
     """The author's paths and attachments, if this node serves the batch's file list."""
 
     def table(self) -> Iterator[bytes]:
-        """Yield the lines of the table. This blocks."""
+        """Return the lines of the table. Taking them blocks."""
         if self.folder is None:
-            yield from self._numbered_rows()
-        else:
-            yield from (encode_row({FILE_NAME: path}) for path in self.folder.paths_of(self._images()))
-        yield END_OF_IMAGES
+            return self._numbered_rows()
+        return (encode_row({FILE_NAME: path}) for path in self.folder.paths_of(self._images()))
 
     def _numbered_rows(self) -> Iterator[bytes]:
         writer = FolderWriter(self.batch, None, self._labels())
@@ -133,7 +131,7 @@ class BatchContents:
             yield archive.add(name, data)
         yield from archive.finish()
 
-    def check_still_served(self, snapshot: ChainSnapshot, context: ApiContext, *, each_image: bool) -> None:
+    def check_still_served(self, snapshot: ChainSnapshot, *, each_image: bool) -> None:
         """Raise `ApiProblem` if the node would no longer send this. Without `each_image`, only whole parts count."""
         parts, header = [part.id for part in self.batch.parts], self.batch.provenance.header
         if hides_card(snapshot, parts, header):
@@ -149,14 +147,10 @@ class BatchContents:
             return
         if self.labels_file is not None and not serves_labels(snapshot, parts, header):
             raise _changed()
-        sent = {digest for part in self.batch.parts for digest in _remaining_files(part)} - self.left_out
-        if hidden_by_operator(context, sent):
+        if not all(map(snapshot.chain.place_of, parts)):
             raise _changed()
-        if has_statements_after(snapshot, *self.tip):
-            if not all(map(snapshot.chain.place_of, parts)):
-                raise _changed()
-            if _withheld(self.batch, SummaryReader(snapshot, None).of(parts)) - self.left_out:
-                raise _changed()
+        if _withheld(self.batch, SummaryReader(snapshot, None).of(parts)) - self.left_out:
+            raise _changed()
 
     def _labels(self) -> PublishedLabels | None:
         recorded = ChainLabels(self.batch).published
@@ -212,11 +206,11 @@ async def batch_contents(context: ApiContext, batch_id: bytes, *, is_zip: bool =
     Raises:
         ApiProblem: 404 or 410, if the batch is not published, is withdrawn or hidden, or files are missing.
     """
-    (proof, withheld, has_labels), tip = await context.reader.view(
-        lambda snapshot: (_read(snapshot, context, batch_id), (snapshot.height, snapshot.tip.hash))
+    proof, withheld, has_labels = await context.reader.view(
+        lambda snapshot: _read(snapshot, context, batch_id)
     )
     found = await context.reader.transfer(
-        lambda: _find_files(context, proof, withheld, has_labels=has_labels, tip=tip)
+        lambda: _find_files(context, proof, withheld, has_labels=has_labels)
     )
     parts = [part.id for part in found.batch.parts]
     served = await context.reader.view(lambda snapshot: served_folder(snapshot, found.objects, parts))
@@ -233,6 +227,40 @@ async def batch_contents(context: ApiContext, batch_id: bytes, *, is_zip: bool =
     elif is_zip:
         folder = await context.reader.view(folder.with_attachments)
     return replace(found, folder=folder)
+
+
+async def batch_table(context: ApiContext, batch_id: bytes) -> tuple[BatchContents, Iterator[bytes]]:
+    """Return the contents of a batch's table, and its pieces. The errors are those of `batch_contents`.
+
+    Making a table reads every image's file, so a finished table is cached until its rows would differ.
+    """
+
+    def rows_key(snapshot: ChainSnapshot) -> Hashable:
+        proof, withheld, has_labels = _read(snapshot, context, batch_id)
+        parts, files = proof.batch.parts, context.objects and context.objects.files
+        gone = tuple((part.id, part.withdrawn, part.erased) for part in parts)
+        has_list = served_folder(snapshot, context.objects, [part.id for part in parts]) is not None
+        losses = files and (files.listed.lost_count, files.attached.losses)
+        return gone, frozenset(withheld), has_labels, has_list, losses
+
+    key = await context.reader.view(rows_key)
+    if (known := context.tables.get(key)) is not None:
+        return known[0], chain(known[1], (END_OF_IMAGES,))
+    contents = await batch_contents(context, batch_id, is_zip=False)
+    is_unchanged = key == await context.reader.view(rows_key)
+
+    def made() -> Iterator[bytes]:
+        lines, pieces, size_bytes = contents.table(), [], 2 * len(contents.proof)
+        while piece := b"".join(islice(lines, ROWS_PER_PIECE)):
+            size_bytes += len(piece)
+            if size_bytes <= TABLES_KEPT_BYTES:
+                pieces.append(piece)
+            yield piece
+        if is_unchanged:
+            context.tables.put(key, (contents, pieces), size_bytes)
+        yield END_OF_IMAGES
+
+    return contents, made()
 
 
 def serves_list(snapshot: ChainSnapshot, objects: ImageFileStore, parts: Sequence[bytes]) -> bool:
@@ -263,12 +291,6 @@ def hides_card(snapshot: ChainSnapshot, parts: Sequence[bytes], header: BatchHea
     return all(map(snapshot.text.hides, parts)) or any(map(snapshot.text.hides, stages))
 
 
-def hidden_by_operator(context: ApiContext, digests: Iterable[bytes]) -> set[bytes]:
-    """Return those of the file hashes that the operator has hidden. This blocks."""
-    folders = context.config.images
-    return set() if folders is None else folders.hidden.by_operator(list(digests))
-
-
 def serves_labels(snapshot: ChainSnapshot, parts: Sequence[bytes], header: BatchHeader) -> bool:
     """Return whether this node hands out a batch's published labels, if it has them."""
     batch = None if header.part_index else AttachingBatch.read(snapshot.chain, parts)
@@ -283,9 +305,9 @@ def _read(
     Returns:
         The batch's proof, the result of `_withheld`, and whether the published labels may be served.
     """
-    chain, parts = snapshot.chain, linked_parts(snapshot, batch_id)
-    for place in filter(None, map(chain.place_of, parts)):
-        if (publication := snapshot.files.publication_at(chain, place)) is not Publication.PUBLISHED:
+    parts = linked_parts(snapshot, batch_id)
+    for place in filter(None, map(snapshot.chain.place_of, parts)):
+        if (publication := snapshot.files.publication_at(snapshot.chain, place)) is not Publication.PUBLISHED:
             raise ApiProblem(
                 404, "not-published", f"the batch is {publication}, so nodes do not hand out its images"
             )
@@ -303,12 +325,7 @@ def _read(
 
 
 def _find_files(
-    context: ApiContext,
-    proof: BatchProof,
-    left_out: set[bytes],
-    *,
-    has_labels: bool,
-    tip: tuple[int, bytes],
+    context: ApiContext, proof: BatchProof, left_out: set[bytes], *, has_labels: bool
 ) -> BatchContents:
     objects = context.objects
     if objects is None:
@@ -335,7 +352,6 @@ def _find_files(
         left_out=frozenset(left_out),
         lacking=frozenset(lacking),
         labels_file=None if recorded is None else objects.get_labels(batch.parts[0].id, recorded.digest),
-        tip=tip,
     )
 
 

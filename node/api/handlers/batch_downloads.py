@@ -23,7 +23,7 @@ from facechain.node.api.base.parameters import path_hash
 from facechain.node.api.views.batch_parts import linked_parts
 from facechain.node.image_store.storage.s3_bucket import StorageUnavailable
 
-from .batch_contents import END_OF_IMAGES, BatchContents, Refusal, batch_contents, proven_batch
+from .batch_contents import END_OF_IMAGES, BatchContents, Refusal, batch_contents, batch_table, proven_batch
 from .cors import set_sharing_headers
 from .data_set_handlers import link_to
 from .server_config_and_context import SECURITY_HEADERS, ApiContext, context_of
@@ -77,9 +77,9 @@ async def get_batch_table(request: web.Request) -> web.StreamResponse:
     context, batch = context_of(request), path_hash(request, "id")
     try:
         with _running(request, METADATA_FILE) as download:
-            contents = await batch_contents(context, batch, is_zip=False)
+            contents, pieces = await batch_table(context, batch)
             return await _send(
-                request, download, contents.table(), METADATA_FILE, "application/jsonl", contents=contents
+                request, download, pieces, METADATA_FILE, "application/jsonl", contents=contents
             )
     except ApiProblem as problem:
         return _to_page(request, batch, problem)
@@ -213,9 +213,7 @@ async def _checked_steps(
     while taken := await context.reader.transfer(lambda: _next_step(pieces)):
         is_end = taken[-1] == END_OF_IMAGES
         if contents is not None and (is_end or time.monotonic() >= due):
-            await context.reader.view(
-                partial(contents.check_still_served, context=context, each_image=is_end)
-            )
+            await context.reader.view(partial(contents.check_still_served, each_image=is_end))
             due = time.monotonic() + CHECK_SECONDS
         yield b"".join(taken)
 

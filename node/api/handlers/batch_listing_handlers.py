@@ -12,7 +12,7 @@ from aiohttp import web
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.error_responses import bad_request
 from facechain.node.api.base.image_not_found_response import search_of
-from facechain.node.api.base.lanes import LANE, Lane, in_lane
+from facechain.node.api.base.lanes import Lane, apart_from_visitors
 from facechain.node.api.base.limits import (
     HASHES_LOOKED_UP_MAX,
     IMAGES_PER_PAGE,
@@ -95,7 +95,8 @@ async def get_batch_withdrawals(request: web.Request) -> web.Response:
             return withdrawals_view(snapshot, batch)
         return waiting_withdrawals_view(snapshot, waiting)
 
-    return await json_view(request, compute)
+    with apart_from_visitors(Lane.WITHDRAWALS):
+        return await json_view(request, compute)
 
 
 async def get_batch_versions(request: web.Request) -> web.Response:
@@ -111,7 +112,7 @@ async def get_batch_losses(request: web.Request) -> web.Response:
         raise bad_request("action", expected="withdraw or erase", got=action[:80])
     record, pool = optional_uint(request, "record", maximum=2**32 - 1), list(context_of(request).node.pool)
     losses = context_of(request).losses
-    with in_lane(Lane.LOSSES if LANE.get() is Lane.VISITORS else LANE.get()):
+    with apart_from_visitors(Lane.LOSSES):
         return await json_view(
             request,
             lambda snapshot: losses.of(snapshot, part, pool, record=record, is_erasure=action == "erase"),

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import MappingProxyType
-from typing import Final, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from aiohttp import StreamReader, web
 
@@ -32,6 +32,7 @@ from facechain.node.api.base.limits import (
     OBJECT_QUOTA_BYTES,
     READ_BODY_SECONDS,
     REQUESTS_MAX,
+    TABLES_KEPT_BYTES,
 )
 from facechain.node.api.base.marking_interface import MarkingPort
 from facechain.node.api.base.node_interface import NodePort, Registrar
@@ -49,8 +50,12 @@ from facechain.node.proofs.absence import AbsenceProver
 from facechain.node.proofs.proof_file_builder import ProofFiles
 from facechain.node.proofs.role_and_header_proofs import HeaderProver
 from facechain.node.settings.config import DOWNLOAD_PORTRAITS_MAX, DOWNLOADS_AT_ONCE
+from facechain.node.sized_cache import SizedCache
 
 from .metrics import Metrics
+
+if TYPE_CHECKING:
+    from .batch_contents import BatchContents
 
 T = TypeVar("T")
 
@@ -189,6 +194,9 @@ class ApiContext:
     headers: HeaderProver = field(default_factory=HeaderProver)
     proofs: ProofFiles = field(default_factory=ProofFiles)
     batch_proofs: BatchProofs = field(default_factory=BatchProofs)
+    tables: SizedCache[Hashable, tuple[BatchContents, list[bytes]]] = field(
+        default_factory=lambda: SizedCache(TABLES_KEPT_BYTES)
+    )
     losses: RecentLosses = field(default_factory=RecentLosses)
     absence: AbsenceProver = field(default_factory=AbsenceProver)
     stale_withdrawals: StaleWithdrawals = field(default_factory=StaleWithdrawals)

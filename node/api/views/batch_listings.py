@@ -23,9 +23,9 @@ from facechain.node.api.base.error_responses import ApiProblem, batch_not_found,
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.index.chain_index import Place, RecordPlace
 from facechain.node.index.record_hashes import file_hash_at
-from facechain.node.index.removals import revocations_above
 from facechain.node.proofs.batch_cache import CachedBatch
 from facechain.node.proofs.file_serving_status import BatchChoice
+from facechain.node.proofs.left_out_images import Removals
 from facechain.node.proofs.revocation_status import REGISTRATIONS_MAX, RevocationReader
 
 from .blocks import JsonObject
@@ -169,15 +169,7 @@ def withdrawals_view(snapshot: ChainSnapshot, batch: bytes) -> JsonObject:
         ApiProblem: 404 `statement-not-found` or `evidence-unavailable`.
     """
     place, opened = open_batch(snapshot, batch)
-    chain, records = snapshot.chain, opened.records
-    named = chain.erasures_of(batch)
-    withdrawn = RevocationReader(chain, snapshot.state).withdrawn_images(place, records.pixel_hashes())
-    erased = (
-        index
-        for index, digest in enumerate(records.file_hashes() if chain.erasures_since(0) else ())
-        if index in named or None in named or snapshot.files.state(chain, digest) is FileState.ERASED
-    )
-    return _removed_view(snapshot, batch, records, list(withdrawn), list(erased))
+    return {"batch": batch.hex(), **snapshot.left_out().removals(place, opened.records)._asdict()}
 
 
 def waiting_withdrawals_view(snapshot: ChainSnapshot, batch: Statement) -> JsonObject:
@@ -186,36 +178,20 @@ def waiting_withdrawals_view(snapshot: ChainSnapshot, batch: Statement) -> JsonO
     Its images can have been withdrawn or erased only through earlier batches.
     """
     chain, records = snapshot.chain, ImageBatch.decode(batch.payload).records
-    withdrawn, erased = [], []
+    found = Removals([], [], [])
     for index, pixel_hash in enumerate(records.pixel_hashes()):
         if not chain.claims_of_pixels(pixel_hash, limit=1):
             continue
         if snapshot.files.stays_withdrawn(chain, pixel_hash):
-            withdrawn.append(index)
+            found.withdrawn.append(index)
+        elif snapshot.files.is_withdrawal_passed_over(chain, pixel_hash):
+            found.withdrawn_before.append(index)
         # How the batch publishes its files makes no difference to an erasure.
         choice = BatchChoice(author=batch.author, publication=Publication.PRIVATE, pixel_hash=pixel_hash)
         status = snapshot.files.status(chain, records[index].file_hash, [choice])
         if status is not None and status.state is FileState.ERASED:
-            erased.append(index)
-    return _removed_view(snapshot, batch.id, records, withdrawn, erased)
-
-
-def _removed_view(
-    snapshot: ChainSnapshot, batch: bytes, records: Records, withdrawn: list[int], erased: list[int]
-) -> JsonObject:
-    revocations = revocations_above(snapshot.chain.reader, 0)
-    has_disputes = any(item.suspect_since is not None for _, item in revocations)
-    before = {
-        index
-        for index, pixel_hash in enumerate(records.pixel_hashes() if has_disputes else ())
-        if snapshot.files.is_withdrawal_passed_over(snapshot.chain, pixel_hash)
-    }
-    return {
-        "batch": batch.hex(),
-        "withdrawn": withdrawn,
-        "erased": erased,
-        "withdrawn_before": sorted(before.difference(withdrawn)),
-    }
+            found.erased.append(index)
+    return {"batch": batch.id.hex(), **found._asdict()}
 
 
 def _clusters(records: Records) -> Iterator[int]:

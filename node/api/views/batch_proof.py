@@ -101,10 +101,10 @@ def _is_outdated(snapshot: ChainSnapshot, summary: BatchSummary, proof: BatchPro
     height = max(part.provenance.height for part in parts)
     if checkpoint is not None and checkpoint[0] >= height:  # the prover of checkpoints may have been busy
         return True
-    return has_statements_after(snapshot, *proof.tip)
+    return _has_statements_after(snapshot, *proof.tip)
 
 
-def has_statements_after(snapshot: ChainSnapshot, height: int, block_hash: bytes) -> bool:
+def _has_statements_after(snapshot: ChainSnapshot, height: int, block_hash: bytes) -> bool:
     """Return False if the chain has only grown by empty blocks since it ended with this block."""
     if snapshot.chain.block_hash(height) != block_hash:
         return True

@@ -145,7 +145,27 @@ class SummaryReader:
         return found
 
     def files(self, summary: BatchSummary) -> StoredFiles:
-        """Measure a batch's files. A part without a measured file is estimated from its number of pixels."""
+        """Measure a batch's files."""
+        images = self._image_files(summary)
+        return replace(images, size_bytes=self._with_folder(summary, images.size_bytes))
+
+    def download_bytes(self, summary: BatchSummary) -> int | None:
+        """Return the size that `files` gives, from a cache, because a list shows it for a hundred batches.
+
+        A file's size never changes. So only an estimate for which files were lacking is renewed when files arrive.
+        """
+        if (objects := self._objects) is None:
+            return self.files(summary).size_bytes
+        whole = tuple((part.id, part.available) for part in summary.parts)
+        partial, cache = (whole, objects.count), objects.estimated_sizes
+        if (size_bytes := cache.get(whole) or cache.get(partial)) is None:
+            images = self._image_files(summary)
+            size_bytes = images.size_bytes or 0
+            cache.put(partial if images.lacking or not size_bytes else whole, size_bytes, len(whole))
+        return self._with_folder(summary, size_bytes or None)
+
+    def _image_files(self, summary: BatchSummary) -> StoredFiles:
+        """Measure a batch's images. A part without a measured file is estimated from its number of pixels."""
         self._read_bytes, objects, share = 0, self._objects, FILES_SAMPLED / max(summary.available, 1)
         size_bytes, measured_pixels, all_pixels, lacking, held = 0.0, 0, 0, 0.0, []
         for part in summary.parts:
@@ -160,9 +180,7 @@ class SummaryReader:
                 size_bytes += mean * part.available
                 measured_pixels += pixels
         estimate = round(size_bytes * all_pixels / measured_pixels) if measured_pixels else None
-        return StoredFiles(
-            size_bytes=self._with_folder(summary, estimate), lacking=ceil(lacking), held=tuple(held)
-        )
+        return StoredFiles(size_bytes=estimate, lacking=ceil(lacking), held=tuple(held))
 
     def _with_folder(self, summary: BatchSummary, image_bytes: int | None) -> int | None:
         """Add the size of the attachments to the estimated size of the images.

@@ -157,7 +157,7 @@ class DataSetReader:
             "terms": self.terms(first.header),
             "images": summary.registered,
             **common_size(part.header for part in entry.parts),
-            "download_bytes": self._summaries.files(summary).size_bytes,
+            "download_bytes": self._summaries.download_bytes(summary),
             "result": summary.result.value,
             "removed_images": summary.removed,
             "available_images": summary.available,
