@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 from facechain.consensus.audit.combine_registrations import Result, result_of
 from facechain.consensus.audit.judgement import UNVOUCHED_TEXT
 from facechain.consensus.audit.revocation import Cause
+from facechain.consensus.base.steps import Command, Plan, Step, StepKind, joined
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.chain_labels import ChainLabels
 from facechain.media.dataset.fetched_texts import FetchedTexts, fetched_texts, registration_of
@@ -72,6 +73,7 @@ if TYPE_CHECKING:
     from facechain.node.client.submitting.delivery import Progress
 
 _NAME_THE_NETWORK: Final = "give --trust-network the batch's whole link, or the network's genesis file or id"
+_CONTINUE: Final = Step("run the command again to continue", kind=StepKind.REPEATS)
 
 
 class BatchWithdrawn(RefusedError):
@@ -128,9 +130,9 @@ async def fetch_and_remember(
             fetched = await nodes.run(partial(_fetch, nodes, trust, candidates.origin, request))
     except UnreachableError as error:
         if nodes.answered and has_local_remedy(error):
-            error.advice = f"{error.advice}, and run the command again to continue"
+            error.advice = joined(", and ", error.advice, _CONTINUE)
         elif nodes.answered and type(error) is UnreachableError:
-            error.advice = "run the command again to continue, or name another node with --api"
+            error.advice = Step(_CONTINUE, ", or name another node with --api")
         raise
     return replace(
         fetched,
@@ -232,17 +234,16 @@ async def _refuse_withdrawn(folder: Path, batch: RegisteredBatch, nodes: FetchNo
     """Raise BatchWithdrawn if the whole batch is. Its folder's proof is renewed first, so that `verify` says so too."""
     if not all(result_of(part.claim.reasons) is Result.WITHDRAWN for part in batch.parts):
         return
-    advice = None
+    steps: list[str | None] = []
     with suppress(FileRejected):
         is_tree = await in_thread(holds_tree, folder, batch)
         if is_tree or await in_thread(holds_fetched, folder, registration_of(batch)):
             await _save_proof(folder / (OWN_PROOF if is_tree else PROOF_FILE), batch, nodes)
-            advice = f"the proof file in {folder} now shows that, and you should delete the images there"
+            steps.append(f"the proof file in {folder} now shows that, and you should delete the images there")
     reasons = "; ".join(reason.text for reason in batch.reasons)
     if newer := await newer_version(None if nodes is None else nodes.client, batch.parts[0].id):
-        advice = "; ".join(filter(None, (advice, f"the node names a newer version: {newer.link}")))
-    if nodes is not None and (disagreement := nodes.disagreement()):
-        advice = "; ".join(filter(None, (advice, disagreement)))
+        steps.append(f"the node names a newer version: {newer.link}")
+    advice = Plan(*steps, None if nodes is None else nodes.disagreement()) or None
     raise BatchWithdrawn(f"no image of batch {batch.id.hex()} is fetched, because {reasons}", advice=advice)
 
 
@@ -478,7 +479,10 @@ def _check_available(batch: RegisteredBatch, *, advice: str | None) -> None:
         if (publication := part.provenance.publication) is not Publication.PUBLISHED:
             raise NotPublished(
                 f"batch {batch.id.hex()} is {publication}, so nodes do not hand out its images",
-                advice="ask its author; viewers of an encrypted batch use `facechain view show`",
+                advice=Step(
+                    "ask its author, or, as a viewer of an encrypted batch, use ",
+                    Command("facechain view show"),
+                ),
             )
 
 

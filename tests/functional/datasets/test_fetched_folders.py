@@ -19,6 +19,7 @@ from facechain.node.client import (
     NodeClient,
     RefusedError,
     Result,
+    read_link,
     restore_batch,
     verify_batch_proof,
 )
@@ -77,11 +78,11 @@ def test_file_that_stays_after_another_batchs_erasure_keeps_its_row(image_node, 
         for name in ("sample", "set")
     )
     checkpoint(image_node)
-    client.fetch(later, FACES)
+    client.fetch(read_link(later), FACES)
     before = sorted(FACES.rglob("*.png")), list(read_metadata(FACES))
     assert run(["erase", sample, "--wait", "1", "--yes", "--key", "sam"]) == 0
     checkpoint(image_node)
-    assert len(client.fetch(later, FACES).erased) == 1
+    assert len(client.fetch(read_link(later), FACES).erased) == 1
     assert (sorted(FACES.rglob("*.png")), list(read_metadata(FACES))) == before
     assert [run([command, str(FACES)]) for command in ("verify", "audit")] == [0, 0]
 

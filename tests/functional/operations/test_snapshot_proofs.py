@@ -7,8 +7,6 @@ import shlex
 
 from facechain.consensus.enums_and_permissions import Role, RoleAction
 from facechain.consensus.payloads import Checkpoint, RoleProposal
-from facechain.node.client.administering.proof_reach import check_proof_reach
-from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.settings.genesis_file import read_genesis
 from support.chain import ADMIN, SUBMITTER, keys
 from support.file_requests import Authors
@@ -78,11 +76,8 @@ def stranger_audits(node):
 
 
 def doctors_cure(node):
-    async def ask():
-        async with NodeApi(node.api) as client:
-            return await check_proof_reach(client, await client.checkpoints(), node.data_dir)
-
-    return asyncio.run(ask()).advice
+    done = run_command("doctor", "--data-dir", str(node.data_dir), "--json")
+    return next(item["cure"] or "" for item in json.loads(done.stdout) if item["name"] == "proofs")
 
 
 def run_printed(text):
