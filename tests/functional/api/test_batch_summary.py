@@ -12,18 +12,22 @@ import aiohttp
 import numpy as np
 import pytest
 
+from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.audit.declared_image_kind import COMPOSITE_DETAIL, REPLACED_FACES_DETAIL
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import Checkpoint, Retract
+from facechain.consensus.state import StateView
 from facechain.consensus.statement import group_id
-from facechain.consensus.withhold_or_erase_requests import Erasure
+from facechain.consensus.withhold_or_erase_requests import Erasure, FileState
 from facechain.node.api.handlers.server_config_and_context import ApiConfig
 from facechain.node.api.views import batch_proof
 from facechain.node.http_server import ApiServer
 from facechain.node.image_store.due.unservable_files import WithheldFiles
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.operator_hidden import hide, hide_statement
-from facechain.node.index.chain_index import ChainReader
+from facechain.node.index.chain_index import ChainReader, RecordPlace
+from facechain.node.proofs.file_serving_status import FileStates
+from facechain.node.proofs.revocation_status import RevocationReader
 from support.api import TOKEN, Served, write_objects
 from support.chain import ADMIN, PRODUCER, SUBMITTER, make_stage
 from support.lone_node import LoneNode
@@ -105,6 +109,23 @@ async def test_thousand_parts_are_one_data_set(served, publish, tmp_path):
     assert listed["download_bytes"] == pytest.approx(sum(map(len, files)), rel=0.05)
 
 
+def removed_by_rule(served, batch, pictures):
+    """Ask for each image of a batch, without any cache, whether it is withdrawn and whether it is erased."""
+    with served.node.chain.snapshot() as chain:
+        place, revocations = chain.place_of(batch), RevocationReader(chain, StateView(chain.reader))
+        withdrawn, erased = [], []
+        for at, item in enumerate(pictures):
+            if (
+                revocations.in_list(RecordPlace(place.height, place.index, at), item.pixel_hash)
+                is Result.WITHDRAWN
+            ):
+                withdrawn.append(at)
+            is_named = not chain.erasures_of(batch).keys().isdisjoint((at, None))
+            if is_named or FileStates().state(chain, item.file_hash) is FileState.ERASED:
+                erased.append(at)
+    return withdrawn, erased
+
+
 @pytest.mark.parametrize("seed", range(4))
 async def test_summary_follows_every_change_to_batches_that_share_images(served, publish, tmp_path, seed):
     chance, pictures, batches = random.Random(seed), list(map(make_picture, range(12))), {}
@@ -134,6 +155,7 @@ async def test_summary_follows_every_change_to_batches_that_share_images(served,
                 bytes.fromhex(listed["id"]),
                 await served.get(f"/v1/batches/{listed['id']}/withdrawals"),
             )
+            assert (gone["withdrawn"], gone["erased"]) == removed_by_rule(served, batch, batches[batch])
             removed = {*gone["withdrawn"], *gone["erased"]}
             left = [
                 item.data
