@@ -152,17 +152,15 @@ class SummaryReader:
     def download_bytes(self, summary: BatchSummary) -> int | None:
         """Return the size that `files` gives, from a cache, because a list shows it for a hundred batches.
 
-        A file's size never changes. So only an estimate for which files were lacking is renewed when files arrive.
+        A file's size never changes, so an estimate for which no file was lacking stays right.
         """
-        if (objects := self._objects) is None:
-            return self.files(summary).size_bytes
-        whole = tuple((part.id, part.available) for part in summary.parts)
-        partial, cache = (whole, objects.count), objects.estimated_sizes
-        if (size_bytes := cache.get(whole) or cache.get(partial)) is None:
+        key, objects = tuple((part.id, part.available) for part in summary.parts), self._objects
+        if (size_bytes := objects and objects.estimated_sizes.get(key)) is None:
             images = self._image_files(summary)
-            size_bytes = images.size_bytes or 0
-            cache.put(partial if images.lacking or not size_bytes else whole, size_bytes, len(whole))
-        return self._with_folder(summary, size_bytes or None)
+            size_bytes = images.size_bytes
+            if objects is not None and size_bytes and not images.lacking:
+                objects.estimated_sizes.put(key, size_bytes, len(key))
+        return self._with_folder(summary, size_bytes)
 
     def _image_files(self, summary: BatchSummary) -> StoredFiles:
         """Measure a batch's images. A part without a measured file is estimated from its number of pixels."""
