@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Protocol, TypeVar, cast
 
 from facechain.consensus.base.errors import DecodeError
@@ -51,6 +51,8 @@ DERIVED_BYTES = 48 * 2**20
 """Memory limit for the values of `ChainReader.cached`."""
 MANY_STATEMENTS = 32
 """A body with this many small statements is slow to decode, so snapshots share the decoded one."""
+LARGE_BODY_BYTES = 2**17
+"""A body of this size is slow to copy, so snapshots share its headers and the statements that are no batches."""
 DECODED_BYTES = 1_024
 """Estimated memory that one small decoded statement, or the bookkeeping of one cached value, takes."""
 
@@ -309,6 +311,10 @@ class ChainReader:
         self._keep(block_hash, body)
         if len(body.statements) >= max(MANY_STATEMENTS, len(data) // DECODED_BYTES):
             self.remember(block_hash, body, len(data) + DECODED_BYTES * len(body.statements))
+        elif len(data) >= LARGE_BODY_BYTES and len(body.statements) < MANY_STATEMENTS:
+            for index, item in enumerate(body.statements):
+                short = item if item.header.batch is None else replace(item, payload=b"")
+                self.remember(("without records", block_hash, index), short, len(short.payload))
         return body
 
     def share_body(self, height: int) -> None:
@@ -369,12 +375,21 @@ class ChainReader:
 
     def statement_at(self, place: Place) -> Statement | None:
         """Return the statement at a position in the chain, or None if it is an image batch in a pruned block."""
+        if (short := self._without_records(place)) is not None and short.header.batch is None:
+            return short
         return pick_statement(self.statements_at(place.height), place)
+
+    def _without_records(self, place: Place) -> Statement | None:
+        """Return the statement at a position in a large block that was read lately. A batch lacks its payload."""
+        key = "without records", self.block_hash(place.height), place.index
+        return cast("Statement | None", self._derived.get(key))
 
     def header_at(self, place: Place) -> tuple[bytes, StatementHeader]:
         """Return the id and header of the statement at a position in the chain, even if its block was pruned."""
         found = (
-            self.statement_at(place) or self._pruned(self.block_hash(place.height) or b"").stubs[place.index]
+            self._without_records(place)
+            or self.statement_at(place)
+            or self._pruned(self.block_hash(place.height) or b"").stubs[place.index]
         )
         return found.id, found.header
 

@@ -1,6 +1,7 @@
 """A repeated request about a batch looks at none of its images, and still shows every change."""
 
 import json
+import threading
 from collections import Counter
 
 import pytest
@@ -68,6 +69,23 @@ async def test_repeated_request_looks_at_no_image_even_after_a_block(lab, author
     await authors.mine(lab)
     assert (await ask(lab, route))[0] == 200
     assert not looks
+
+
+@pytest.mark.parametrize("route", ["/v1/batches/ID/withdrawals", "/v1/datasets?limit=100"])
+async def test_repeated_request_does_not_read_a_large_block_again(lab, authors, monkeypatch, route):
+    batch, read, body = authors.builder.batch(SUBMITTER, 1_500), [], ChainReader.body
+    await authors.mine(lab, batch)
+    await lab.node.hub.images.upkeep.count()
+    route = route.replace("ID", batch.id.hex())
+    first = await ask(lab, route)
+
+    def noting(chain, block_hash):
+        read.append(threading.current_thread().name)
+        return body(chain, block_hash)
+
+    monkeypatch.setattr(ChainReader, "body", noting)
+    assert await ask(lab, route) == first
+    assert not [name for name in read if name.startswith("api-read") and "upkeep" not in name]
 
 
 @pytest.mark.parametrize("has_list", [False, True])
