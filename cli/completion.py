@@ -2,11 +2,27 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 import click
 from click.shell_completion import get_completion_class
 
 from .common.options import examples
 from .errors import UsageError
+
+_BASH_FILES: Final = (
+    "[[ ${COMP_WORDS[COMP_CWORD]} == = || ${COMP_WORDS[COMP_CWORD-1]} == = ]] && compopt -o default"
+)
+_FISH_OPTION: Final = "(string replace -r -- '^(--[^=]*=)?.*' '$1' (commandline -t))''"
+_AFTER_EQUALS_SIGN: Final = {
+    "bash": ("local response\n", f"local response\n    {_BASH_FILES}\n"),
+    "zsh": ("_path_files ", "compset -P 1 '--*='; _path_files "),
+    "fish": (
+        "$metadata[2];\n        else",
+        f"$metadata[2] | string replace -r -- '^' {_FISH_OPTION};\n        else",
+    ),
+}
+"""For each shell, a part of click's script and its replacement, with which Tab also completes `--option=FILE`."""
 
 
 @click.command(
@@ -25,6 +41,5 @@ def completion(context: click.Context, *, shell: str) -> None:
     if completion_class is None:
         raise UsageError(f"the installed version of click has no completion for {shell}")
     name = str(root.info_name)
-    click.echo(
-        completion_class(root.command, {}, name, f"_{name.replace('-', '_').upper()}_COMPLETE").source()
-    )
+    script = completion_class(root.command, {}, name, f"_{name.replace('-', '_').upper()}_COMPLETE").source()
+    click.echo(script.replace(*_AFTER_EQUALS_SIGN[shell]))

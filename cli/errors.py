@@ -33,7 +33,7 @@ from facechain.node.client.base.errors import (
     UsageError,
 )
 
-from .terminal_text import escaped, for_stderr, next_lines
+from .terminal_text import for_stderr, next_lines
 
 __all__ = (
     "ADVICE_BY_ERRNO",
@@ -271,4 +271,4 @@ def _one_line(text: str) -> str:
 def _print_error(line: str, step: str | None = None) -> None:
     click.echo(with_priority(for_stderr(line), Priority.ERROR), err=True)
     for shown in next_lines(step):
-        click.echo(with_priority(escaped(shown), Priority.ERROR), err=True)
+        click.echo(with_priority(for_stderr(shown), Priority.ERROR), err=True)

@@ -3,21 +3,21 @@
 Names from files and certificates are untrusted, and could otherwise inject terminal escape sequences.
 """
 
+import os
 import re
 import sys
 import textwrap
-from typing import Final
+from typing import Final, TextIO
 
 from facechain.consensus.base.steps import step_lines
 
 WIDTH: Final = 100
-"""Human-readable output is wrapped at this column."""
+"""Human-readable output is wrapped at this column, or earlier in a narrower terminal."""
+_WIDTH_MIN: Final = 40
 
-_LAST_COLUMN: Final = re.compile(rf".{{0,{WIDTH // 3}}}  (?=\S)")
-_COMMAND: Final = re.compile(
-    r"`[^`]*`|'facechain [^']*'|(?:^|(?<=[: ] ))facechain (?!did |has |is |never )[a-z-]+.*"
-)
-"""Matches a command that a user may paste: in backticks, in quotes, or from a colon or a column to the line's end."""
+_QUOTED: Final = re.compile(r"`[^`]*`|'facechain [^']*'")
+_UNQUOTED: Final = re.compile(r"(?:^|(?<=[: ] ))facechain ([a-z-]+).*")
+"""Matches what may be a command that runs from a colon or a column to the line's end."""
 _UNSAFE: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
 """Matches control characters, line breaks, bidirectional overrides, and surrogates from undecodable file names."""
 
@@ -32,35 +32,61 @@ def escaped_json(text: str) -> str:
     return _UNSAFE.sub(lambda match: "\n" if match[0] == "\n" else f"\\u{ord(match[0]):04x}", text)
 
 
-def wrapped(line: str) -> list[str]:
-    """Escape a line and wrap it to `WIDTH`, without breaking commands, or long words such as paths.
+def wrapped(line: str, width: int = WIDTH) -> list[str]:
+    """Escape a line and wrap it, without breaking commands, or long words such as paths.
 
     Continuation lines are indented (in a table row, to its last column), so that untrusted text never starts
     a line.
     """
     line = escaped(line)
-    if len(line) <= WIDTH:
+    if len(line) <= width:
         return [line]
-    column = _LAST_COLUMN.match(line)
+    column = re.match(rf".{{0,{width // 3}}}  (?=\S)", line)
     indent = " " * (column.end() if column else 2)
-    line = _COMMAND.sub(lambda command: command[0].replace(" ", "\0"), line)
     parts = textwrap.wrap(
-        line, WIDTH, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False
+        _with_whole_commands(line),
+        width,
+        subsequent_indent=indent,
+        break_long_words=False,
+        break_on_hyphens=False,
     )
     return [part.replace("\0", " ") for part in parts]
 
 
+def _with_whole_commands(line: str) -> str:
+    """Replace the spaces within the commands of an escaped line by null characters, at which nothing is wrapped."""
+    from .main import COMMANDS
+
+    line = _QUOTED.sub(lambda found: found[0].replace(" ", "\0"), line)
+    return _UNQUOTED.sub(
+        lambda found: found[0].replace(" ", "\0") if found[1] in COMMANDS else found[0], line
+    )
+
+
+def terminal_width(stream: TextIO | None) -> int | None:
+    """Return the column at which to wrap text for `stream`, or None if that is no terminal."""
+    if stream is None or not stream.isatty():
+        return None
+    try:
+        columns = os.get_terminal_size(stream.fileno()).columns
+    except (OSError, ValueError):
+        return WIDTH
+    return max(min(columns or WIDTH, WIDTH), _WIDTH_MIN)
+
+
+def fitted(line: str, stream: TextIO | None) -> str:
+    """Escape a line for `stream`. Wrap it on a terminal, but keep one line for logs and scripts."""
+    width = terminal_width(stream)
+    return escaped(line) if width is None else "\n".join(wrapped(line, width))
+
+
 def for_stderr(line: str) -> str:
-    """Escape a message for stderr. Wrap long lines on a terminal, but keep one line for logs and scripts."""
-    is_terminal = sys.stderr is not None and sys.stderr.isatty()
-    return "\n".join(wrapped(line)) if is_terminal else escaped(line)
+    """Return a message `fitted` to stderr."""
+    return fitted(line, sys.stderr)
 
 
 def next_lines(advice: str | None) -> list[str]:
-    """Return the lines that show the next steps after an error or an answer.
-
-    Do not wrap them, so that a command in them can be copied.
-    """
+    """Return the lines that show the next steps after an error or an answer. Print them `fitted`."""
     label = "next: "
     return [f"{' ' * len(label) if row else label}{line}" for row, line in enumerate(step_lines(advice))]
 

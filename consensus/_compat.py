@@ -6,6 +6,7 @@ Programs can still import them by their old paths, which are listed in `facechai
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.audit.chain_choice import Anchored, TrustAnchorKind, TrustAnchors
@@ -74,3 +75,15 @@ def newest_link(evidence: Anchored, own: TrustAnchors) -> SeenLink:
     if own.seen is None:
         return SeenLink.of(genesis, evidence.links[-1])
     return own.seen.accept(genesis, evidence.links)
+
+
+KEY_DIGITS: Final = 16
+NAMED_DIGITS: Final = 16
+
+
+def format_iso_time(time_ms: int) -> str:
+    """Format a Unix time as ISO 8601 in UTC, or as milliseconds if it is out of the calendar's range."""
+    try:
+        return datetime.fromtimestamp(time_ms / 1_000, tz=UTC).isoformat(timespec="seconds")
+    except (OverflowError, ValueError, OSError):
+        return f"{time_ms} ms"

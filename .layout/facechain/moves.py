@@ -1061,6 +1061,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "cli.testnet.status_tables": {"drawn": "status_tables_for_terminal"},
     "consensus.audit.checkpoint_chain": {"Board": "AdministratorSet", "Link": "CheckpointLink"},
     "consensus.audit.combine_registrations": {
+        "KEY_DIGITS": "consensus._compat:KEY_DIGITS",
         "Heard": "AuthoredRegistration",
         "Registration": "LocalRegistration",
         "gathered": "combined_reasons",
@@ -1088,7 +1089,10 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "newest_link": "consensus._compat:newest_link",
     },
     "consensus.audit.key_names": {"alike": "confusable_name"},
-    "consensus.audit.not_found_reliability": {"moment": "format_iso_time"},
+    "consensus.audit.not_found_reliability": {
+        "moment": "consensus._compat:format_iso_time",
+        "NAMED_DIGITS": "consensus._compat:NAMED_DIGITS",
+    },
     "consensus.audit.proof_file_format": {"SUFFIX": "consensus._compat:SUFFIX"},
     "consensus.audit.proof_part_checks": {
         "check_paid": "check_proof_of_work",

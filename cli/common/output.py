@@ -10,7 +10,16 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from facechain.cli.terminal_text import escaped, escaped_json, for_stderr, wrapped
+from facechain.cli.terminal_text import (
+    WIDTH,
+    escaped,
+    escaped_json,
+    fitted,
+    for_stderr,
+    next_lines,
+    terminal_width,
+    wrapped,
+)
 from facechain.media.system.systemd import Priority, with_priority
 
 if TYPE_CHECKING:
@@ -29,9 +38,17 @@ def emit(content: Any, *, as_json: bool, lines: Iterable[str]) -> None:
         show(line)
 
 
-def emit_report(content: Any, *, as_json: bool, lines: Iterable[str]) -> None:
-    """Print `content` as JSON if `as_json` is set, otherwise print `lines` with long ones wrapped."""
-    emit(content, as_json=as_json, lines=(part for line in lines for part in wrapped(line)))
+def emit_report(content: Any, *, as_json: bool, lines: Iterable[str], step: str | None = None) -> None:
+    """Print `content` as JSON if `as_json` is set. Otherwise print `lines` with long ones wrapped, and the next `step`."""
+    width = terminal_width(sys.stdout) or WIDTH
+    emit(content, as_json=as_json, lines=(part for line in lines for part in wrapped(line, width)))
+    for line in () if as_json else next_lines(step):
+        show_fitted(line)
+
+
+def show_fitted(line: str) -> None:
+    """Print text on stdout: wrapped on a terminal, and as one line for scripts."""
+    click.echo(fitted(line, sys.stdout))
 
 
 def show(line: str) -> None:

@@ -40,5 +40,5 @@ def write_proof(
     if proof.awaits_checkpoint:
         say(
             "No checkpoint covers this result yet, so other machines need headers to verify the file. Save it again after "
-            "the administrators have run 'facechain checkpoint witness' or 'facechain checkpoint create'."
+            "the administrators have run `facechain checkpoint witness` or `facechain checkpoint create`."
         )

@@ -13,8 +13,10 @@ from facechain.cli.common.output import emit_report, notes_at_end
 from facechain.cli.common.path_types import PathType
 from facechain.cli.common.trusted_certificate_options import trust_lists_option
 from facechain.cli.common.watermark_options import trustmark_models_option
-from facechain.cli.errors import ExitCode, NotFoundError
+from facechain.cli.errors import ExitCode, NotFoundError, UsageError
 from facechain.cli.output_formatting.marks import marks_lines
+from facechain.consensus.base.steps import Command, Plan, Step
+from facechain.media.system.command_lines import join_words
 from facechain.media.watermark.trustmark_reader import TrustMarkReader
 
 from .read_marks_in_folder import ReadResult, read_many
@@ -25,6 +27,7 @@ if TYPE_CHECKING:
 
 
 @click.command(
+    context_settings={"allow_extra_args": True},  # they are refused below, with better advice than click's
     epilog=examples(
         "facechain read face.png",
         "facechain read downloads/",
@@ -54,20 +57,30 @@ def read(
     from facechain.media.files.file_sources import read_path
     from facechain.media.files.image_finder import is_folder_or_archive
 
+    if others := click.get_current_context().args:
+        paths = [str(image), *others]
+        raise UsageError(
+            f"read takes one file or folder, and {len(paths)} were given",
+            advice=Plan(
+                Step("read them one at a time, beginning with ", _command("read", str(image))),
+                Step("or check them all at once, also in the registry, with ", _command("detect", *paths)),
+            ),
+        )
     answer = partial(_answer, trust=trust_lists, trustmarks=TrustMarkReader(trustmark_models, notes_at_end()))
     if is_folder_or_archive(image):
         return read_many(image, answer, as_json=as_json)
     result = answer(read_path(str(image)))
     if not result.content:
         raise NotFoundError(
-            f"no mark was found in {image}",
-            advice=(
-                "a missing mark proves nothing, because marks are easy to remove; to search the "
-                "registry, run `facechain detect`"
-            ),
+            f"no mark was found in {image}, which proves nothing, because marks are easy to remove",
+            advice=Step("to search the registry, run ", _command("detect", str(image))),
         )
     emit_report(result.content, as_json=as_json, lines=result.lines)
     return result.exit_code
+
+
+def _command(*words: str) -> Command:
+    return Command(join_words(["facechain", *words]))
 
 
 def _answer(data: bytes, *, trust: TrustLists, trustmarks: TrustMarkReader) -> ReadResult:

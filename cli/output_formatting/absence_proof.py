@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from facechain.cli.terminal_text import next_lines
+from facechain.consensus.base.display import date_text
 from facechain.media.verdict.sentence_formatting import sentence
-from facechain.node.client.auditing.image.audit import Result
 
-from .audit import checks_json, reasons_json, remedy_lines
+from .answer import USUAL_STEPS, Answer, remedy
+from .audit import checks_json, reasons_json
 from .evidence_checks import verdict_lines
 
 if TYPE_CHECKING:
@@ -29,14 +31,19 @@ def absence_json(found: JudgedAbsence) -> dict[str, Any]:
     }
 
 
-def absence_lines(found: JudgedAbsence, *, is_brief: bool = False) -> list[str]:
-    """Return the text lines that report on a proof that an image is not registered, after it was checked."""
-    from facechain.consensus.audit.not_found_reliability import format_iso_time
+def absence_lines(found: JudgedAbsence) -> list[str]:
+    """Return the whole answer about a proof of absence, as `--verbose` prints it."""
+    answer = absence_answer(found, is_trusted=True)
+    return [*answer.lines(verbose=True), *next_lines(answer.step)]
 
-    word = Result(found.result.value).value.upper().replace("-", " ")
-    as_of = f"The proof is as of {format_iso_time(found.time_ms)}. It does not cover later registrations."
-    notes = [
-        *(sentence(reason.text) for reason in found.reasons),
-        *remedy_lines(found.reasons, is_trusted=True),
-    ]
-    return [f"{word}: {found.headline}", as_of, *notes, "", *verdict_lines(found.verdict, is_brief=is_brief)]
+
+def absence_answer(found: JudgedAbsence, *, is_trusted: bool) -> Answer:
+    """Return the answer about a checked proof that an image is not registered."""
+    as_of = f"The proof is as of {date_text(found.time_ms)}. It does not cover later registrations."
+    return Answer(
+        result=found.result,
+        headline=found.headline,
+        notes=[*(sentence(reason.text) for reason in found.reasons), as_of],
+        step=remedy(found.reasons, is_trusted=is_trusted) or USUAL_STEPS.get(found.result),
+        details=verdict_lines(found.verdict),
+    )

@@ -2,23 +2,19 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from facechain.cli.common.output import columns, facts
+from facechain.cli.terminal_text import next_lines
 from facechain.consensus.audit.anonymization_review_claims import (
     declared_review,
-    describe_review,
     is_review_list,
 )
+from facechain.consensus.audit.combine_registrations import objections
 from facechain.consensus.audit.declared_image_kind import (
-    COVERED_FACES,
-    REPLACED_FACES,
     STAND_INS,
     STAND_INS_SOURCE,
-    claimed_as,
     has_covered_faces,
     has_replaced_faces,
 )
@@ -29,12 +25,26 @@ from facechain.consensus.audit.model_terms import (
     registered_terms,
 )
 from facechain.consensus.audit.privacy_claims import epsilon_warning
-from facechain.consensus.audit.revocation import Cause, Reason
-from facechain.consensus.base.display import SHORT_ID_DIGITS, date_text
-from facechain.media.dataset.title import title_of
-from facechain.media.verdict.sentence_formatting import sentence, short, short_hashes
+from facechain.consensus.audit.revocation import Reason
+from facechain.consensus.base.display import SHORT_ID_DIGITS, time_text
+from facechain.consensus.base.steps import Step
+from facechain.media.dataset.model_privacy import privacy_rows
+from facechain.media.verdict.sentence_formatting import sentence
 from facechain.node.client.auditing.image.audit import Audit, AuditedRegistration, Result
 
+from .answer import (
+    ONLY_A_CLAIM,
+    USUAL_STEPS,
+    Answer,
+    Registered,
+    Row,
+    cut_off_lines,
+    offline_line,
+    privacy_cautions,
+    registration_rows,
+    remedy,
+    unconfirmed_network,
+)
 from .evidence_checks import verdict_lines
 from .model_privacy_summary import privacy_line
 from .short_texts import author_text
@@ -44,8 +54,10 @@ if TYPE_CHECKING:
     from facechain.consensus.audit.evidence_verification import Verdict
     from facechain.consensus.audit.extract_provenance import Provenance, StageFact
     from facechain.consensus.audit.judgement import JudgedClaim
+    from facechain.consensus.audit.not_found_reliability import Search
     from facechain.consensus.payloads import Stage
     from facechain.media.matching.comparison import Comparison
+    from facechain.media.verdict.registry_search import Candidate, Lookup
     from facechain.node.client.auditing.image.regeneration_result import Reproduction
 
 PERCEPTUAL_HASH_BITS: Final = 256
@@ -58,9 +70,6 @@ _NO_RECORD: Final = "no record"
 _NO_CHECKPOINT: Final = "none covers it yet"
 _EMPTY_VALUES: Final = (NONE, NONE_SHOWN, _NO_RECORD, _NO_CHECKPOINT, "no")
 
-ONLY_A_CLAIM: Final = (
-    "The ledger proves who made this claim and when. It does not prove that the claim is true."
-)
 _MAY_BE_WITHDRAWN: Final = "The node showed no withdrawal, but did not prove that the image has none."
 _TECHNICAL_DATA_DETAILS: Final = frozenset({"heldout_images", "heldout_share", "resizer", "training_images"})
 """The details of a data set's stage that only --json shows."""
@@ -73,9 +82,11 @@ HEADLINES: Final = {
 }
 """The default one-line summary for each result of an audit, used when the audit has no more detailed one."""
 
-_VERIFIED: Final = re.compile(
-    f"(?P<claim>claimed (?P<partly>partly )?synthetic|{REPLACED_FACES}|{COVERED_FACES})(?P<reproduced> and reproduced [^:]+)?: registered, verified"
-)
+_DETECT: Final = Step("to look for marks in the file as well, use the command detect")
+_AUDIT_THE_FILE: Final = Step("if you have the image's file, audit that, which also finds edited copies")
+_OTHER_IMAGE: Final = "Its pixels differ: it is another image, or a changed copy, such as one in JPEG or the preview on a web page."
+_USE_THE_ORIGINAL: Final = Step("verify the original file. The command detect looks for changed copies")
+_NOT_ITS_MODEL: Final = Step("do not treat this image as synthetic, and tell the network's operator")
 
 
 def headline(audit: Audit) -> str:
@@ -85,21 +96,29 @@ def headline(audit: Audit) -> str:
     return audit.judgement.headline + ("" if audit.erased_by is None else "; the file was erased")
 
 
-def plain_headline(text: str) -> str:
-    """Turn the one-line summary of a successful audit into plainer words for the terminal.
-
-    Other summaries are returned unchanged. JSON and CSV output keep the original wording, for compatibility.
-    """
-    match = _VERIFIED.match(text)
-    if match is None:
-        return text
-    claim = claimed_as(
-        has_replaced_faces=match["claim"] == REPLACED_FACES,
-        has_covered_faces=match["claim"] == COVERED_FACES,
-        is_composite=bool(match["partly"]),
+def terminal_headline(audit: Audit) -> str:
+    """Return the one-line summary of an audit for people. JSON and CSV output keep the wording of `headline`."""
+    judgement, claim = audit.judgement, audit.primary
+    if judgement is None:
+        return headline(audit)
+    if claim is None and judgement.search is not None:
+        where = f"on network {judgement.search.network_name}"
+        if audit.result is Result.NOT_FOUND:
+            return f"not registered {where}"
+        return f"cannot tell whether it is registered {where}: {judgement.reasons[0].text}"
+    if claim is None or claim.story is None:
+        return headline(audit)
+    if audit.result is not Result.VERIFIED:
+        original = claim.story.record.pixel_hash.hex()
+        return headline(audit).replace(original, original[:SHORT_ID_DIGITS])
+    attested = " and attested by another key" if claim.story.attestations else ""
+    clauses = (
+        f"registered as {claim.story.claimed_as}{attested}",
+        "same pixels, but the file was re-encoded" if claim.verdict.is_recoded else "",
+        objections(judgement.reasons),
+        "" if audit.erased_by is None else "the file was erased",
     )
-    attested = " and attested by another key" if match["reproduced"] else ""
-    return f"registered as {claim}{attested}{text[match.end() :]}"
+    return "; ".join(filter(None, clauses))
 
 
 def judgement_json(audit: Audit) -> dict[str, Any]:
@@ -181,16 +200,6 @@ def reproduction_note(found: Reproduction | None) -> str:
     if found is not None and found.further_data is not None:
         return f" (not proven: {found.text})"
     return " (regenerated on this machine)" if found is not None and found.regenerated else ""
-
-
-def remedy_lines(
-    reasons: Sequence[Reason], *, is_trusted: bool, trust_option: str = "--trust-network"
-) -> list[str]:
-    """Return what the user can do about an audit's problems, with the option that names a network to trust."""
-    option = {} if is_trusted else {Cause.UNVOUCHED: f", with {trust_option}"}
-    return [
-        f"What to do: {reason.remedy}{option.get(reason.cause, '')}" for reason in reasons if reason.remedy
-    ]
 
 
 def _match_json(audit: Audit) -> dict[str, Any] | None:
@@ -309,123 +318,99 @@ def _is_covered(provenance: Provenance) -> bool:
     return provenance.checkpoint_height is not None and provenance.checkpoint_height >= provenance.height
 
 
-def audit_lines(
-    audit: Audit, *, trust_option: str = "--trust-network", is_brief: bool = False, is_offline: bool = False
-) -> list[str]:
-    """Return the result of auditing an image as text lines.
+def audit_lines(audit: Audit, *, trust_option: str = "--trust-network") -> list[str]:
+    """Return the whole answer about an image, as `--verbose` prints it."""
+    answer = audit_answer(audit, trust_option=trust_option)
+    return [*answer.lines(verbose=True), *next_lines(answer.step)]
 
-    `trust_option` is the command-line option that the text suggests for naming the network to trust. With
-    `is_brief`, rows without content and the checks that passed are left out, and a verified image gets only a few.
-    """
-    first = plain_headline(headline(audit))
-    if audit.primary is not None and audit.primary.story is not None:
-        original = audit.primary.story.record.pixel_hash.hex()
-        first = first.replace(f"registered image {original}", f"registered image {short(original)}")
-    lines = [f"{audit.result.value.upper().replace('-', ' ')}: {first}"]
-    found = audit.reproduction
-    if audit.result is Result.VERIFIED and not (found and found.is_proven):
-        lines.append(ONLY_A_CLAIM)
-    if found is not None and audit.primary is not None and audit.primary.story is not None:
-        lines.append(reproduction_line(found))
-    if audit.image is not None and audit.image.note is not None:
-        lines.append(f"This file cannot be registered as it is: {audit.image.note}")
-    if audit.image is not None and audit.result is Result.NOT_FOUND:
-        lines.append("No visual match was found either.")
-    if audit.judgement is not None:
-        reasons = audit.judgement.reasons
-        lines += [sentence(reason.text) for reason in reasons if reason.text not in lines[0]]
-        lines += remedy_lines(reasons, is_trusted=audit.network_trusted, trust_option=trust_option)
-    lines += _match_lines(audit)
-    claim = audit.primary
-    if claim is None:
-        return lines
-    lines += cut_off_lines(audit.cut_off)
-    if is_brief and audit.result is Result.VERIFIED and claim.story is not None:
-        if claim.story.attested_keys is None:
-            lines.append(_MAY_BE_WITHDRAWN)
-        elif is_offline and claim.judged is not None:
-            lines.append(offline_line(claim.judged.as_of_ms))
-        lines += facts(_brief_image_rows(audit, claim.story))
-        return [*lines, *_other_registrations(audit)]
-    if claim.story is not None:
-        trust = _trust(trust_option, is_trusted=audit.network_trusted)
-        rows = (
-            *_provenance_rows(claim.story, trust=trust),
-            *_file_row(audit, claim.story),
+
+def audit_answer(audit: Audit, *, trust_option: str = "--trust-network", is_offline: bool = False) -> Answer:
+    """Return the answer about one image. `trust_option` is the command's option for naming the network to trust."""
+    claim, first = audit.primary, terminal_headline(audit)
+    reasons = () if audit.judgement is None else audit.judgement.reasons
+    provenance = None if claim is None else claim.story
+    rows, detail_rows = search_rows(None if audit.judgement is None else audit.judgement.search), []
+    if claim is not None and provenance is not None:
+        rows = registration_rows([Registered.of(provenance)])
+        rows += unconfirmed_network([provenance], is_trusted=audit.network_trusted)
+        detail_rows += [
+            *_provenance_rows(provenance, trust=_trust(trust_option, is_trusted=audit.network_trusted)),
+            *_file_row(audit, provenance),
             *_trust_anchor_row(claim.judged),
-        )
-        lines += ["", *(_known_facts(rows) if is_brief else facts(rows))]
-    lines += ["", *verdict_lines(claim.verdict, is_brief=is_brief)]
-    return [*lines, *_other_registrations(audit)]
+        ]
+    return Answer(
+        result=audit.result,
+        headline=first,
+        notes=[
+            *(sentence(reason.text) for reason in reasons if reason.text not in first),
+            *_notes(audit, is_offline=is_offline),
+        ],
+        rows=[*rows, *(("also by", _claim_text(item)) for item in audit.claims if item is not claim)],
+        step=remedy(reasons, is_trusted=audit.network_trusted, trust_option=trust_option)
+        or _usual_step(audit),
+        detail_rows=detail_rows,
+        details=[*_distance_lines(audit), *(() if claim is None else verdict_lines(claim.verdict))],
+    )
 
 
-def _other_registrations(audit: Audit) -> Iterator[str]:
-    if others := [item for item in audit.claims if item is not audit.primary]:
-        yield ""
+def other_image_answer(verdict: Verdict) -> Answer | None:
+    """Return the answer for a proof file that is about other pixels than the user's image, and else None."""
+    if verdict.failure is None or verdict.failure.name != "pixels":
+        return None
+    return Answer(
+        result=Result.FAILED,
+        headline="This is not the image that the proof is about.",
+        notes=[_OTHER_IMAGE],
+        step=_USE_THE_ORIGINAL,
+        details=verdict_lines(verdict),
+    )
+
+
+def search_rows(search: Search | None) -> list[Row]:
+    """Return the rows that say where an image was not found."""
+    if search is None:
+        return []
+    return [
+        ("network", f"{search.network_name} {search.network_id.hex()}"),
+        (
+            "searched",
+            f"up to block {search.height} of {time_text(search.time_ms)}, according to {search.asked}",
+        ),
+    ]
+
+
+def _usual_step(audit: Audit) -> Step | None:
+    if audit.result is Result.NOT_FOUND:
+        return _AUDIT_THE_FILE if audit.image is None else _DETECT
+    return _NOT_ITS_MODEL if audit.regenerated is False else USUAL_STEPS.get(audit.result)
+
+
+def _notes(audit: Audit, *, is_offline: bool) -> Iterator[str]:
+    """Yield what the answer about an image proves, and what limits it."""
+    claim, found = audit.primary, audit.reproduction
+    if audit.image is not None and audit.image.note is not None:
+        yield f"This file cannot be registered as it is: {audit.image.note}"
+    if audit.image is not None and audit.result is Result.NOT_FOUND:
+        yield "No visual match was found either."
+    if claim is None or claim.story is None:
+        yield from cut_off_lines(audit.cut_off)
+        return
+    if audit.result is Result.VERIFIED and not (found and found.is_proven):
+        yield ONLY_A_CLAIM
+    if found is not None and (audit.result is Result.VERIFIED or found.regenerated is not None):
+        yield reproduction_line(found)
+    yield from _match_lines(audit)
+    yield from privacy_cautions([claim.story])
+    yield from cut_off_lines(audit.cut_off)
+    if claim.story.attested_keys is None and audit.result is not Result.WITHDRAWN:
+        yield _MAY_BE_WITHDRAWN
+    if is_offline and claim.judged is not None:
+        yield offline_line(claim.judged.as_of_ms)
+    if others := len(audit.claims) - 1:
         yield (
-            f"Other registrations of the same pixels: {len(others)}. The oldest is listed first, "
+            f"Other registrations of the same pixels: {others}. The oldest is listed first, "
             "which does not prove authorship."
         )
-        yield from columns(("AUTHOR", "BLOCK", "EVIDENCE"), [_claim_row(item) for item in others])
-
-
-def cut_off_lines(warning: str | None) -> list[str]:
-    """Format the warning that the node may lack the newest blocks. Return no lines if it is None."""
-    return [] if warning is None else [f"Caution: {warning}."]
-
-
-def offline_line(as_of_ms: int) -> str:
-    """Return the line that says what a proof file cannot know."""
-    return f"The proof is as of {date_text(as_of_ms)}. It does not cover later withdrawals."
-
-
-def brief_rows(
-    provenances: Sequence[Provenance], *, batch: bytes | None, is_trusted: bool
-) -> Iterator[tuple[str, object]]:
-    """Yield the authors, the title and the terms of verified registrations, and any warning about their stages."""
-    # The start of a key could be imitated, so an author without a name gets the whole key.
-    authors = (
-        author_text(provenance.author, provenance.author_name)
-        if provenance.author_name
-        else f"key {provenance.author.hex()}"
-        for provenance in provenances
-    )
-    yield from (("author", author) for author in dict.fromkeys(authors))
-    if batch is not None:
-        title = title_of(provenances[0])
-        yield "batch", batch.hex()[:SHORT_ID_DIGITS] + (f' "{title}"' if title else "")
-    yield from dict.fromkeys(
-        ("terms", registered_terms(provenance) or "not stated") for provenance in provenances
-    )
-    yield from dict.fromkeys(
-        (fact.stage.stage_type.label, _stage_line(fact, provenance.author))
-        for provenance in provenances
-        for fact in provenance.stages
-        if fact.retractions or epsilon_warning(dict(fact.stage.details))
-    )
-    if provenances and not is_trusted:
-        yield "network", f"{provenances[0].network_name} {provenances[0].network_id.hex()} (not confirmed)"
-
-
-def _brief_image_rows(audit: Audit, provenance: Provenance) -> Iterator[tuple[str, object]]:
-    from facechain.media.marks.generator_model import model_label, name_in, version_in
-
-    author, *others = brief_rows([provenance], batch=provenance.batch, is_trusted=audit.network_trusted)
-    yield author
-    yield "date", date_text(provenance.not_after_ms)
-    if provenance.model is not None and provenance.has_replaced_faces:
-        yield "review", describe_review(provenance.model.stage.details, provenance.record.pixel_hash)
-    elif provenance.model is not None:
-        yield "model", model_label(name_in(provenance.model.stage), version_in(provenance.model.stage))
-    yield from others
-
-
-def _known_facts(rows: Sequence[tuple[str, object]]) -> list[str]:
-    """Format the rows that say something. That the node could have hidden a withdrawal is said in a sentence."""
-    lines = facts(row for row in rows if row[1] not in _EMPTY_VALUES)
-    if ("withdrawn", NONE_SHOWN) in rows:
-        lines += ["", _MAY_BE_WITHDRAWN]
-    return lines
 
 
 def comparison_lines(comparison: Comparison | None) -> Iterator[str]:
@@ -441,36 +426,49 @@ def comparison_lines(comparison: Comparison | None) -> Iterator[str]:
 
 
 def _match_lines(audit: Audit) -> Iterator[str]:
-    from facechain.media.matching.false_match_rate import describe_false_match_chance
-    from facechain.media.pixels.perceptual_hashing import MATCH_DISTANCE
-
     if audit.lookup is None or (match := audit.lookup.match) is None:
         return
     if not match.lacks_detail:
         yield from map(sentence, comparison_lines(match.comparison))
+    if not match.is_confirmed:
+        yield from _false_match_lines(audit.lookup, match)
+    yield "The details below describe the registered image."
+
+
+def _false_match_lines(lookup: Lookup, match: Candidate) -> Iterator[str]:
+    from facechain.media.matching.false_match_rate import describe_false_match_chance
+    from facechain.media.pixels.perceptual_hashing import MATCH_DISTANCE
+
+    is_measured = match.distance is not None and match.distance <= MATCH_DISTANCE
+    if is_measured and not match.has_watermark and (provenance := lookup.provenance) is not None:
+        yield describe_false_match_chance(
+            lookup.visual.images, (provenance.header.width, provenance.header.height)
+        )
+
+
+def _distance_lines(audit: Audit) -> Iterator[str]:
+    if audit.lookup is None or (match := audit.lookup.match) is None:
+        return
     if match.distance is not None:
         how = "as reported by the node" if match.comparison is None else "computed from the registered pixels"
         yield (
             f"The perceptual hashes differ in {match.distance} of {PERCEPTUAL_HASH_BITS} bits ({how}); up to "
             f"{match.threshold} counts as a possible match."
         )
-        is_measured = match.distance <= MATCH_DISTANCE
-        if is_measured and not match.has_watermark and (provenance := audit.lookup.provenance) is not None:
-            size = (provenance.header.width, provenance.header.height)
-            yield describe_false_match_chance(audit.lookup.visual.images, size)
-    yield "The details below describe the registered image."
+    if match.is_confirmed:  # otherwise this is a caution, and the answer has it already
+        yield from _false_match_lines(audit.lookup, match)
 
 
-def _claim_row(claim: AuditedRegistration) -> tuple[str, str, str]:
+def _claim_text(claim: AuditedRegistration) -> str:
     provenance = claim.story
     if provenance is None:
         failure = claim.verdict.failure
-        return "", "", f"failed: {failure.name}" if failure else ""
-    author = f"{provenance.author.hex()} {provenance.author_name or ''}".rstrip()
-    return author, str(provenance.height), "" if claim.judged is None else claim.judged.result.value
+        return "an unknown key, whose evidence failed" + (f" the {failure.name} check" if failure else "")
+    result = "" if claim.judged is None else f": {claim.judged.result}"
+    return f"{author_text(provenance.author, provenance.author_name)}, in block {provenance.height}{result}"
 
 
-def _file_row(audit: Audit, provenance: Provenance) -> Iterator[tuple[str, object]]:
+def _file_row(audit: Audit, provenance: Provenance) -> Iterator[Row]:
     from facechain.consensus.withhold_or_erase_requests import Publication
 
     if (key := audit.erased_by) is not None:
@@ -482,9 +480,8 @@ def _file_row(audit: Audit, provenance: Provenance) -> Iterator[tuple[str, objec
         yield "file", "not published"
 
 
-def _trust_anchor_row(claim: JudgedClaim | None) -> Iterator[tuple[str, object]]:
+def _trust_anchor_row(claim: JudgedClaim | None) -> Iterator[Row]:
     from facechain.consensus.audit.judgement import TrustAnchorKind
-    from facechain.consensus.audit.not_found_reliability import format_iso_time
 
     if claim is not None:
         words = {
@@ -493,19 +490,14 @@ def _trust_anchor_row(claim: JudgedClaim | None) -> Iterator[tuple[str, object]]
             TrustAnchorKind.BLOCK: "your own node",
             None: "none",
         }
-        yield "trust anchor", f"{words[claim.voucher]}, as of {format_iso_time(claim.as_of_ms)}"
+        yield "trust anchor", f"{words[claim.voucher]}, as of {time_text(claim.as_of_ms)}"
 
 
-def batch_rows(
-    batch: RegisteredBatch, *, is_trusted: bool, is_from_link: bool = False
-) -> Iterator[tuple[str, object]]:
-    """Yield the rows on a batch's registration. Where its parts differ in author or model, each is shown."""
+def batch_rows(batch: RegisteredBatch, *, is_trusted: bool, is_from_link: bool = False) -> Iterator[Row]:
+    """Yield the rows of `--verbose` on a batch. Where its parts differ in time or model, each is shown."""
     provenances, first = [part.provenance for part in batch.parts], batch.provenance
-    yield "batch", batch.id.hex() + (f", in {len(provenances)} parts" if len(provenances) > 1 else "")
-    if title := title_of(first):
-        yield "title", title
-    for provenance in {provenance.author: provenance for provenance in provenances}.values():
-        yield from _author_rows(provenance)
+    yield "batch id", batch.id.hex() + (f", in {len(provenances)} parts" if len(provenances) > 1 else "")
+    yield from dict.fromkeys(map(_time_row, provenances))
     yield from dict.fromkeys(
         row for provenance in provenances for row in _model_rows(provenance) if row[1] not in _EMPTY_VALUES
     )
@@ -520,36 +512,26 @@ def _trust(option: str, *, is_trusted: bool) -> str:
     return "trusted" if is_trusted else f"not confirmed: give the network that you trust with {option}"
 
 
-def _author_rows(provenance: Provenance) -> Iterator[tuple[str, object]]:
-    from facechain.consensus.audit.not_found_reliability import format_iso_time
-
-    yield (
-        "registered by",
-        f"{provenance.author_name}, key {provenance.author.hex()}"
-        if provenance.author_name
-        else provenance.author.hex(),
-    )
-    yield (
+def _time_row(provenance: Provenance) -> Row:
+    return (
         "registered",
-        f"between {format_iso_time(provenance.not_before_ms)} and {format_iso_time(provenance.not_after_ms)}",
+        f"between {time_text(provenance.not_before_ms)} and {time_text(provenance.not_after_ms)}",
     )
 
 
-def _provenance_rows(provenance: Provenance, *, trust: str) -> Iterator[tuple[str, object]]:
+def _provenance_rows(provenance: Provenance, *, trust: str) -> Iterator[Row]:
     from facechain.consensus.image_records import NO_CLUSTER
 
     record, header = provenance.record, provenance.header
-    yield from _author_rows(provenance)
+    yield _time_row(provenance)
     yield (
         "position",
         f"image {provenance.record_index + 1} of {header.record_count} in batch {provenance.batch.hex()}",
     )
-    if title := title_of(provenance):
-        yield "batch title", title
     yield "image", f"{header.width} x {header.height}, pixel hash {record.pixel_hash.hex()}"
     yield "cluster", NONE if record.cluster == NO_CLUSTER else record.cluster
     yield from _model_rows(provenance)
-    yield "block", f"{provenance.height} ({short(provenance.block_hash.hex())})"
+    yield "block", f"{provenance.height} ({provenance.block_hash.hex()})"
     yield "confirmations", f"{provenance.confirmations}, as of block {provenance.tip_height}"
     covered = (
         f"covered by the checkpoint at height {provenance.checkpoint_height}"
@@ -566,8 +548,8 @@ def _provenance_rows(provenance: Provenance, *, trust: str) -> Iterator[tuple[st
     yield "network", f"{provenance.network_name} {provenance.network_id.hex()} ({trust})"
 
 
-def _model_rows(provenance: Provenance) -> Iterator[tuple[str, object]]:
-    """Yield the rows on the image's model: its name, terms of use, training data, privacy and release filter."""
+def _model_rows(provenance: Provenance) -> Iterator[Row]:
+    """Yield the rows on the image's model: its name, training data, privacy and release filter."""
     from facechain.consensus.enums_and_permissions import StageType
 
     yield (
@@ -576,17 +558,16 @@ def _model_rows(provenance: Provenance) -> Iterator[tuple[str, object]]:
     )
     if has_declared_origin(provenance):
         yield DECLARED_ORIGIN
-    if terms := registered_terms(provenance):
-        yield "terms", terms
     if provenance.model is not None and STAND_INS in dict(provenance.model.stage.details):
         yield "new faces", _stand_ins_line(provenance.model.stage)
-    if provenance.model is not None and provenance.has_replaced_faces:
-        yield "review", describe_review(provenance.model.stage.details, provenance.record.pixel_hash)
+    stated = list(privacy_rows(None if provenance.model is None else provenance.model.stage, ()))
     for name, kind in (("training data", StageType.DATASET), ("privacy", StageType.PRIVACY)):
         stages = provenance.of_type(kind)
-        for fact in stages:
-            yield name, _stage_line(fact, provenance.author)
-        if not stages and not provenance.has_covered_faces:
+        texts = [_stage_line(fact, provenance.author) for fact in stages]
+        if kind is StageType.PRIVACY:
+            texts = [*(text for _, text in stated), *texts]
+        yield from ((name, text) for text in texts)
+        if not texts and not provenance.has_covered_faces:
             yield name, _NO_RECORD
     if _may_lack_reports(provenance):
         yield "privacy", "there may be more reports than a proof holds; the model's page says so if there are"
@@ -616,7 +597,7 @@ def _stand_ins_line(stage: Stage) -> str:
     if not stage.inputs:
         return "from stand-in portraits that the author declared synthetic"
     batches = ", ".join(batch.hex() for batch in stage.inputs)
-    return f"from stand-in portraits in batch {batches} ({short_hashes(dict(stage.details).get(STAND_INS_SOURCE, ''))})"
+    return f"from stand-in portraits in batch {batches} ({dict(stage.details).get(STAND_INS_SOURCE, '')})"
 
 
 def _stage_line(fact: StageFact | None, author: bytes) -> str:
@@ -645,7 +626,7 @@ def _stage_summary(stage: Stage) -> str:
     if has_covered_faces(stage.details):
         hidden.add("content")  # it says "replaced", only so that earlier releases see a photograph
     details = [
-        f"{key.replace('_', ' ')} {short_hashes(value)}"
+        f"{key.replace('_', ' ')} {value}"
         for key, value in stage.details
         if key not in hidden and not (has_replaced_faces(stage.details) and is_review_list(key))
     ]

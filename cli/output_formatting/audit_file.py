@@ -1,17 +1,23 @@
 """Writes the CSV or JSON Lines file of `facechain audit --out`, with one line for each image.
 
-An existing file is appended to, so that a repeated command audits only the images that have no line yet.
+An existing file is appended to, so that a repeated command audits only the images that have no line yet. A line counts
+only for the bytes that it was about, so it is matched by the file's hash as well as by its name.
 """
 
 from __future__ import annotations
 
-import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
 
-from facechain.cli.errors import UsageError
+from facechain.cli.errors import ExitCode, UsageError
+from facechain.media.errors import FileRejected
+from facechain.media.pixels.pixel_hashing import file_hash
+from facechain.node.client.auditing.image.image_reading import read_image_file
+from facechain.node.client.base.hash_parsing import hash_unless_file
 
 from .audit_file_reader import read_audit_file
 from .bulk_audit_lines import (
@@ -47,13 +53,14 @@ class AuditFile:
         gets a new line once it is generated again. Random samples add none, or the file would grow with each run.
         """
         self._file = file
-        self._written_ns = os.fstat(file.fileno()).st_mtime_ns
         self._met: set[str] = set()
         """The subjects that this run has audited or skipped."""
+        self._audited: set[str] = set()
         self._is_csv = path.suffix.lower() == CSV_SUFFIX
         self._earlier = read_audit_file(path, file, is_csv=self._is_csv)
         self._rows = {row.subject: row for row in self._earlier.rows}
         self._adds_regenerated = regenerate and "regenerated" in (self._earlier.columns or COLUMNS)
+        self._has_hashes = "file_hash" in (self._earlier.columns or COLUMNS)
         file.seek(self._earlier.kept_bytes)
         file.truncate()
         if self._earlier.needs_line_end:
@@ -66,24 +73,25 @@ class AuditFile:
         """The result for each image in the file, including those of earlier runs."""
         return [row for row in self._rows.values() if row.result != GONE]
 
-    def has(self, name: str, *, regenerated: bool = False) -> bool:
+    @property
+    def earlier_count(self) -> int:
+        """How many of the `rows` are from an earlier run, and were not audited again."""
+        return sum(row.subject not in self._audited for row in self.rows)
+
+    def has(self, name: str, read: Callable[[], bytes] | None = None, *, regenerated: bool = False) -> bool:
         """Return whether the file has a result for the image `name`: with `regenerated`, one of generating it again.
 
-        A fault does not count if the image's file has changed since, because it may have been repaired.
+        `read` gives the image's present bytes. Without it, `name` is the path of a file, or a hash.
         """
         row = self._find(name)
         if row is None or row.result == GONE:
             return False
         self._met.add(row.subject)
-        return not (regenerated and row.regenerated is None) and not (
-            row.exit_code and self._has_changed(name)
-        )
-
-    def _has_changed(self, name: str) -> bool:
-        """Return whether a file, or the archive that holds it, is newer than the saved results."""
-        path = Path(name)
-        file = next((item for item in (path, *path.parents) if os.path.isfile(item)), None)  # noqa: PTH113 - never raises
-        return file is not None and max(file.stat().st_ctime_ns, file.stat().st_mtime_ns) > self._written_ns
+        if row.exit_code == ExitCode.UNVOUCHED or (regenerated and row.regenerated is None):
+            return False
+        if read is None and hash_unless_file(name) is not None:
+            return row.file_hash is None
+        return row.file_hash is not None and row.file_hash == _hash_of(read or partial(_read_file, name))
 
     def settle(self, prefix: str) -> None:
         """Cancel the faults of the files below `prefix` that this run has not met, once it has met all that are there."""
@@ -105,10 +113,12 @@ class AuditFile:
     def add(self, item: Audited, not_checked: Sequence[str] = ()) -> None:
         """Append a result in the file's existing format and encoding, and flush it, unless it is there already.
 
-        A failure to reproduce an image is not replaced by a result that did not try. `not_checked` is for `json_line`.
+        A failure to reproduce the same bytes is not replaced by a result that did not try. `not_checked` is for `json_line`.
         """
         row, earlier = row_of(item), self._find(item.name)
-        self._met.add((earlier or row).subject)
+        subject = (earlier or row).subject
+        self._met.add(subject)
+        self._audited.add(subject)
         if earlier is not None and not self._supersedes(row, earlier):
             return
         columns, delimiter = self._earlier.columns or COLUMNS, self._earlier.delimiter
@@ -117,9 +127,11 @@ class AuditFile:
             if self._is_csv
             else json_line(item, not_checked)
         )
-        self._rows[(earlier or row).subject] = row
+        self._rows[subject] = replace(row, subject=subject)
 
     def _supersedes(self, row: ResultRow, earlier: ResultRow) -> bool:
+        if self._has_hashes and row.file_hash != earlier.file_hash:
+            return True
         if row.regenerated is None:
             return row.result != earlier.result and earlier.regenerated is not False
         return row.result != earlier.result or (
@@ -134,13 +146,26 @@ class AuditFile:
         return text.encode(self._earlier.encoding, "backslashreplace")
 
 
+def _read_file(name: str) -> bytes:
+    path = Path(name)
+    return read_image_file(path) if path.is_file() else b""  # reading a pipe might never end
+
+
+def _hash_of(read: Callable[[], bytes]) -> bytes | None:
+    """Return a file's hash, or None if the file cannot be read. Its audit will then say why."""
+    try:
+        return file_hash(read())
+    except (OSError, FileRejected, UsageError):
+        return None
+
+
 @contextmanager
 def open_audit_file(path: Path, *, regenerate: bool = False) -> Iterator[AuditFile]:
     """Open or create an `audit --out` file. Raises UsageError for an unknown suffix or unrelated content."""
     suffix = path.suffix.lower()
     if suffix != CSV_SUFFIX and suffix not in JSON_SUFFIXES:
         raise UsageError(f"--out must name a .csv or .jsonl file, not {str(path)!r}")
-    if not path.exists():  # the time of an existing file says which faults may have been repaired since
+    if not path.exists():
         path.touch()
     with path.open("r+b") as file:
         yield AuditFile(path, file, regenerate=regenerate)

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import BinaryIO, Final
 
 from facechain.cli.errors import ExitCode, UsageError
+from facechain.node.client.base.hash_parsing import parse_hash
 
 from .bulk_audit_lines import COLUMNS, ResultRow, csv_heading
 
@@ -128,6 +129,7 @@ def _read_json(lines: _Lines, earlier: AuditFileContents) -> None:
                 _row(
                     *(str(content[name]) for name in _REQUIRED_COLUMNS),
                     regenerated=dict(content).get("regenerated"),
+                    file_hash=dict(dict(content).get("image") or {}).get("file_hash"),
                 )
             )
         lines.keep()
@@ -143,8 +145,14 @@ def _read_csv(lines: _Lines, earlier: AuditFileContents) -> None:
         if len(cells) < width and not lines.is_ended:
             raise ValueError("an answer that was broken off")
         if any(cell.strip() for place, cell in enumerate(cells) if place in places):
-            regenerated = dict(zip(earlier.columns, cells, strict=False)).get("regenerated")
-            earlier.rows.append(_row(*(cells[place] for place in places), regenerated=regenerated))
+            named = dict(zip(earlier.columns, cells, strict=False))
+            earlier.rows.append(
+                _row(
+                    *(cells[place] for place in places),
+                    regenerated=named.get("regenerated"),
+                    file_hash=named.get("file_hash"),
+                )
+            )
         lines.keep()
 
 
@@ -165,7 +173,7 @@ def _read_heading(lines: _Lines, earlier: AuditFileContents) -> None:
     lines.keep()
 
 
-def _row(subject: str, result: str, exit_code: str, *, regenerated: object) -> ResultRow:
+def _row(subject: str, result: str, exit_code: str, *, regenerated: object, file_hash: object) -> ResultRow:
     number = _WHOLE_NUMBER.fullmatch(exit_code)
     if number is None:
         raise ValueError("no exit code")
@@ -174,6 +182,7 @@ def _row(subject: str, result: str, exit_code: str, *, regenerated: object) -> R
         result=result.strip().lower(),
         exit_code=int(ExitCode(int(number[1]))),
         regenerated={"true": True, "false": False}.get(str(regenerated).strip().lower()),
+        file_hash=parse_hash(str(file_hash)),
     )
 
 

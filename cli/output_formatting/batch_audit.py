@@ -5,48 +5,56 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from facechain.cli.common.output import facts
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.audit.model_terms import registered_terms
+from facechain.consensus.base.steps import Step
 from facechain.media.dataset.layout import METADATA_FILE, PUBLISHED_LABELS_FILE
 from facechain.media.dataset.title import title_of
-from facechain.media.files.image_finder import SHOWN_MAX
 from facechain.media.marks.generator_model import name_for_programs
 from facechain.media.verdict.sentence_formatting import sentence
 from facechain.node.client.auditing.data_set.results import BatchAudit
 from facechain.node.client.auditing.image.bulk_audit import ImageProblem
 from facechain.node.client.base.node_url import without_credentials
 
-from .audit import ONLY_A_CLAIM, batch_rows, brief_rows, cut_off_lines, remedy_lines
+from .answer import (
+    FROM_LINK,
+    Answer,
+    Registered,
+    Row,
+    cut_off_lines,
+    privacy_cautions,
+    registration_rows,
+    remedy,
+    unconfirmed_network,
+)
+from .audit import batch_rows
 from .bulk_audit_lines import printable_name
 from .data_set_statements import (
     EXACT,
-    FROM_LINK,
     HASHES_PROVEN,
     LIST_REMOVED,
-    ONLY_FROM_LINK,
     WITHDRAWALS_UNPROVEN,
-    brief_proof_lines,
-    cause_rows,
     completeness,
+    detail_lines,
     fault_rows,
+    file_detail_rows,
     files_json,
     found_images_proven,
-    found_images_proven_briefly,
-    label_lines,
-    labels_text,
     missing_list_lines,
     names_text,
     not_exact_line,
     proof_age_line,
     proof_lines,
-    unchecked_text,
+    set_step,
 )
+from .image_findings import ImageFindings
 from .short_texts import images_text, newer_version_lines
 
 _REASON_CHARACTERS_MAX: Final = 86
-_DIFFERENCES: Final = (ImageProblem.CHANGED, ImageProblem.ADDED, ImageProblem.MISPLACED, ImageProblem.MISSING)
-_DIFFERENCES_SHOWN_MAX: Final = 200
+"""A longer reason why a folder is not exact is shown only by `--verbose`."""
+_PASS_SUBSET: Final = Step(
+    "if you took a part of the batch or moved its images yourself, pass --subset. Otherwise, fetch the batch again"
+)
 _NO_FILES: Final = (
     "The files were not compared. For that, audit the batch's folder, which `facechain fetch` downloads."
 )
@@ -96,63 +104,88 @@ def batch_json(found: BatchAudit) -> dict[str, Any]:
     }
 
 
-def batch_lines(found: BatchAudit) -> list[str]:
-    """Return the audit of a batch as text: the result, what is proven, the bad images, and the registration."""
-    first = f"{found.result.value.upper().replace('-', ' ')}: {_headline(found)}"
-    lines = [first, *_statements(found)]
-    lines += [sentence(reason.text) for reason in found.batch.reasons if reason.text not in first]
-    if found.is_misnamed:
-        lines.append(
-            "Caution: the folder names another batch, network or author than the registered ones below."
-        )
-    lines += cut_off_lines(found.cut_off)
-    lines += [ONLY_FROM_LINK] * found.network_from_link
-    lines += remedy_lines(found.batch.reasons, is_trusted=found.network_trusted)
-    lines += newer_version_lines(found.newer_version)
-    if problems := list(_problem_rows(found)):
-        lines += ["", *facts(problems)]
-    registration = batch_rows(
-        found.batch, is_trusted=found.network_trusted, is_from_link=found.network_from_link
+def batch_answer(found: BatchAudit, images: ImageFindings, *, is_offline: bool) -> Answer:
+    """Return the answer about a batch. `images` has the findings on its single images."""
+    first, batch = _headline(found), found.batch
+    provenances = [part.provenance for part in batch.parts]
+    names = {str(problem): files for problem, files in found.problems.items() if _needs_names(found, problem)}
+    return Answer(
+        result="incomplete" if found.result is Result.NOT_FOUND else found.result,
+        headline=first,
+        notes=[
+            *(sentence(reason.text) for reason in batch.reasons if reason.text not in first),
+            *_statements(found),
+            *images.notes(batch.reasons),
+            *privacy_cautions(provenances),
+            *_cautions(found, is_offline=is_offline),
+        ],
+        problems=images.problems(names, found.causes, batch.reasons),
+        rows=[
+            *fault_rows(found.labels, found.card),
+            *registration_rows([Registered.of(provenance, batch.id) for provenance in provenances]),
+            *unconfirmed_network(provenances, is_trusted=found.network_trusted),
+        ],
+        step=remedy(batch.reasons, is_trusted=found.network_trusted) or _step(found, images),
+        detail_rows=[
+            *_count_rows(found),
+            *batch_rows(batch, is_trusted=found.network_trusted, is_from_link=found.network_from_link),
+        ],
+        details=[*detail_lines(found, is_proven_in_part=_is_proven_in_part(found)), *_presence_lines(found)],
     )
-    lines += ["", *facts((*_count_rows(found), *registration))]
-    if not found.withdrawals_proven:
-        lines += ["", WITHDRAWALS_UNPROVEN]
-    return lines
 
 
-def is_plain_success(found: BatchAudit) -> bool:
-    """Return whether a batch's audit found nothing that needs the whole report."""
-    has_remarks = found.problems or found.causes or found.is_misnamed or found.batch.reasons
-    return found.result is Result.VERIFIED and not has_remarks
+def _is_proven_in_part(found: BatchAudit) -> bool:
+    return found.folder is not None and found.are_contents_proven and not found.is_exact
 
 
-def brief_batch_lines(found: BatchAudit, *, is_offline: bool) -> list[str]:
-    """Return the short report on a batch that passed: what is proven and what is not, its author and its terms."""
-    is_inexact = found.folder is not None and found.are_contents_proven and not found.is_exact
-    proven = found_images_proven_briefly(found.proven) if is_inexact else _proven(found)
-    lines = [f"VERIFIED: {_headline(found)}", *brief_proof_lines(found, proven=proven)]
-    lines += _list_lines(found)
-    if is_inexact:
-        lines.append(not_exact_line(found.added, _brief_reason(found)))
+def _needs_names(found: BatchAudit, problem: ImageProblem) -> bool:
+    """Return False for a problem that all images have, or that the rows on the labels describe."""
+    if problem in {ImageProblem.UNVOUCHED, ImageProblem.UNPROVEN}:
+        return len(found.problems[problem]) != found.present
+    return problem is not ImageProblem.RELABELLED
+
+
+def _step(found: BatchAudit, images: ImageFindings) -> Step | None:
+    is_rearranged = found.problems.keys() <= {ImageProblem.MISSING, ImageProblem.MISPLACED}
+    if found.problems and is_rearranged and not (found.causes or found.is_list_removed):
+        return _PASS_SUBSET
+    return set_step(found, found.result, found.problems.keys(), images.step)
+
+
+def _statements(found: BatchAudit) -> Iterator[str]:
+    """Yield what is proven about the images that are there, and apart from that whether they are all."""
+    yield from proof_lines(found, proven=_proven(found))
     if found.folder is None:
-        lines.append(_NO_FILES)
-    elif found.excused or found.is_exact:
-        lines.append(_completeness(found))
+        yield _NO_FILES
+        return
+    yield from _list_lines(found)
+    if _is_proven_in_part(found):
+        is_short = len(found.why_not_exact or "") <= _REASON_CHARACTERS_MAX
+        yield not_exact_line(found.added, found.why_not_exact if is_short else None)
+    is_notable = found.excused or found.is_exact or ((found.missing or found.moved) and not found.is_subset)
+    if is_notable:
+        yield from _presence_lines(found)
+
+
+def _presence_lines(found: BatchAudit) -> Iterator[str]:
+    """Yield whether a folder has all images, and in their places."""
+    if found.folder is not None:
+        yield _completeness(found)
+    if found.moved:
+        yield f"Moved: {images_text(found.moved)} {'has' if found.moved == 1 else 'have'} another name or folder."
+
+
+def _cautions(found: BatchAudit, *, is_offline: bool) -> Iterator[str]:
+    if found.is_misnamed:
+        yield "Caution: the folder names another batch, network or author than the registered ones below."
     if found.network_from_link:
-        lines.append(FROM_LINK)
+        yield FROM_LINK
     if is_offline:
-        lines.append(proof_age_line([found.batch], withdrawals_proven=found.withdrawals_proven))
+        yield proof_age_line([found.batch], withdrawals_proven=found.withdrawals_proven)
     elif not found.withdrawals_proven:
-        lines.append(WITHDRAWALS_UNPROVEN)
-    lines += cut_off_lines(found.cut_off)
-    lines += newer_version_lines(found.newer_version)
-    provenances = [part.provenance for part in found.batch.parts]
-    return [*lines, *facts(brief_rows(provenances, batch=found.batch.id, is_trusted=found.network_trusted))]
-
-
-def _brief_reason(found: BatchAudit) -> str | None:
-    """Return the reason why a folder is not exact, or None if it is too long for the summary line."""
-    return found.why_not_exact if len(found.why_not_exact or "") <= _REASON_CHARACTERS_MAX else None
+        yield WITHDRAWALS_UNPROVEN
+    yield from cut_off_lines(found.cut_off)
+    yield from newer_version_lines(found.newer_version)
 
 
 def _list_lines(found: BatchAudit) -> Iterator[str]:
@@ -228,7 +261,7 @@ def _headline(found: BatchAudit) -> str:
     if is_unvouched:
         faults.append("you have no trust anchor for this chain")
     if unchecked:
-        faults.append(unchecked_text(unchecked, found.not_tried))
+        faults.append(f"{images_text(unchecked)} could not be checked")
     if faults or found.result is not Result.VERIFIED:
         return "; ".join(faults) or f"the batch is {found.result.value}"
     header = found.batch.provenance.header
@@ -236,32 +269,10 @@ def _headline(found: BatchAudit) -> str:
     if len(found.batch.parts) < header.part_count:
         what = f"part {header.part_index + 1} of {header.part_count} of a batch, with"
     if found.folder is not None and found.missing:
-        what = f"{found.present + found.moved:,} from {what}"
+        here = found.present + found.moved
+        what = f"{here:,} from {what}" if here else f"no image is here, only other files of {what}"
     claims = dict.fromkeys(part.provenance.claimed_as for part in found.batch.parts)
     return f"{what} {images_text(found.registered)}, registered as {' or '.join(claims)}"
-
-
-def _statements(found: BatchAudit) -> Iterator[str]:
-    """Yield what is proven about the images that are there, and apart from that whether they are all."""
-    if found.result is Result.VERIFIED and not found.are_contents_proven:
-        yield ONLY_A_CLAIM
-    yield from proof_lines(found, proven=_proven(found))
-    if found.folder is None:
-        yield _NO_FILES
-        return
-    if found.are_contents_proven and not found.is_exact:
-        yield f"Not exact: {printable_name(str(found.why_not_exact))}."
-    yield from label_lines(found.labels)
-    yield from _list_lines(found)
-    yield _completeness(found)
-    if found.moved:
-        yield f"Moved: {images_text(found.moved)} {'has' if found.moved == 1 else 'have'} another name or folder."
-    if (
-        found.problems
-        and not found.causes
-        and found.problems.keys() <= {ImageProblem.MISSING, ImageProblem.MISPLACED}
-    ):
-        yield "If you took a part of the batch or moved its images yourself, pass --subset."
 
 
 def _proven(found: BatchAudit) -> str | None:
@@ -269,30 +280,15 @@ def _proven(found: BatchAudit) -> str | None:
         return None
     if found.folder is None:
         return HASHES_PROVEN
-    return EXACT if found.is_exact else found_images_proven(found)
+    return EXACT if found.is_exact else found_images_proven(found.proven)
 
 
-def _problem_rows(found: BatchAudit) -> Iterator[tuple[str, object]]:
-    for problem, names in found.problems.items():
-        is_said = problem in {ImageProblem.UNVOUCHED, ImageProblem.UNPROVEN} and len(names) == found.present
-        if found.attachments is not None and problem in _DIFFERENCES:
-            yield problem.value, printable_name(", ".join(names[:_DIFFERENCES_SHOWN_MAX]))
-            if (more := len(names) - _DIFFERENCES_SHOWN_MAX) > 0:
-                yield problem.value, f"{more:,} more (--json lists all)"
-        elif not is_said and problem is not ImageProblem.RELABELLED:
-            rest = " (--out lists all)" if len(names) > SHOWN_MAX else ""
-            yield problem.value.replace("-", " "), names_text(names) + rest
-    yield from cause_rows(found.causes)
-    yield from fault_rows(found.labels, found.card)
-
-
-def _count_rows(found: BatchAudit) -> Iterator[tuple[str, object]]:
+def _count_rows(found: BatchAudit) -> Iterator[Row]:
     present = "" if found.folder is None else f"{found.present + found.moved:,} present, "
     excused = f"; {found.excused:,} withdrawn or erased, and absent" if found.excused else ""
     yield "images", f"{found.registered:,} registered, {present}{found.reproduced:,} regenerated{excused}"
-    if found.labels is not None and found.labels.is_missing:
-        yield "labels", "missing; `facechain fetch` writes those that follow from the chain"
-    elif found.labels is not None:
-        yield "labels", labels_text(found.labels)
+    if _is_proven_in_part(found):
+        yield "not exact", printable_name(str(found.why_not_exact))
+    yield from file_detail_rows(found)
     if found.hidden:
         yield "hidden", names_text(found.hidden)

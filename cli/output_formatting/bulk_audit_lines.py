@@ -19,7 +19,8 @@ from facechain.media.files.spreadsheet_cells import without_formula
 from facechain.node.client.auditing.data_set.results import most_severe_code
 from facechain.node.client.base.errors import ExitCode
 
-from .audit import audit_json, headline, plain_headline, reproduction_note
+from .answer import first_word
+from .audit import audit_json, headline, reproduction_note, terminal_headline
 
 if TYPE_CHECKING:
     from facechain.consensus.audit.extract_provenance import Provenance
@@ -56,6 +57,8 @@ class ResultRow:
     result: str
     exit_code: int
     regenerated: bool | None = None
+    file_hash: bytes | None = None
+    """The hash of the bytes that the result is about. None if no file was read, or a saved line does not have it."""
 
 
 _OF_LISTED_FILES: Final = frozenset({"changed", "added", "misplaced", "missing"})
@@ -75,6 +78,7 @@ def row_of(item: Audited) -> ResultRow:
         result=result,
         exit_code=int(item.exit_code),
         regenerated=None if item.audit is None else item.audit.regenerated,
+        file_hash=None if item.audit is None or item.audit.image is None else item.audit.image.file_hash,
     )
 
 
@@ -89,7 +93,12 @@ def printable_name(name: str) -> str:
 def text_line(item: Audited) -> str:
     """Return one image's audit as a line of text."""
     row, note = row_of(item), reproduction_note(None if item.audit is None else item.audit.reproduction)
-    return f"{row.result.upper().replace('-', ' ')}  {row.subject}  {plain_headline(_headline(item))}{note}"
+    text = _headline(item) if item.audit is None else terminal_headline(item.audit)
+    return f"{first_word(row.result)}  {row.subject}{_listed_as(item)}  {text}{note}"
+
+
+def _listed_as(item: Audited) -> str:
+    return f" (hash only, listed as {printable_name(', '.join(item.listed_as))})" if item.listed_as else ""
 
 
 def json_line(item: Audited, not_checked: Sequence[str] = (), *, exact: bool | None = None) -> str:
@@ -109,6 +118,8 @@ def json_line(item: Audited, not_checked: Sequence[str] = (), *, exact: bool | N
         }
     if item.problem is not None:
         content["problem"] = item.problem.value
+    if item.listed_as:
+        content["listed_as"] = list(map(printable_name, item.listed_as))
     if not_checked:
         content["not_checked"] = list(not_checked[:SHOWN_MAX])
     if exact is not None:
@@ -131,7 +142,7 @@ def csv_line(item: Audited, *, columns: Iterable[str] = COLUMNS, delimiter: str 
         "subject": row.subject,
         "result": row.result,
         "exit_code": row.exit_code,
-        "headline": _headline(item),
+        "headline": _headline(item) + _listed_as(item),
         "regenerated": "" if row.regenerated is None else json.dumps(row.regenerated),
         "problem": item.problem or "",
     }

@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.cli.common.output import columns
 from facechain.cli.terminal_text import wrapped
-from facechain.consensus.audit.not_found_reliability import format_iso_time
-from facechain.consensus.base.display import SHORT_ID_DIGITS, date_text
+from facechain.consensus.base.display import date_text, short_batch_id, time_text
 from facechain.media.dataset.download_size import rounded_size
 
 from .short_texts import author_text, images_text
@@ -62,7 +61,7 @@ def _short_terms(terms: str | None) -> str:
 def _marked_title(entry: ListedDataSet) -> str:
     title = "(no title)" if entry.title is None else f'"{entry.title}"'
     if entry.replaced_by is not None:
-        title = f"REPLACED by {entry.replaced_by.hex()[:SHORT_ID_DIGITS]}: {title}"
+        title = f"REPLACED by {short_batch_id(entry.replaced_by)}: {title}"
     return title if entry.result == "verified" else f"{entry.result.upper()}: {title}"
 
 
@@ -83,9 +82,8 @@ def _is_repeated(entry: ListedDataSet) -> bool:
 
 
 def _facts(entry: ListedDataSet) -> Iterator[tuple[str, str]]:
-    key = f"key {entry.author.hex()[:12]}"
-    yield "author", f"{entry.author_name} ({key})" if entry.author_name else key
-    yield "date", format_iso_time(entry.time_ms)
+    yield "author", author_text(entry.author, entry.author_name)
+    yield "date", time_text(entry.time_ms)
     yield "model", entry.model or "not stated"
     pixels = "various sizes" if entry.width is None else f"{entry.width}x{entry.height_pixels} pixels"
     size = (

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
+from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.base.display import date_text
+from facechain.consensus.base.steps import Step
 from facechain.media.dataset.layout import FETCHED_FILES, HASHES_FILE, PRODUCED_FILES, PUBLISHED_LABELS_FILE
 from facechain.media.files.file_names import SYSTEM_FOLDER_NAMES, is_litter
 from facechain.media.files.image_finder import SHOWN_MAX, join_names
 from facechain.media.files.listed_paths import OWN_FILES, OWN_LIST, OWN_PROOF
+from facechain.node.client.auditing.image.bulk_audit import ImageProblem
 from facechain.node.client.auditing.image.regenerator import NOT_SAMPLED
 
-from .audit import ONLY_A_CLAIM, offline_line
+from .answer import ONLY_A_CLAIM, Row, offline_line
 from .bulk_audit_lines import printable_name
 from .short_texts import images_text
 
@@ -23,13 +26,6 @@ if TYPE_CHECKING:
     from facechain.node.client.auditing.data_set.label_comparison import LabelCheck
     from facechain.node.client.auditing.data_set.results import BatchAudit, LooseAudit
 
-FROM_LINK: Final = "The network, and so the author's name, is known only from the link."
-ONLY_FROM_LINK: Final = (
-    f"{FROM_LINK} To confirm them, give a genesis file that you trust with --trust-network."
-)
-NOT_EXACT: Final = (
-    "Not exact: only the images are proven, and other programs may read more. --verbose has details."
-)
 WITHDRAWALS_UNPROVEN: Final = "The proof does not rule out that single images were withdrawn."
 
 NO_LIST: Final = "Incomplete: the author's file list is missing, so no path and no attachment was compared."
@@ -37,7 +33,7 @@ LIST_ERASED: Final = (
     "The proof shows that the file list was erased, so no path and no attachment was compared."
 )
 LIST_REMOVED: Final = f"{OWN_PROOF} is here, but its file list, {OWN_LIST}, is missing"
-RESTORE_THE_LIST: Final = "Fetch the batch into a new folder. To check only the images, pass --subset."
+RESTORE_THE_LIST: Final = Step("fetch the batch into a new folder. To check only the images, pass --subset")
 
 _NAMES_CHARACTERS_MAX: Final = 50
 _NAMED_OF_A_KIND_MAX: Final = 2
@@ -47,26 +43,10 @@ EXACT: Final = f"Proven: no image in this folder is a photograph. It has only wh
 HASHES_PROVEN: Final = f"Proven: for every registered pixel hash, {_SAME_PIXELS}."
 
 
-def found_images_proven(found: BatchAudit | LooseAudit) -> str:
+def found_images_proven(count: int) -> str:
     """Say what is proven about a data set that is not exact."""
-    which = (
-        "the image that was found" if found.proven == 1 else f"the {found.proven:,} images that were found"
-    )
-    tables = () if found.labels is None else found.labels.tables
-    has_gaps = found.labels is not None and bool(found.labels.not_compared)
-    labels = "the labels that were compared" if has_gaps else "the labels"
-    labels = f", and {labels} in {names_text(tables)} are the registered ones" if tables else ""
-    return f"Proven: for {which}, {_SAME_PIXELS}{labels}. Other programs may read more from these files."
-
-
-def proof_lines(found: BatchAudit | LooseAudit, *, proven: str | None) -> Iterator[str]:
-    """Yield what is proven, and what is not. `proven` is the sentence on the images, if all are proven."""
-    unchecked = f"Not checked: {names_text(found.not_checked)}." if found.not_checked else None
-    if proven or unchecked:
-        yield " ".join(filter(None, (proven, unchecked)))
-    if proven and found.not_compared:
-        yield f"Not compared: {names_text(found.not_compared)}."
-    yield from _limit_lines(found)
+    which = "the image that was found" if count == 1 else f"the {count:,} images that were found"
+    return f"Proven: for {which}, this machine generated the same pixels."
 
 
 def _limit_lines(found: BatchAudit | LooseAudit) -> Iterator[str]:
@@ -85,9 +65,10 @@ def _limit_lines(found: BatchAudit | LooseAudit) -> Iterator[str]:
         yield f"Caution: {found.card.changed_terms}."
 
 
-def brief_proof_lines(found: BatchAudit | LooseAudit, *, proven: str | None) -> Iterator[str]:
+def proof_lines(found: BatchAudit | LooseAudit, *, proven: str | None) -> Iterator[str]:
     """Yield what is proven and what is not, a line for each. `proven` is the sentence on the images, if all are."""
-    yield proven or ONLY_A_CLAIM
+    if proven or not found.exit_code:
+        yield proven or ONLY_A_CLAIM
     yield from _limit_lines(found)
     files = found.not_checked
     labels = () if found.labels is None else found.labels.not_checked
@@ -126,11 +107,9 @@ def _by_kind(names: Sequence[str]) -> list[str]:
 
 
 def missing_list_lines(found: BatchAudit | LooseAudit) -> Iterator[str]:
-    """Yield a line if the data set lacks its author's file list, and advice if that fails the audit."""
+    """Yield a line if the data set lacks its author's file list."""
     if found.lacks_file_list:
         yield LIST_ERASED if found.is_list_erased else NO_LIST
-    if found.is_list_removed:
-        yield RESTORE_THE_LIST
 
 
 def not_exact_line(added: Sequence[str], why: str | None = None) -> str:
@@ -140,16 +119,9 @@ def not_exact_line(added: Sequence[str], why: str | None = None) -> str:
     """
     if added:
         return f"Not exact: facechain did not write {_few_names(added)}."
-    return NOT_EXACT if why is None else f"Not exact: {printable_name(why)}."
-
-
-def unchecked_text(count: int, reasons: Sequence[str]) -> str:
-    """Return a sentence saying that `count` images could not be checked by regenerating them.
-
-    The reason is included only if there is exactly one.
-    """
-    cause = f", because {reasons[0].partition(';')[0]}" if len(reasons) == 1 else ""
-    return f"{images_text(count)} could not be checked{cause}"
+    return (
+        f"Not exact: {printable_name(why or 'only the images are proven, and other programs may read more')}."
+    )
 
 
 def proof_age_line(batches: Iterable[RegisteredBatch], *, withdrawals_proven: bool) -> str:
@@ -175,18 +147,16 @@ def _counted(count: int, noun: str) -> str:
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
-def found_images_proven_briefly(count: int) -> str:
-    """Say in one line what is proven about a data set that is not exact."""
-    which = "the image that was found" if count == 1 else f"the {count:,} images that were found"
-    return f"Proven: for {which}, this machine generated the same pixels."
-
-
-def label_lines(labels: LabelCheck | None) -> Iterator[str]:
-    """Yield the statement that the labels are the registered ones, if any were compared and all are."""
+def detail_lines(found: BatchAudit | LooseAudit, *, is_proven_in_part: bool) -> Iterator[str]:
+    """Yield the statements of `--verbose`. `is_proven_in_part` means that the images are proven, but not the whole."""
+    labels = found.labels
     if labels is not None and labels.checked and not labels.problems:
         others = (*labels.not_checked, *labels.not_compared)
         limit = f", as far as they were checked. That leaves out {names_text(others)}" if others else ""
-        yield f"The images have their registered labels{limit}."
+        where = f" in {names_text(labels.tables)}" if labels.tables else ""
+        yield f"The images have their registered labels{where}{limit}."
+    if is_proven_in_part:
+        yield "Other programs may read more from these files than the images that are proven."
 
 
 def completeness(*, present: int, registered: int, excused: int, is_signed: bool) -> str:
@@ -201,7 +171,26 @@ def completeness(*, present: int, registered: int, excused: int, is_signed: bool
     return f"Not known to be complete: {here}. Only an unsigned list says that the others were withdrawn or erased."
 
 
-def fault_rows(labels: LabelCheck | None, card: CardCheck | None) -> Iterator[tuple[str, object]]:
+def set_step(
+    found: BatchAudit | LooseAudit, result: str, problems: Collection[str], remedy: Step | None
+) -> Step | None:
+    """Return the next step after a set's `result`. `remedy` is that of an image that did not pass, if there is one."""
+    if not found.exit_code:
+        return None
+    if found.is_list_removed:
+        return RESTORE_THE_LIST
+    if ImageProblem.NOT_REPRODUCED in problems:
+        return Step("do not treat these images as synthetic, and tell the network's operator")
+    if remedy is not None:
+        return remedy
+    if result in {Result.WITHDRAWN, Result.DISPUTED}:
+        return Step(f"stop using the {result} images, and ask their author for replacements")
+    if result == Result.CANNOT_TELL:
+        return Step("do not treat these images as proven until they can be generated again")
+    return Step("ask the author for the original files, or fetch them into a new folder, and check those")
+
+
+def fault_rows(labels: LabelCheck | None, card: CardCheck | None) -> Iterator[Row]:
     """Yield a row for each fault of the tables and the card."""
     for text in () if labels is None else labels.problems[:SHOWN_MAX]:
         yield "changed labels", printable_name(text)
@@ -209,17 +198,18 @@ def fault_rows(labels: LabelCheck | None, card: CardCheck | None) -> Iterator[tu
         yield "changed card", printable_name(text)
 
 
-def cause_rows(causes: Mapping[str, str]) -> Iterator[tuple[str, object]]:
-    """Yield a row for each cause, with the files that have it."""
-    files: dict[str, list[str]] = {}
-    for name, cause in causes.items():
-        files.setdefault(cause, []).append(name)
-    for cause, names in list(files.items())[:SHOWN_MAX]:
-        others = f" and {len(names) - 1:,} more" if len(names) > 1 else ""
-        yield "cause", printable_name(f"{names[0]}{others}: {cause}")
+def file_detail_rows(found: BatchAudit | LooseAudit) -> Iterator[Row]:
+    """Yield the rows of `--verbose` on labels and further files."""
+    if found.labels is not None and found.labels.is_missing:
+        yield "labels", "missing; `facechain fetch` writes those that follow from the chain"
+    elif found.labels is not None:
+        yield "labels", _labels_text(found.labels)
+    for label, names in (("not checked", found.not_checked), ("not compared", found.not_compared)):
+        if names:
+            yield label, names_text(names)
 
 
-def labels_text(labels: LabelCheck) -> str:
+def _labels_text(labels: LabelCheck) -> str:
     """Say which columns and tables were compared, and which were not."""
     columns = {
         "checked": labels.checked,

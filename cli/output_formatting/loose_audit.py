@@ -2,42 +2,48 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING, Any, Final
 
-from facechain.cli.common.output import facts
 from facechain.consensus.audit.model_terms import registered_terms
 from facechain.media.dataset.layout import FETCHED_FILES
 from facechain.media.dataset.title import title_of
-from facechain.media.files.image_finder import SHOWN_MAX
 from facechain.node.client.base.errors import ExitCode
 
-from .audit import ONLY_A_CLAIM, batch_rows, brief_rows
-from .data_set_statements import (
+from .answer import (
     FROM_LINK,
+    Answer,
+    Registered,
+    Row,
+    privacy_cautions,
+    registration_rows,
+    unconfirmed_network,
+)
+from .audit import batch_rows
+from .data_set_statements import (
     LIST_REMOVED,
-    ONLY_FROM_LINK,
-    brief_proof_lines,
-    cause_rows,
     completeness,
+    detail_lines,
     fault_rows,
+    file_detail_rows,
     files_json,
     found_images_proven,
-    found_images_proven_briefly,
-    label_lines,
-    labels_text,
     missing_list_lines,
     names_text,
     not_exact_line,
     proof_age_line,
     proof_lines,
-    unchecked_text,
+    set_step,
 )
 from .short_texts import images_text
 
 if TYPE_CHECKING:
+    from facechain.consensus.audit.extract_provenance import Provenance
     from facechain.node.client.auditing.data_set.results import BatchShare, LooseAudit
 
+    from .image_findings import ImageFindings
+
+_MAY_BE_WITHDRAWN: Final = "The node showed no withdrawal, but did not prove that the images have none."
 _RESULTS = {
     ExitCode.OK: "verified",
     ExitCode.NOT_FOUND: "not-found",
@@ -52,7 +58,9 @@ def loose_json(found: LooseAudit) -> dict[str, Any]:
     return {
         "path": str(found.path),
         "result": _result(found),
-        "headline": _headline(found),
+        "headline": _headline(
+            found, (part.provenance for share in found.shares for part in share.batch.parts)
+        ),
         "proven": found.is_proven,
         "exact": False,
         "file_list_erased": found.is_list_erased,
@@ -82,80 +90,84 @@ def _share_json(share: BatchShare) -> dict[str, Any]:
     }
 
 
-def loose_lines(found: LooseAudit) -> list[str]:
-    """Return the audit as text: the result, what is proven, the bad images, and each batch with its share."""
-    if not found.images and found.exit_code is ExitCode.OK:
-        others = {"checked": found.not_checked, "compared": found.not_compared}
-        where = f"beside the batch folders in {found.path}"
-        return [f"Not {what}, {where}: {names_text(names)}." for what, names in others.items() if names]
-    lines = [f"{_result(found).upper().replace('-', ' ')}: {_headline(found)}"]
-    if found.exit_code is ExitCode.OK and not found.is_proven:
-        lines.append(ONLY_A_CLAIM)
-    lines += [
-        *proof_lines(found, proven=found_images_proven(found) if found.is_proven else None),
-        *label_lines(found.labels),
-        *missing_list_lines(found),
-    ]
-    if found.exit_code is ExitCode.UNVOUCHED and not found.network_trusted:
-        lines.append("What to do: give the network that you trust with --trust-network")
-    counts = ("images", f"{found.images:,} here, {found.reproduced:,} regenerated")
-    lines += ["", *facts((*_problem_rows(found), counts, ("labels", labels_text(found.labels))))]
-    for share in found.shares:
-        rows = batch_rows(share.batch, is_trusted=found.network_trusted, is_from_link=share.network_from_link)
-        lines += [
-            "",
-            _completeness(share),
-            *([ONLY_FROM_LINK] if share.network_from_link else []),
-            *facts(rows),
-        ]
+def beside_batches_lines(found: LooseAudit) -> list[str]:
+    """Name the files beside a data set's batch folders, if there is no image among them and nothing is wrong."""
+    others = {"checked": found.not_checked, "compared": found.not_compared}
+    where = f"beside the batch folders in {found.path}"
+    return [f"Not {what}, {where}: {names_text(names)}." for what, names in others.items() if names]
+
+
+def loose_answer(found: LooseAudit, images: ImageFindings, *, is_offline: bool) -> Answer:
+    """Return the answer about images that are in no batch folder. `images` has the findings on each."""
+    parts = [(part.provenance, share.batch.id) for share in found.shares for part in share.batch.parts]
+    parts = parts or [(provenance, provenance.batch) for provenance in images.provenances.values()]
+    provenances = [provenance for provenance, _ in parts]
+    names = {result: files for result, files in found.failures.items() if result != "relabelled"}
+    return Answer(
+        result=_result(found),
+        headline=_headline(found, provenances),
+        notes=[
+            *_statements(found),
+            *images.notes(),
+            *privacy_cautions(provenances),
+            *_cautions(found, images, is_offline=is_offline),
+        ],
+        problems=images.problems(names, found.causes),
+        rows=[
+            *fault_rows(found.labels, found.card),
+            *registration_rows([Registered.of(*part) for part in parts]),
+            *unconfirmed_network(provenances, is_trusted=found.network_trusted),
+        ],
+        step=set_step(found, _result(found), found.failures.keys(), images.step),
+        detail_rows=list(_detail_rows(found)),
+        details=list(detail_lines(found, is_proven_in_part=found.is_proven)),
+    )
+
+
+def _statements(found: LooseAudit) -> Iterator[str]:
+    yield from proof_lines(found, proven=found_images_proven(found.proven) if found.is_proven else None)
+    if found.is_proven and not found.is_plain:
+        others = (*found.not_checked, *found.not_compared)
+        yield not_exact_line([name for name in others if name not in FETCHED_FILES])
+    yield from missing_list_lines(found)
+    partial = [share for share in found.shares if not share.is_complete]
+    if partial and len(found.shares) == 1:
+        yield _completeness(partial[0])
+    elif partial:
+        yield f"Incomplete: images are missing from {len(partial):,} of the {len(found.shares):,} batches."
     if found.unnamed_parts:
-        lines += ["", _more_batches(found)]
-    return lines
+        yield f"The images are from {found.unnamed_parts:,} more batches, which --out names."
 
 
-def is_plain_success(found: LooseAudit) -> bool:
-    """Return whether the audit of loose images found nothing that needs the whole report."""
-    return bool(found.images) and found.exit_code is ExitCode.OK and not found.causes
-
-
-def brief_loose_lines(found: LooseAudit, *, is_offline: bool) -> list[str]:
-    """Return the short report on images that passed: what is proven and what is not, their authors and terms."""
-    proven = found_images_proven_briefly(found.proven) if found.is_proven else None
-    lines = [f"VERIFIED: {_headline(found)}", *brief_proof_lines(found, proven=proven)]
-    if found.is_proven:
-        lines.append(
-            not_exact_line(
-                [name for name in (*found.not_checked, *found.not_compared) if name not in FETCHED_FILES]
-            )
-        )
-    lines += missing_list_lines(found)
-    only = found.shares[0] if len(found.shares) == 1 else None
-    if partial := sum(not share.is_complete for share in found.shares):
-        of_several = f"Incomplete: images are missing from {partial:,} of the {len(found.shares):,} batches."
-        lines.append(of_several if only is None else _completeness(only))
-    if any(share.network_from_link for share in found.shares):
-        lines.append(FROM_LINK)
+def _cautions(found: LooseAudit, images: ImageFindings, *, is_offline: bool) -> Iterator[str]:
+    if images.is_from_link or any(share.network_from_link for share in found.shares):
+        yield FROM_LINK
     if is_offline:
-        lines.append(proof_age_line((share.batch for share in found.shares), withdrawals_proven=False))
-    if found.unnamed_parts:
-        lines.append(_more_batches(found))
-    provenances = [part.provenance for share in found.shares for part in share.batch.parts]
-    batch = None if only is None else only.batch.id
-    return [*lines, *facts(brief_rows(provenances, batch=batch, is_trusted=found.network_trusted))]
+        yield proof_age_line((share.batch for share in found.shares), withdrawals_proven=False)
+    elif images.may_be_withdrawn:
+        yield _MAY_BE_WITHDRAWN
 
 
-def _more_batches(found: LooseAudit) -> str:
-    return f"The images are from {found.unnamed_parts:,} more batches, which --out names."
+def _detail_rows(found: LooseAudit) -> Iterator[Row]:
+    yield "images", f"{found.images:,} here, {found.reproduced:,} regenerated"
+    yield from file_detail_rows(found)
+    for share in found.shares:
+        yield from batch_rows(
+            share.batch, is_trusted=found.network_trusted, is_from_link=share.network_from_link
+        )
+        yield "share", _completeness(share)
 
 
 def _result(found: LooseAudit) -> str:
     if found.exit_code is ExitCode.UNVOUCHED and "unproven" in found.failures:
         return "cannot-tell"
+    if found.is_plain and len(found.failures) == 1 and found.failures.keys() <= {"cannot-tell", "disputed"}:
+        return next(iter(found.failures))
     is_only_altered = found.failures.keys() <= {"relabelled", "altered", "unproven"}
     return _RESULTS.get(found.exit_code, "altered" if is_only_altered else "failed")
 
 
-def _headline(found: LooseAudit) -> str:
+def _headline(found: LooseAudit, provenances: Iterable[Provenance]) -> str:
     faults = [
         f"{images_text(len(names))} {'is' if len(names) == 1 else 'are'} {result.replace('-', ' ')}"
         for result, names in found.failures.items()
@@ -168,22 +180,11 @@ def _headline(found: LooseAudit) -> str:
     if found.is_list_removed:
         faults.append(LIST_REMOVED)
     if unchecked := found.failures.get("unproven"):
-        faults.append(unchecked_text(len(unchecked), found.not_tried))
+        faults.append(f"{images_text(len(unchecked))} could not be checked")
     if faults:
-        return f"in {found.path}, {'; '.join(faults)}"
-    claims = dict.fromkeys(part.provenance.claimed_as for share in found.shares for part in share.batch.parts)
+        return f"in {found.path}, {'; '.join(faults)} ({found.images:,} audited)"
+    claims = dict.fromkeys(provenance.claimed_as for provenance in provenances)
     return f"{images_text(found.images)} in {found.path}, registered{' as ' if claims else ''}{' or '.join(claims)}"
-
-
-def _problem_rows(found: LooseAudit) -> Iterator[tuple[str, object]]:
-    for result, names in found.failures.items():
-        if result != "relabelled":
-            yield (
-                result.replace("-", " "),
-                names_text(names) + (" (--out lists all)" if len(names) > SHOWN_MAX else ""),
-            )
-    yield from cause_rows(found.causes)
-    yield from fault_rows(found.labels, found.card)
 
 
 def _completeness(share: BatchShare) -> str:

@@ -1,13 +1,11 @@
-"""Words the authors, dates and counts that the short answers of several commands have."""
+"""Words the authors and counts that the short answers of several commands have."""
 
-from facechain.consensus.base.display import SHORT_ID_DIGITS
 from facechain.node.client.base.versions import NewerVersion
 
 
 def author_text(key: bytes, name: str | None) -> str:
-    """Return an author's name, if administrators have given one, and the start of the author's key."""
-    start = f"key {key.hex()[:SHORT_ID_DIGITS]}…"
-    return f"{name} ({start})" if name else start
+    """Return an author's name, if administrators have given one, and the whole key, whose start could be imitated."""
+    return f"{name} (key {key.hex()})" if name else f"key {key.hex()}"
 
 
 def images_text(count: int) -> str:

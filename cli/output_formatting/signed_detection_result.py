@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from facechain.consensus.base.display import time_text
 from facechain.consensus.base.exit_codes import ExitCode
+from facechain.consensus.base.steps import Step
 from facechain.media.marks.certificates import name_of
 from facechain.media.verdict.signed_result import MEANING
 
-from .bulk_audit_lines import printable_name
+from .answer import Answer
 
 if TYPE_CHECKING:
     from facechain.media.verdict.signed_result import SignedResult
@@ -46,30 +49,30 @@ def result_json(checked: CheckedResult) -> dict[str, Any]:
     }
 
 
-def result_lines(checked: CheckedResult) -> list[str]:
-    """Return the outcome of checking a signed detection result as text lines."""
-    label = {ExitCode.OK: "VALID", ExitCode.FAILED: "FAILED", ExitCode.UNVOUCHED: "SIGNER NOT TRUSTED"}
-    lines, signed = [f"{label[checked.exit_code]}: {_headline(checked)}"], checked.signed
-    if signed is not None and not checked.problem:
-        detector, detection = signed.detector, signed.detection
-        compared = "the given file" if checked.is_of_image else "not compared; name the image too"
-        if checked.distrust:
-            option = "its authority with --trust FILE" if signed.certificates else "the key with --signer KEY"
-            lines.append(f"Anybody can make such a file. If you trust this signer, name {option}.")
-        lines += [
-            "",
-            f"Answer: {detection['result']}. {detection['headline']}",
-            *detection["notes"],
-            *detection["not_checked"],
-            "",
-            f"File: SHA-256 {signed.file_hash.hex()} ({compared})",
-            f"Time: {signed.time:%Y-%m-%d %H:%M:%S} UTC",
-            f"Detector: {detector.url or 'no address stated'}, {detector.software}",
-            f"Network: {detector.network_id.hex()}, at block {detector.height}",
-            "",
-            MEANING,
-        ]
-    return [printable_name(line) for line in lines]
+def result_answer(checked: CheckedResult) -> Answer:
+    """Return the answer about a signed detection result."""
+    result = {ExitCode.OK: "valid", ExitCode.FAILED: "failed", ExitCode.UNVOUCHED: "signer-not-trusted"}
+    answer, signed = Answer(result=result[checked.exit_code], headline=_headline(checked)), checked.signed
+    if signed is None or checked.problem:
+        return replace(
+            answer, step=Step("ask the sender for the signed result and the image as they were saved")
+        )
+    detector, detection = signed.detector, signed.detection
+    compared = "the given file" if checked.is_of_image else "not compared; name the image too"
+    option = "its authority with --trust FILE" if signed.certificates else "the key with --signer KEY"
+    return replace(
+        answer,
+        notes=[*(["Anybody can make such a file."] if checked.distrust else []), MEANING],
+        rows=[
+            ("answer", f"{detection['result']}. {detection['headline']}"),
+            *(("note", text) for text in (*detection["notes"], *detection["not_checked"])),
+            ("file", f"SHA-256 {signed.file_hash.hex()} ({compared})"),
+            ("date", time_text(signed.time)),
+            ("detector", f"{detector.url or 'no address stated'}, {detector.software}"),
+            ("network", f"{detector.network_id.hex()}, at block {detector.height}"),
+        ],
+        step=Step(f"if you trust this signer, name {option}") if checked.distrust else None,
+    )
 
 
 def _headline(checked: CheckedResult) -> str:

@@ -1,15 +1,22 @@
 """`facechain generate` writes synthetic faces as PNG files, without filtering or registering them."""
 
 from pathlib import Path
+from typing import Final
 
 import click
 
 from facechain.cli.common.generator_choice import GeneratorChoice, generator_choice_options
-from facechain.cli.common.generator_options import batch_seed, seed_option, show
+from facechain.cli.common.generator_options import batch_seed, seed_option
 from facechain.cli.common.options import bundle_options, examples, json_option, path_option
+from facechain.cli.common.output import emit_report, facts
 from facechain.cli.common.progress import progress_bar
 from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.cli.output_formatting.short_texts import images_text
 from facechain.media.pixels.copies import MAX_SIZE, CopyOptions
+
+_NOT_REGISTERED: Final = (
+    "They are neither filtered nor registered. For images to publish, use the command produce."
+)
 
 
 @click.command(
@@ -95,4 +102,6 @@ def generate(
         "manifest_sha256": written.manifest_digest.hex(),
         "images_per_second": round(written.images_per_second, 1),
     }
-    show(result | details, as_json=as_json)
+    rows = [(name, value) for name, value in result.items() if name in {"seed", "terms", "credit"} and value]
+    lines = [f"GENERATED: {images_text(count)} in {out}", _NOT_REGISTERED, *facts(rows)]
+    emit_report(result | details, as_json=as_json, lines=lines)

@@ -75,7 +75,7 @@ if TYPE_CHECKING:
 @file_option(
     "--out",
     metavar="FILE",
-    help="Write a line for each image to a .csv or .jsonl file. Images that already have a line are skipped.",
+    help="Write a line for each image to a .csv or .jsonl file. An image is skipped if its bytes already have a line.",
 )
 @subset_option
 @exact_option
@@ -121,7 +121,8 @@ def audit(
 
     Exit codes: 0 verified, 1 not found or missing, 2 altered copy or failed check, 3 wrong usage, 4 no node answers, 7
     withdrawn or disputed, 8 inconclusive (you have no trust anchor, the node may not know all
-    registrations, or --regenerate could not check an image).
+    registrations, or --regenerate could not check an image). With --regenerate, a private image needs --seed, and
+    gives 3 without it.
     """
     choice = regenerate_choice(regenerate=regenerate, no_regenerate=no_regenerate)
     policy = regeneration_policy(means, regenerate=exact_choice(choice, exact=exact))

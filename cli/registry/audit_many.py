@@ -13,12 +13,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from facechain.cli.common.audit_one_image import network_and_trust_store, run_audit
-from facechain.cli.common.output import emit_report, say
+from facechain.cli.common.output import say
 from facechain.cli.common.progress import bars
 from facechain.cli.common.saved_proof import write_proof
 from facechain.cli.common.trusted_network import is_api_named, trusted_network
 from facechain.cli.errors import ExitCode, UsageError
-from facechain.cli.output_formatting.audit import audit_json, audit_lines
+from facechain.cli.output_formatting.audit import audit_answer, audit_json
+from facechain.consensus.base.steps import Step, joined
 from facechain.node.client.auditing.data_set.audit_options import AuditListener
 from facechain.node.client.auditing.data_set.subjects import (
     BatchSubject,
@@ -51,7 +52,7 @@ if TYPE_CHECKING:
 ResultT = TypeVar("ResultT")
 
 _CHECKSUM_LINE: Final = re.compile(
-    r"\\?(?:([0-9a-f]{64})[ \t].+|SHA(?:2-)?256 ?\(.*\) ?= ([0-9a-f]{64}))", re.IGNORECASE
+    r"\\?(?:([0-9a-f]{64})[ \t][ *]?(.+)|SHA(?:2-)?256 ?\((.*)\) ?= ([0-9a-f]{64}))", re.IGNORECASE
 )
 _ONE_PROOF: Final = "--proof works with only one image or one registered batch"
 _ADVISED_MAX: Final = 3
@@ -81,6 +82,7 @@ class AuditRun:
     verbose: bool = False
     _resolver: SubjectResolver = field(init=False)
     _codes: set[int] = field(default_factory=set)
+    _listed_as: dict[str, list[str]] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         self._resolver = SubjectResolver(
@@ -113,7 +115,8 @@ class AuditRun:
                 if code is not None:
                     return code
             output = self._output(file, out)
-            output.counts_verified_files = len(subjects) == 1 and not self.verbose
+            output.is_list = len(subjects) > 1
+            output.listed_as = self._listed_as
             if proof is not None:
                 output.refuses_plain_folder = UsageError(_ONE_PROOF)
             if has_report and isinstance(subjects[0], BatchSubject) and not subjects[0].is_whole_id:
@@ -133,8 +136,7 @@ class AuditRun:
         subjects: list[Subject] = []
         for argument in filter(None, arguments):
             if argument == STANDARD_INPUT:
-                lines = (_checksum_in(line) or line for line in _read_list() if line.strip())
-                subjects += map(listed_subject, lines)
+                subjects += (self._subject_in(line) for line in _read_list() if line.strip())
             else:
                 subjects.append(self._resolver.subject(argument))
         if not subjects:
@@ -142,6 +144,13 @@ class AuditRun:
                 "there is nothing to audit: the list is empty", advice="give one hash or path on each line"
             )
         return list(dict.fromkeys(subjects))
+
+    def _subject_in(self, line: str) -> Subject:
+        if (checksum := _checksum_in(line)) is None:
+            return listed_subject(line)
+        digest, name = checksum
+        self._listed_as.setdefault(digest, []).append(name)
+        return ImageSubject(source=digest)
 
     def _report_image(self, argument: str, proof: Path | None) -> int | None:
         """Audit one image, print the report, and return the exit code.
@@ -162,9 +171,7 @@ class AuditRun:
         if (audit := self._ask(complete)) is None:
             return None
         self._write_proof(audit, proof)
-        emit_report(
-            audit_json(audit), as_json=self.as_json, lines=audit_lines(audit, is_brief=not self.verbose)
-        )
+        audit_answer(audit).emit(audit_json(audit), as_json=self.as_json, verbose=self.verbose)
         return audit.result.exit_code
 
     def _audit_list(self, subjects: Sequence[Subject], output: AuditOutput, proof: Path | None) -> None:
@@ -221,17 +228,17 @@ class AuditRun:
             code = audit()
         except UnreachableError as error:
             if commands := self._verify_commands(subjects, is_node_gone=True):
-                error.advice = f"check without a node: {commands}"
+                error.advice = Step("to check without a node, run ", commands)
             raise
         is_unknown = code in {ExitCode.NOT_FOUND, ExitCode.UNVOUCHED}
         if is_unknown and (commands := self._verify_commands(subjects, is_node_gone=False)):
             say(
                 "note: a batch that you fetched from another network has such images. Its proof knows of no withdrawal "
-                f"since, unless you fetch it again. To check them: {commands}"
+                f"since, unless you fetch it again. To check them, run {commands}"
             )
         return code
 
-    def _verify_commands(self, subjects: Sequence[str], *, is_node_gone: bool) -> str:
+    def _verify_commands(self, subjects: Sequence[str], *, is_node_gone: bool) -> Step:
         chosen = {
             "--regenerate": self.policy.regenerate is True,
             "--no-regenerate": self.policy.regenerate is False,
@@ -240,7 +247,7 @@ class AuditRun:
         }
         flags, commands = [flag for flag, is_set in chosen.items() if is_set], self._commands()
         found = (commands.verify(item, flags, is_node_gone=is_node_gone) for item in subjects[:_ADVISED_MAX])
-        return "; ".join(filter(None, found))
+        return joined(" and ", *found)
 
     def _commands(self) -> NextCommands:
         return NextCommands(api=self.api, trust_network=self.trust_network, data_dir=self.data_dir)
@@ -266,7 +273,7 @@ class AuditRun:
     ) -> ResultT:
         """Give `work` an auditor that reports to `output`."""
         output.prints_every_image = prints_every_image
-        has_lines = output.has_lines or (prints_every_image and not output.counts_verified_files)
+        has_lines = output.has_lines or (prints_every_image and not output.is_brief)
         with bars(quiet=has_lines and output.is_on_terminal) as output.on_progress:
             try:
                 return self._ask(lambda client: work(self._auditor(client, output)))
@@ -347,10 +354,12 @@ class AuditRun:
         return ask_node(self.api, self.data_dir, question)
 
 
-def _checksum_in(line: str) -> str | None:
-    """Return the hash in a line of `sha256sum`, of its option `--tag`, or of BSD's and OpenSSL's commands."""
+def _checksum_in(line: str) -> tuple[str, str] | None:
+    """Return the hash and the name in a line of `sha256sum`, of its option `--tag`, or of BSD's and OpenSSL's commands."""
     found = _CHECKSUM_LINE.fullmatch(line.strip())
-    return None if found is None or os.path.lexists(line) else found[1] or found[2]
+    if found is None or os.path.lexists(line):
+        return None
+    return (found[1] or found[4]).lower(), found[2] or found[3]
 
 
 def _read_list() -> list[str]:

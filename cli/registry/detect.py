@@ -14,13 +14,14 @@ from facechain.cli.common.options import (
     examples,
     json_option,
     trust_network_option,
+    verbose_option,
 )
-from facechain.cli.common.output import emit_report, notes_at_end, say, say_left_out, show
+from facechain.cli.common.output import notes_at_end, say, say_left_out, show, show_fitted
 from facechain.cli.common.path_types import PathType
 from facechain.cli.common.progress import bars
 from facechain.cli.common.regeneration import regenerate_choice, regenerate_flags
 from facechain.cli.common.trusted_certificate_options import trust_lists_option
-from facechain.cli.common.trusted_network import node_client
+from facechain.cli.common.trusted_network import node_client, trusted_network
 from facechain.cli.common.watermark_options import trustmark_models_option
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.media.watermark.trustmark_reader import TrustMarkReader
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
 @click.command(
     cls=SectionedCommand,
     sections={
-        USUAL: ["--api", "--trust-network", "--trust", "--upload"],
+        USUAL: ["--api", "--trust-network", "--trust", "--upload", "--verbose"],
         "Further checks": ["--regenerate", "--no-regenerate", "--tsa-trust", "--trustmark-models"],
     },
     epilog=examples(
@@ -59,6 +60,7 @@ if TYPE_CHECKING:
 @trust_lists_option
 @trust_network_option
 @trustmark_models_option
+@verbose_option
 @api_option
 @data_dir_option
 @json_option
@@ -74,6 +76,7 @@ def detect(
     api: str,
     data_dir: DataDir,
     as_json: bool,
+    verbose: bool = False,
 ) -> int:
     """Check whether an image is marked or registered as AI-generated.
 
@@ -86,11 +89,12 @@ def detect(
     a copy of such an image, one that contains or resembles it, or one that its registered model does not give, 3 wrong usage, 4 the file has no mark and no node
     answers, 7 withdrawn or disputed, 8 inconclusive.
     """
-    from facechain.cli.output_formatting.audit import cut_off_lines
+    from facechain.cli.output_formatting.answer import cut_off_lines
     from facechain.cli.output_formatting.bulk_audit_lines import RegenerationCounts
     from facechain.cli.output_formatting.detection import (
+        DetectedSet,
+        detection_answer,
         detection_json,
-        detection_lines,
         detection_row,
         detection_summary,
         without_details,
@@ -100,10 +104,13 @@ def detect(
     from facechain.media.verdict.combine_signals import SIGNATURE_NOT_CHECKED
 
     is_one = len(pictures) == 1 and not is_folder_or_archive(pictures[0])
+    is_trusted = trusted_network(trust_network, data_dir) is not None
+    is_list = len(pictures) > 1 or as_json or verbose
+    as_set = None if is_one or is_list else DetectedSet(is_trusted=is_trusted)
     results, counts, lacks_extra = [], RegenerationCounts(), False
     with (
         node_client(api, data_dir, trust_network) as node,
-        bars(quiet=is_one or sys.stdout.isatty()) as progress,
+        bars(quiet=is_one or (as_set is None and sys.stdout.isatty())) as progress,
     ):
         for item in node.detect_many(
             pictures,
@@ -119,15 +126,22 @@ def detect(
             if item.found is not None and item.found.lookup is not None:
                 counts.add(item.reproduction, item.found.lookup.provenance)
             lacks_extra |= item.found is not None and SIGNATURE_NOT_CHECKED in item.found.not_checked
-            if not is_one:
-                show(detection_row(item, as_json=as_json))
+            if as_set is not None:
+                as_set.add(item)
+            elif not is_one:
+                (show if as_json else show_fitted)(detection_row(item, as_json=as_json))
     if lacks_extra:
         notes_at_end()(f"to check the signatures of Content Credentials, {install_advice('c2pa')}")
     if is_one:
-        emit_report(detection_json(results[0]), as_json=as_json, lines=detection_lines(results[0]))
+        answer = detection_answer(results[0], is_trusted=is_trusted)
+        answer.emit(detection_json(results[0]), as_json=as_json, verbose=verbose)
         return results[0].exit_code
     line, exit_code = detection_summary(results)
     cut_off = next((item.cut_off for item in results if item.cut_off), None)
-    for text in (*cut_off_lines(cut_off), *counts.lines(), line):
+    notes = (*cut_off_lines(cut_off), *counts.lines())
+    if as_set is not None:
+        as_set.answer(results, notes).emit(verbose=False)
+        return exit_code
+    for text in (*notes, line):
         say(text)
     return exit_code

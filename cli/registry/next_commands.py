@@ -6,11 +6,12 @@ import os
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from facechain.cli.common.options import is_typed
 from facechain.cli.common.trusted_network import is_api_named, trusted_network
 from facechain.cli.common.unused_names import unused_name
+from facechain.consensus.base.steps import Command, Step
 from facechain.media.dataset.link import BatchLink
 from facechain.media.system.command_lines import in_turn, join_words
 from facechain.node.client.base.node_url import base_url, without_credentials
@@ -20,6 +21,8 @@ if TYPE_CHECKING:
     from facechain.node.client.auditing.image.bulk_audit import Audited
     from facechain.node.client.auditing.trust.fetched_batches import BatchSource
     from facechain.node.settings.data_dir import DataDir
+
+PROOF_SUFFIX: Final = ".fcproof"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -50,8 +53,18 @@ class NextCommands:
                 if provenance.record.file_hash == image.file_hash
             )
 
-    def fetch_exact(self, batch: RegisteredBatch, source: BatchSource | None, path: Path) -> str | None:
-        """Return the command that writes an exact folder of the batch in `path`, or None if none can."""
+    def fetch_exact(self, batch: RegisteredBatch, source: BatchSource | None, path: Path) -> Step | None:
+        """Return the step that gets an exact folder of the batch in `path`, or None if none can."""
+        command = self._fetch_command(batch, source, path)
+        return (
+            None
+            if command is None
+            else Step("to get an exact folder, which is proven as a whole, run ", command)
+        )
+
+    def _fetch_command(
+        self, batch: RegisteredBatch, source: BatchSource | None, path: Path
+    ) -> Command | None:
         from facechain.consensus.withhold_or_erase_requests import Publication
         from facechain.node.client.auditing.data_set.label_comparison import ChainLabels
 
@@ -72,11 +85,11 @@ class NextCommands:
         if not is_marked and ChainLabels(batch).published is None:
             return _command("fetch", link, *out, *api, *options)
         # A node would send the marked files and the published labels again. The proof file gives neither.
-        proof_file = self._unused(name, ".fcproof")
+        proof_file = self._unused(name, PROOF_SUFFIX)
         save = _command("audit", link, "--no-regenerate", "--proof", proof_file, *api, *options)
-        return in_turn(save, _command("fetch", "--from", proof_file, *out, *options))
+        return Command(in_turn(save, _command("fetch", "--from", proof_file, *out, *options)))
 
-    def verify(self, subject: str, flags: Sequence[str], *, is_node_gone: bool) -> str | None:
+    def verify(self, subject: str, flags: Sequence[str], *, is_node_gone: bool) -> Command | None:
         """Return the command that checks an argument of `audit` without a node, or None if no proof is at hand.
 
         While a node answers, only the proofs of batches that were fetched from other networks can tell more.
@@ -100,6 +113,16 @@ class NextCommands:
             flags = [*flags, "--subset"]
         return _command("verify", *map(_argument, (path, *proofs)), *flags, *self._options())
 
+    def find_proof(self, image: Path) -> Step:
+        """Return what to do about an image that `verify` got without its proof file."""
+        beside = (image.with_suffix(PROOF_SUFFIX), image.with_name(image.name + PROOF_SUFFIX))
+        if proof := next((path for path in beside if path.is_file()), None):
+            return Step("run ", _command("verify", _argument(image), _argument(proof), *self._options()))
+        if fetched := self.verify(str(image), (), is_node_gone=True):
+            return Step("run ", fetched)
+        audit = _command("audit", _argument(image), *self._options())
+        return Step("name the proof file after the image or, to ask a node instead, run ", audit)
+
     def _options(self, source: BatchSource | None = None) -> list[str]:
         network = self.trust_network
         if network is None and source is not None and source.network and not source.is_from_link:
@@ -118,5 +141,5 @@ def _argument(path: Path) -> str:
     return f"./{path}" if str(path).startswith("-") else str(path)
 
 
-def _command(*words: str) -> str:
-    return join_words(["facechain", *words])
+def _command(*words: str) -> Command:
+    return Command(join_words(["facechain", *words]))

@@ -33,11 +33,12 @@ from facechain.cli.common.regeneration import (
 from facechain.cli.common.trusted_network import trusted_network
 from facechain.cli.errors import UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
-from facechain.cli.output_formatting.absence_proof import absence_json, absence_lines
-from facechain.cli.output_formatting.audit import audit_lines, claim_json, judgement_json
-from facechain.cli.output_formatting.evidence_checks import other_image_lines
+from facechain.cli.output_formatting.absence_proof import absence_answer, absence_json
+from facechain.cli.output_formatting.audit import audit_answer, claim_json, judgement_json, other_image_answer
+from facechain.consensus.base.steps import Command, Step
 from facechain.node.client.auditing.image.audit import Audit, Result
 from facechain.node.client.auditing.trust.trust_store import trust_store
+from facechain.node.client.base.hash_parsing import hash_unless_file
 
 from .audit_output import AuditOutput
 from .data_set_options import exact_choice, exact_option, expected_batch, subset_option
@@ -48,6 +49,12 @@ if TYPE_CHECKING:
     from facechain.node.settings.data_dir import DataDir
 
 _HEIGHT_OF_ROLES: Final = "--height applies only to a role proof, and this is the proof of an image"
+
+
+def _path_or_hash(context: click.Context, argument: click.Parameter, path: Path | None) -> Path | None:
+    if path is not None and not context.resilient_parsing and hash_unless_file(str(path)) is None:
+        PathType(exists=True).convert(path, argument, context)
+    return path
 
 
 @click.command(
@@ -72,7 +79,7 @@ _HEIGHT_OF_ROLES: Final = "--height applies only to a role proof, and this is th
         "facechain verify photo.jpg detection.json --trust root.pem",
     ),
 )
-@click.argument("image", metavar="IMAGE|DATA_SET|ROLE_PROOF", type=PathType(exists=True))
+@click.argument("image", metavar="IMAGE|HASH|DATA_SET|ROLE_PROOF", type=PathType(), callback=_path_or_hash)
 @click.argument("proof", required=False, type=PathType(dir_okay=False, exists=True))
 @click.argument("more", nargs=-1, metavar="[PROOF]...", type=PathType(dir_okay=False, exists=True))
 @file_option(
@@ -136,8 +143,8 @@ def verify(
 ) -> int:
     """Check a proof file or a signed result offline.
 
-    PROOF is a file from `facechain audit --proof`, which proves that IMAGE is registered or that it is not. A
-    DATA_SET is checked against its batches' proofs, as in `audit`. Images are regenerated only for a
+    PROOF is a file from `facechain audit --proof`, which proves that IMAGE is registered or that it is not. If
+    you audited a HASH, give that in place of the image. A DATA_SET is checked against its batches' proofs, as in `audit`. Images are regenerated only for a
     DATA_SET. A folder from `fetch` holds its proof already, which also works for copies of its images.
     ROLE_PROOF is a file from `facechain role prove`. You need a trust anchor: the network's genesis file, and
     either a checkpoint in the proof or headers of your own.
@@ -151,13 +158,17 @@ def verify(
     you trust, 2 invalid or about another file, 8 valid, but you have not named the signer as trusted.
     """
     choice = exact_choice(regenerate_choice(regenerate=regenerate, no_regenerate=no_regenerate), exact=exact)
+    digest = hash_unless_file(str(image))
+    if digest is not None and proof is None:
+        raise UsageError("the proof file is missing", advice="name it after the hash")
     is_data_set = _is_data_set(image, proof)
-    if not (is_data_set or choice or more or batch) and (files := _result_and_image(image, proof)):
+    if not (digest or is_data_set or choice or more or batch) and (files := _result_and_image(image, proof)):
         return _verify_result(*files, signer, trust, as_json=as_json)
     trusted = trusted_network(network, data_dir)
     named = None if trusted is None else trusted.hex()
     if height is not None and (is_data_set or proof is not None):
         raise UsageError(_HEIGHT_OF_ROLES, advice="leave it out")
+    commands = NextCommands(api=None, trust_network=network, data_dir=data_dir)
     if is_data_set:
         from facechain.node.client.auditing.data_set.auditor import offline_auditor
 
@@ -172,11 +183,11 @@ def verify(
             headers=headers,
             data_dir=data_dir.root,
         )
-        commands = NextCommands(api=None, trust_network=network, data_dir=data_dir)
         output = AuditOutput(None, None, commands, as_json=as_json, exact=exact, verbose=verbose)
         return _verify_data_set(image, auditor, output)
     _check_single_proof(regenerate=bool(choice), exact=exact, has_more=bool(more), batch=batch)
     if proof is None:
+        _refuse_half_a_pair(image, commands)
         return _verify_role(image, height, trusted, headers, data_dir, as_json=as_json)
     return _verify_image(image, proof, named, headers, data_dir, verbose=verbose, as_json=as_json)
 
@@ -199,7 +210,7 @@ def _result_and_image(first: Path, second: Path | None) -> tuple[Path, Path | No
 
 def _check_single_proof(*, regenerate: bool, exact: bool, has_more: bool, batch: str | None) -> None:
     """Refuse the options that only a data set can use."""
-    advice = "save it with `facechain audit FOLDER --proof FILE`"
+    advice = Step("save it with ", Command("facechain audit FOLDER --proof FILE"))
     if regenerate:
         option = "--exact" if exact else "--regenerate"
         raise UsageError(f"{option} needs a data set and the proof of its batch", advice=advice)
@@ -207,6 +218,17 @@ def _check_single_proof(*, regenerate: bool, exact: bool, has_more: bool, batch:
         raise UsageError("--batch needs a data set and the proof of its batch", advice=advice)
     if has_more:
         raise UsageError("several proofs need a data set with the proof of its batch", advice=advice)
+
+
+def _refuse_half_a_pair(file: Path, commands: NextCommands) -> None:
+    """Raise UsageError if the only argument is an image, which needs its proof file."""
+    from facechain.node.client.auditing.image.image_reading import open_image
+
+    try:
+        open_image(file)
+    except UsageError:
+        return
+    raise UsageError(f"{file} is an image, and its proof file is missing", advice=commands.find_proof(file))
 
 
 def _verify_role(
@@ -232,10 +254,14 @@ def _verify_role(
 def _verify_data_set(path: Path, make_auditor: Callable[..., Auditor], output: AuditOutput) -> int:
     from facechain.node.client.base.asyncio_bridge import run_offline
 
-    output.prints_loose_files = False
+    output.prints_loose_files = output.is_list = False
     with bars(quiet=output.has_lines and output.is_on_terminal) as output.on_progress:
+        auditor, digest = make_auditor(listener=output), hash_unless_file(str(path))
         try:
-            found = run_offline(make_auditor(listener=output).audit_data_set(path))
+            if digest is not None:
+                output.batch(run_offline(auditor.audit_proven_batch(digest)))
+                return output.finish()
+            found = run_offline(auditor.audit_data_set(path))
         finally:
             output.release()
     output.end_data_set(found)
@@ -254,23 +280,23 @@ def _verify_image(
 ) -> int:
     from facechain.node.client.auditing.image.proof_files import verify_proof
 
-    result = verify_proof(image, proof, network=named, headers=headers, data_dir=data_dir.root)
+    subject = image if hash_unless_file(str(image)) is None else str(image)
+    result = verify_proof(subject, proof, network=named, headers=headers, data_dir=data_dir.root)
     if isinstance(result, Audit):
         (claim,) = result.claims
         content = {**judgement_json(result), "network_trusted": result.network_trusted, **claim_json(claim)}
-        lines = audit_lines(result, trust_option="--network", is_brief=not verbose, is_offline=True)
-        verdict = claim.verdict
+        answer, verdict = audit_answer(result, is_offline=True), claim.verdict
     else:
         content = {**absence_json(result), "network_trusted": named is not None}
-        lines, verdict = absence_lines(result, is_brief=not verbose), result.verdict
-    emit_report(content, as_json=as_json, lines=other_image_lines(verdict, is_brief=not verbose) or lines)
+        answer, verdict = absence_answer(result, is_trusted=named is not None), result.verdict
+    (other_image_answer(verdict) or answer).emit(content, as_json=as_json, verbose=verbose)
     return Result(result.result.value).exit_code
 
 
 def _verify_result(
     saved: Path, image: Path | None, signers: tuple[str, ...], trust: tuple[Path, ...], *, as_json: bool
 ) -> int:
-    from facechain.cli.output_formatting.signed_detection_result import result_json, result_lines
+    from facechain.cli.output_formatting.signed_detection_result import result_answer, result_json
     from facechain.media.marks.facts.trust_lists import load_trust_lists
     from facechain.node.client.auditing.image.detection_result_file import check_result_file
 
@@ -278,5 +304,5 @@ def _verify_result(
     checked = check_result_file(
         saved, image, node_keys=node_keys, roots=load_trust_lists(trust, None).signers
     )
-    emit_report(result_json(checked), as_json=as_json, lines=result_lines(checked))
+    result_answer(checked).emit(result_json(checked), as_json=as_json, verbose=False)
     return checked.exit_code

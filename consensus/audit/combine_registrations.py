@@ -16,9 +16,6 @@ from facechain.consensus.base.exit_codes import ExitCode
 from .declared_image_kind import COVERED_FACES, REPLACED_FACES, claimed_as
 from .revocation import Cause, Reason, Severity
 
-KEY_DIGITS: Final = 16
-"""Number of hex digits shown when a key is abbreviated in a sentence."""
-
 
 class Result(StrEnum):
     """The outcome of an audit."""
@@ -66,7 +63,7 @@ class AuthoredRegistration(Protocol):
 
     @property
     def author(self) -> str:
-        """The name that administrators gave the author's key or, if there is none, the key's first hex digits."""
+        """The name that administrators gave the author's key or, if there is none, the key."""
         ...
 
 
@@ -82,7 +79,7 @@ class LocalRegistration:
     is_reproduced: bool = False
     """Whether a key other than the author's attests that it generated the same pixels again."""
     author: str = ""
-    """The name that administrators gave the author's key or, if there is none, the key's first hex digits."""
+    """The name that administrators gave the author's key or, if there is none, the key."""
     has_replaced_faces: bool = False
     is_composite: bool = False
     """Whether the image is registered as only partly AI-generated."""
@@ -199,8 +196,8 @@ def objections(reasons: Sequence[Reason]) -> str:
 
 
 def author_label(key: bytes, name: str | None) -> str:
-    """Return the name that administrators gave an author's key or, without one, the key's first digits."""
-    return name or f"key {key.hex()[:KEY_DIGITS]}…"
+    """Return the name that administrators gave an author's key or, without one, the key."""
+    return name or f"key {key.hex()}"
 
 
 def highest_severity(reasons: Sequence[Reason]) -> Severity:

@@ -71,7 +71,7 @@ class JudgedClaim:
 
     @property
     def author(self) -> str:
-        """The author's name or shortened key, for use in a sentence. Empty if the registration's proof is invalid."""
+        """The author's name or key, for use in a sentence. Empty if the registration's proof is invalid."""
         return "" if self.story is None else author_label(self.story.author, self.story.author_name)
 
     @property

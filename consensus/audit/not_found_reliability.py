@@ -9,8 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from typing import Any, Final
+
+from facechain.consensus.base.display import time_text
 
 from .revocation import Cause, Reason, Severity
 
@@ -19,9 +20,6 @@ STALE_MS: Final = 3_600_000
 
 Producers mine empty blocks when there is nothing to register, so an up-to-date node has a recent block.
 """
-
-NAMED_DIGITS: Final = 16
-"""Number of hex digits shown when a network id is abbreviated in a sentence."""
 
 OTHER_NODE: Final = "ask another node"
 
@@ -71,8 +69,8 @@ class Search:
     def where(self) -> str:
         """A phrase that names the network, the newest block and the node that was searched."""
         return (
-            f"network {self.network_name} ({self.network_id.hex()[:NAMED_DIGITS]}…), up to block "
-            f"{self.height} of {format_iso_time(self.time_ms)}, according to {self.asked}"
+            f"network {self.network_name} ({self.network_id.hex()}), up to block "
+            f"{self.height} of {time_text(self.time_ms)}, according to {self.asked}"
         )
 
     def facts(self) -> dict[str, object]:
@@ -113,7 +111,7 @@ class Search:
             yield f"the node that was asked has a wrong clock: {self.clock_trouble}", OTHER_NODE
         elif self.now_ms - self.time_ms > STALE_MS:
             yield (
-                f"the newest block of the node that was asked dates from {format_iso_time(self.time_ms)}",
+                f"the newest block of the node that was asked dates from {time_text(self.time_ms)}",
                 OTHER_NODE,
             )
         if self.pruned_below > 1:
@@ -134,11 +132,3 @@ def why_cut_off(status: Mapping[str, Any]) -> str | None:
     if status.get("peers") == 0 and not status.get("sole_producer"):
         return NO_PEERS
     return "receives no new blocks" if status.get("stale_tip") else None
-
-
-def format_iso_time(time_ms: int) -> str:
-    """Format a Unix time as ISO 8601 in UTC, or as milliseconds if it is out of the calendar's range."""
-    try:
-        return datetime.fromtimestamp(time_ms / 1_000, tz=UTC).isoformat(timespec="seconds")
-    except (OverflowError, ValueError, OSError):
-        return f"{time_ms} ms"

@@ -67,7 +67,7 @@ def check_stated_origin(name: str, data: bytes) -> None:
     except MarkError as error:
         raise DatasetError(
             f"{name} cannot be used: {error.message}, and {_ONLY_GENERATED}",
-            advice="remove it, or state its origin with `facechain mark --source-type` and then use `facechain submit`",
+            advice="move it out of the folder, or state its origin with `facechain mark --source-type` and then use `facechain submit`",
         ) from error
     if is_composite_type(source):
         raise DatasetError(

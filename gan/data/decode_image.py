@@ -97,7 +97,7 @@ def decode_image(
             f"{name} cannot be decoded: {reason}",
             advice="or save the file as JPEG"
             if error.code == "image-library"
-            else "remove or repair this file",
+            else "repair this file, or move it out of the folder",
         ).with_values(
             expected="" if is_other else error.expected,
             got="nothing that is an image" if is_other else error.got,

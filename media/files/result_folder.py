@@ -119,7 +119,20 @@ class ResultFolder:
                 f"{target} is already the copy of {self._sources[name]}",
                 advice="rename one of the two images, or choose another --out",
             )
+        if _is_same_file(self.path / name, image.given / image.inside):
+            return TargetExistsError(
+                f"{target} is the original image itself, because --out is where the originals are",
+                advice="name another folder with --out",
+            )
+        # The file may be another input, or somebody's only original, so the advice never is to delete it.
         return TargetExistsError(
             f"{target} already exists, and is not the result of this image with these options",
-            advice="delete it, rename the image, or choose another --out",
+            advice="choose another --out, or move that file out of the way",
         )
+
+
+def _is_same_file(first: Path, second: Path) -> bool:
+    try:
+        return first.samefile(second)
+    except OSError:
+        return False

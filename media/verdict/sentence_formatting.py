@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-import calendar
 import re
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
+
+from facechain.consensus.base.display import date_text
 
 if TYPE_CHECKING:
     from facechain.media.matching.comparison import Part
@@ -17,7 +18,7 @@ OFF_CENTRE_MIN: Final = 0.1
 
 
 def on_date(time: int | str | None) -> str:
-    """Format Unix milliseconds or ISO 8601 as " on 3 May 2026". Return "" for a missing or invalid time."""
+    """Format Unix milliseconds or ISO 8601 as " on 2026-05-03". Return "" for a missing or invalid time."""
     if time is None:
         return ""
     try:
@@ -28,7 +29,7 @@ def on_date(time: int | str | None) -> str:
         )
     except (OverflowError, ValueError, OSError):
         return ""
-    return f" on {day.day} {calendar.month_name[day.month]} {day.year}"
+    return f" on {date_text(day)}"
 
 
 def join_with_and(names: Sequence[str]) -> str:

@@ -31,7 +31,7 @@ from facechain.media.errors import FileRejected
 from facechain.media.files.atomic_write import write_file
 from facechain.media.files.image_finder import join_names
 from facechain.media.files.listed_paths import OWN_PROOF
-from facechain.media.marks.generator_model import name_for_programs
+from facechain.media.marks.generator_model import model_label, name_for_programs, name_in, version_in
 from facechain.media.portraits.recipe import CannotRegenerate, names_portraits, portrait_recipe
 from facechain.node.client.auditing.data_set.batch_download import (
     read_registered_batch,
@@ -448,6 +448,8 @@ def _result(
         author=registration.author,
         author_name=batch.provenance.author_name,
         model=None if model is None else name_for_programs(model.stage),
+        model_label=None if model is None else model_label(name_in(model.stage), version_in(model.stage)),
+        time_ms=batch.provenance.block_time_ms,
         is_model_published=PublishedModel.of(batch.provenance) is not None,
         names_portraits=names_portraits(batch.provenance),
         terms=registration.terms,

@@ -61,6 +61,10 @@ class FetchedBatch:
     """The number of attachments that were left out because only some files were requested."""
     awaits_checkpoint: bool = False
     """Whether no checkpoint covers the batch yet, so that other machines need headers to verify the folder's proof."""
+    time_ms: int = 0
+    """The timestamp of the block that has the registration."""
+    model_label: str | None = None
+    """The model's name and version, as they are shown to people."""
     title: str | None = None
     """What the author calls the batch. It proves nothing."""
     network_from_link: bool = False

@@ -62,7 +62,7 @@ def test_an_audit_reads_well(image_node: ApiThread, tmp_path: Path, capsys: Capt
     assert run([*command, "--verbose"]) == 0
     page = report(capsys)
     assert page.startswith("VERIFIED: registered as AI-generated\n")
-    assert re.search(r"(?s)\nregistered by .*\ntrust anchor .*\nCHECK .* passed", page)
+    assert re.search(r"(?s)\nauthor .*\nregistered .*\ntrust anchor .*\nCHECK .* passed", page)
     for text in ("release filter  none", "no record", f"{network} (trusted)", "provenance"):
         assert text in page
     assert "block headers that you have checked" in page
@@ -71,10 +71,9 @@ def test_an_audit_reads_well(image_node: ApiThread, tmp_path: Path, capsys: Capt
     page = report(capsys)
     assert page.startswith("UNVOUCHED: you have no trust anchor for this chain\n")
     assert (
-        "What to do: give the genesis file or the id of the network that you trust, with --trust-network\n"
-        in page
+        "next: give the genesis file or the id of the network that you trust, with --trust-network\n" in page
     )
-    assert "not confirmed: give the network that you trust with --trust-network" in page
+    assert f"{network} (not confirmed)" in page
 
 
 def test_the_same_pixels_in_another_file_are_said_to_be_re_coded(
@@ -88,6 +87,10 @@ def test_the_same_pixels_in_another_file_are_said_to_be_re_coded(
     assert found["result"] == "verified"
     assert "same pixels, but the file was re-encoded" in found["headline"]
     assert found["claims"][0]["layers"][0]["status"] == "differs"
+    assert run(["audit", str(tmp_path / "copy.webp")]) == 0
+    assert report(capsys).startswith(
+        "VERIFIED: registered as AI-generated; same pixels, but the file was re-encoded\n"
+    )
 
 
 def test_altered_copies_are_recognised_and_strangers_are_not(
@@ -111,9 +114,10 @@ def test_altered_copies_are_recognised_and_strangers_are_not(
     assert run(["audit", str(tmp_path / "one.png")]) == 2
     page = report(capsys)
     assert page.startswith(
-        f"ALTERED: altered copy of registered image {original.pixel_hash.hex()[:12]}…, distance "
+        f"ALTERED: altered copy of registered image {original.pixel_hash.hex()[:12]}, distance "
     )
-    assert "the perceptual hash alone matches an unrelated face in about" in page
+    assert run(["audit", str(tmp_path / "one.png"), "--verbose"]) == 2
+    assert "the perceptual hash alone matches an unrelated face in about" in report(capsys)
     (tmp_path / "stranger.png").write_bytes(make_picture(99).data)
     assert audit(capsys, tmp_path / "stranger.png", code=1)["result"] == "not-found"
     assert audit(capsys, "ab" * 32, code=1)["result"] == "not-found"
@@ -176,12 +180,17 @@ def test_a_proof_file_is_verified_without_a_node(
     assert foreign["failed_layer"] == "chain"
     elsewhere = ("--data-dir", str(tmp_path / "elsewhere"))
     assert run(["verify", str(path / "00000001.png"), str(proof), *elsewhere]) == 8
-    assert "not confirmed: give the network that you trust with --network)" in report(capsys)
+    assert (
+        "(not confirmed)\nnext: give the genesis file or the id of the network that you trust, with --trust-network"
+        in report(capsys)
+    )
     assert run(["verify", str(path / "00000002.png"), str(proof), *network]) == 2
     assert report(capsys).startswith("FAILED: This is not the image that the proof is about.\n")
     assert other["headline"].startswith("the evidence is not valid: the pixels check failed: ")
     assert run(["verify", str(path / "00000001.png"), str(proof), "--network", "ab" * 32]) == 2
-    assert re.search(r"\nchain +failed .*\n\nOther checks: ", report(capsys))
+    assert report(capsys).startswith("FAILED: the evidence is not valid: the chain check failed: ")
+    assert run(["verify", str(path / "00000001.png"), str(proof), "--network", "ab" * 32, "--verbose"]) == 2
+    assert re.search(r"\nchain +failed ", report(capsys))
 
 
 def test_a_proof_under_a_link_needs_nothing_but_the_genesis(

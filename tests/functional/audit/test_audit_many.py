@@ -1,9 +1,11 @@
 """Audits of many images in one go: what is asked, written, gone on with and told in the end."""
 
 import csv
+import hashlib
 import io
 import json
 import os
+import tarfile
 import zipfile
 from pathlib import Path
 from types import SimpleNamespace
@@ -189,3 +191,84 @@ def test_a_folder_has_the_images_that_submit_finds_in_it(faces: Path, capsys: Ca
     (faces / "old.zip").write_bytes(b"PK\x03\x04 cut short")
     found = lines(capsys, str(faces), code=3)
     assert [item["result"] for item in found] == ["verified"] * 4 + ["not-found", "unreadable"]
+
+
+def replace_in_folder(faces: Path, data: bytes) -> Path:
+    file = faces / "00000001.png"
+    times = file.stat()
+    file.write_bytes(data)
+    os.utime(file, ns=(times.st_atime_ns, times.st_mtime_ns))
+    return faces
+
+
+def replace_file(faces: Path, data: bytes) -> Path:
+    return replace_in_folder(faces, data) / "00000001.png"
+
+
+def replace_in_zip(faces: Path, data: bytes) -> Path:
+    with zipfile.ZipFile(path := faces.with_suffix(".zip"), "w") as archive:
+        archive.writestr("00000001.png", data)
+    return path
+
+
+def replace_in_tar(faces: Path, data: bytes) -> Path:
+    with tarfile.open(path := faces.with_suffix(".tar.gz"), "w:gz") as archive:
+        archive.add(replace_file(faces, data), "00000001.png")
+    return path
+
+
+def replace_in_table(faces: Path, data: bytes) -> Path:
+    arrow, parquet = pytest.importorskip("pyarrow"), pytest.importorskip("pyarrow.parquet")
+    parquet.write_table(
+        arrow.table({"image": [{"bytes": data, "path": "a.png"}]}), path := faces / "rows.parquet"
+    )
+    return path
+
+
+@pytest.mark.parametrize("name", ["answers.csv", "answers.jsonl"])
+@pytest.mark.parametrize(
+    "put", [replace_in_folder, replace_file, replace_in_zip, replace_in_tar, replace_in_table]
+)
+def test_a_saved_answer_counts_only_for_its_bytes(
+    faces: Path, tmp_path: Path, capsys: Capture, put, name: str
+) -> None:
+    out = tmp_path / name
+    for number, code in ((1, 0), (2, 0), (99, 1), (1, 0)):
+        picture = make_picture(number)
+        output(capsys, "audit", str(put(faces, picture.data)), "--out", str(out), code=code)
+        if number != 1:
+            assert hashlib.sha256(picture.data).hexdigest() in out.read_text().splitlines()[-1]
+
+
+def test_the_summary_counts_earlier_answers_and_lines_without_a_hash_are_audited_again(
+    faces: Path, tmp_path: Path, capsys: Capture, silent: str
+) -> None:
+    out = tmp_path / "answers.csv"
+    command = ["audit", str(faces), "--out", str(out)]
+    assert "from_earlier_run" not in output(capsys, *command)
+    assert run([*command, "--api", silent]) == 0
+    assert "4 answers are from an earlier run, and do not cover later withdrawals" in capsys.readouterr().out
+    out.write_text(out.read_text().replace(rows(out)[0]["file_hash"], ""))
+    assert [output(capsys, *command)["from_earlier_run"] for _ in range(2)] == [3, 4]
+    out.write_text(f"subject,result,exit_code\n{faces}/00000001.png,verified,0\n")
+    replace_in_folder(faces, make_picture(99).data)
+    assert output(capsys, *command, code=1)["results"] == {"verified": 3, "not-found": 1}
+
+
+def test_an_answer_without_a_trust_anchor_is_not_kept(faces: Path, tmp_path: Path, capsys: Capture) -> None:
+    command = ("audit", str(faces), "--out", str(tmp_path / "answers.csv"))
+    output(capsys, *command, "--data-dir", str(tmp_path / "stranger"), code=8)
+    assert output(capsys, *command)["results"] == {"verified": 4}
+
+
+@pytest.mark.usefixtures("faces")
+@pytest.mark.parametrize("form", ["{}  my face.png\n", "{} *my face.png\r\n", "SHA256 (my face.png) = {}\n"])
+def test_a_checksum_list_shows_the_names_and_that_only_hashes_were_checked(
+    monkeypatch: pytest.MonkeyPatch, capsys: Capture, form: str
+) -> None:
+    digest = hashlib.sha256(make_picture(1).data).hexdigest()
+    monkeypatch.setattr("sys.stdin", SimpleNamespace(buffer=io.BytesIO(form.format(digest).encode())))
+    assert run(["audit", "-"]) == 0
+    out, err = capsys.readouterr()
+    assert out.startswith(f"VERIFIED  {digest} (hash only, listed as my face.png)")
+    assert "Only the listed hashes were checked, and not the files" in err

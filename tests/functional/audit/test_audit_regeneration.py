@@ -209,8 +209,8 @@ def test_folder_audit_names_each_bad_image(node, capsys):
         )
     ]
     text = said(capsys, "audit", BATCH, code=2)
-    assert "missing images/00000000.png, images/00000003.png" in text
-    assert "not checked: mine" in text
+    assert all(f"missing images/0000000{number}.png" in text for number in (0, 3)), text
+    assert "not checked: mine" in said(capsys, "audit", BATCH, "--verbose", code=2)
     assert "Proven:" not in text
 
 
@@ -282,7 +282,7 @@ def test_stranger_verifies_a_folder_offline(node, capsys, monkeypatch, silent):
     said(capsys, "audit", BATCH, "--proof", "p")
     monkeypatch.setenv("FACECHAIN_DATA_DIR", "stranger")
     for subject in (BATCH, "batch/images", batch.records[0].pixel_hash.hex()):
-        assert "--trust-network" in said(capsys, "audit", subject, code=8).partition("What to do")[2][:100]
+        assert "--trust-network" in said(capsys, "audit", subject, code=8).partition("next:")[2][:100]
     monkeypatch.setenv("FACECHAIN_API", silent)
     said(capsys, "verify", BATCH, "p", code=8)
     verify = ("verify", BATCH, "p", "--regenerate", "--network", node.genesis.network_id.hex())
@@ -305,7 +305,7 @@ def test_produced_folder_of_another_generator_is_reproduced_but_not_proven(image
     assert "5 regenerated" in text
     assert "does not rule out a photograph" in text
     text = said(capsys, "audit", shutil.copytree(BATCH / "images", "plain"), "--regenerate", *generator)
-    assert "5, of which 5 matched" in text
+    assert "the registered model gives 5 images" in text
     assert "does not prove that the claim is true" in text
     assert "5 present, 0 regenerated" in said(capsys, "audit", "unnamed", "-v")
     for name in ("images/00000004.png", "metadata.jsonl"):
@@ -321,7 +321,7 @@ def test_false_author_in_the_folder_is_pointed_out(node, capsys):
     named.write_text(named.read_text().replace(PRODUCER.public.hex(), "1" * 64))
     text = said(capsys, "audit", BATCH)
     assert "the folder names another" in text
-    assert f"registered by {PRODUCER.public.hex()}" in text
+    assert f"author key {PRODUCER.public.hex()}" in text
 
 
 def test_standard_input_takes_checksum_lines_but_no_empty_list(node, capsys, monkeypatch):

@@ -57,7 +57,7 @@ def test_audit_gives_no_false_match_rate_beyond_the_measured_distance(image_node
     put(image_node, *picture_batch(files := [describe(encoded(small))]), key=PRODUCER)
     write_objects(tmp_path / "objects", files)
     rounded(small, side=64).save(path := tmp_path / "image.png")
-    run(["audit", str(path)])
+    run(["audit", str(path), "--verbose"])
     page = " ".join(capsys.readouterr().out.split())
     assert int(re.search(r"differ in (\d+) of", page)[1]) > MATCH_DISTANCE
     assert "matches an unrelated face" not in page

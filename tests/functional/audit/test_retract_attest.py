@@ -107,7 +107,7 @@ def test_a_batch_is_withdrawn_by_an_administrator(
     proof = str(tmp_path / "proof")
     assert run(["audit", image(batch, 0), "--proof", proof]) == 7
     capsys.readouterr()
-    assert run(["verify", image(batch, 0), proof]) == 7
+    assert run(["verify", image(batch, 0), proof, "--verbose"]) == 7
     assert f"the whole batch, at height {receipt['height']}" in report(capsys)
 
 

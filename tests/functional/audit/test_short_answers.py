@@ -10,7 +10,7 @@ import pytest
 from PIL import Image
 
 from facechain.cli.main import run
-from facechain.cli.output_formatting.audit import ONLY_A_CLAIM
+from facechain.cli.output_formatting.answer import ONLY_A_CLAIM
 from facechain.consensus.audit.model_terms import CELEBA_GENERATORS, CELEBA_TERMS
 from support.chain import SUBMITTER
 from support.commands import failure, output
@@ -46,28 +46,29 @@ def test_portraits_from_produce_to_verify(answer, capsys, monkeypatch, tmp_path)
     answer("audit people", 12, "VERIFIED", AUTHOR, TERMS, "Proven", "Not checked: clustering/", "Not exact")
     image = output(capsys, "audit", "people/images/00000003.png")
     for subject in ("people/images/00000003.png", image["hash"], image["claims"][0]["story"]["batch"]):
-        answer(f"audit {subject} --proof saved.fcproof", 10, "VERIFIED", AUTHOR, TERMS, "Proven")
+        lines_max = 12 if subject == image["claims"][0]["story"]["batch"] else 10
+        answer(f"audit {subject} --proof saved.fcproof", lines_max, "VERIFIED", AUTHOR, TERMS, "Proven")
         Path("saved.fcproof").rename(f"{subject[:6]}.fcproof")
     answer(
         "verify people/images/00000003.png people.fcproof", 10, "VERIFIED", AUTHOR, TERMS, "does not prove"
     )
     shutil.copytree("people/images", "plain")
-    assert ONLY_A_CLAIM not in answer("audit plain", 10, "VERIFIED  12 images", AUTHOR, TERMS)
+    assert ONLY_A_CLAIM not in answer("audit plain", 10, "VERIFIED: 12 images", AUTHOR, TERMS)
 
     network = ["--trust-network", str(tmp_path / "data/genesis.json")]
     monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "stranger"))
-    answer(f"fetch {link} --out all", 6, "FETCHED", AUTHOR, TERMS, "only from the link")
-    answer(f"fetch {link} --out some --count 2", 6, "FETCHED: 2 of 12", AUTHOR, TERMS)
-    answer(f"audit {link}", 10, "VERIFIED", AUTHOR, TERMS, "only from the link", "files were not compared")
+    answer(f"fetch {link} --out all", 10, "FETCHED", AUTHOR, TERMS, "only from the link")
+    answer(f"fetch {link} --out some --count 2", 10, "FETCHED: 2 of 12", AUTHOR, TERMS)
+    answer(f"audit {link}", 12, "VERIFIED", AUTHOR, TERMS, "only from the link", "files were not compared")
     for command in ("audit", "verify"):
-        answer(f"{command} all --regenerate", 10, "VERIFIED", AUTHOR, TERMS, "no image in this folder")
-        answer(f"{command} some --subset", 10, "VERIFIED: 2 from a batch of 12", AUTHOR, TERMS)
+        answer(f"{command} all --regenerate", 12, "VERIFIED", AUTHOR, TERMS, "no image in this folder")
+        answer(f"{command} some --subset", 12, "VERIFIED: 2 from a batch of 12", AUTHOR, TERMS)
     Path("all/notes.txt").write_text("my notes")
-    answer("verify all --regenerate", 12, "VERIFIED", "Not compared: ", *AS_OF)
+    answer("verify all --regenerate", 14, "VERIFIED", "Not compared: ", *AS_OF)
     Path("plain/00000000.png").rename("plain/notes.bin")
     Path("plain/notes.bin").write_bytes(bytes(range(256)))
     uncovered = ("Not checked: notes.bin", "Not exact", "Incomplete", *AS_OF)
-    answer("verify plain all/batch.fcproof --subset --regenerate", 12, "VERIFIED", AUTHOR, TERMS, *uncovered)
+    answer("verify plain all/batch.fcproof --subset --regenerate", 14, "VERIFIED", AUTHOR, TERMS, *uncovered)
     assert run(["audit", "all", "--verbose", *network]) == 0
     assert "training data" in capsys.readouterr().out
 
@@ -92,8 +93,12 @@ def test_a_claim_is_not_called_proven_and_bad_files_are_still_listed(answer, cap
         assert "Proven" not in answer(f"audit {subject}", 10, "VERIFIED", AUTHOR, "does not prove")
     Image.effect_noise((32, 32), 80).save("faces/other.png")
     assert run(["audit", "faces"]) == 1
+    out = capsys.readouterr().out
+    assert out.startswith("NOT FOUND: in faces, 1 image is not found (13 audited)")
+    assert "\nnot found  other.png" in out
+    assert run(["audit", "faces", "--verbose"]) == 1
     out, err = capsys.readouterr()
-    assert out.startswith("NOT FOUND  faces/other.png")
+    assert "NOT FOUND  faces/other.png" in out
     assert "13 audited: 12 verified, 1 not-found" in err
 
 
@@ -106,7 +111,10 @@ def test_list_has_a_dated_line_for_each_data_set(capsys):
     assert run(["list"]) == 0
     for entry, line in zip(entries, capsys.readouterr().out.splitlines(), strict=True):
         date = datetime.fromtimestamp(entry["time_ms"] / 1_000, UTC).date()
-        assert line == f'{entry["short_id"]}  {date}  2 images  key {AUTHOR}…  no terms stated  "Nightly"'
+        assert (
+            line
+            == f'{entry["short_id"]}  {date}  2 images  key {SUBMITTER.public.hex()}  no terms stated  "Nightly"'
+        )
 
 
 def test_a_link_names_all_parts_of_its_batch(capsys):
@@ -150,7 +158,7 @@ def test_loose_images_of_several_batches_are_incomplete_and_tables_are_no_labels
         shutil.copy(min(folder.iterdir()), f"mixed/{start}.png")
     Path("mixed/metadata.csv").write_text("file_name,age\n0.png,3\n5.png,4\nabsent.png,5\n")
     parts = ("Incomplete: images are missing from 2 of the 2 batches", "Not compared: metadata.csv.")
-    answer("audit mixed", 10, "VERIFIED", "Not checked: the label age.", *parts)
+    answer("audit mixed", 12, "VERIFIED", "Not checked: the label age.", *parts)
 
 
 def test_the_receipt_says_that_the_node_stores_no_images(answer, monkeypatch):

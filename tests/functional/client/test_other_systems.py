@@ -90,7 +90,7 @@ def test_windows_marks_reads_detects_audits_and_verifies(image_node, data_dir, t
     out, _ = run_on(
         "windows",
         ["read", image],
-        ["detect", image],
+        ["detect", image, "--verbose"],
         ["audit", image, "--proof", proof],
         ["verify", image, proof, "--headers", tmp_path / "headers"],
     )
@@ -103,7 +103,7 @@ def test_windows_fetches_proves_and_generates_portraits(image_node, data_dir, tm
     checkpoint(image_node)
     monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "recipient"))
     link = f"{image_node.url}/statement/{batch.group.hex()}?network={image_node.genesis.network_id.hex()}"
-    _, err = run_on(
+    out, err = run_on(
         "windows",
         ["list"],
         ["fetch", f"'{link}'", "--out", "my faces"],  # as cmd.exe passes on a link from an older node's page
@@ -113,7 +113,7 @@ def test_windows_fetches_proves_and_generates_portraits(image_node, data_dir, tm
         ["doctor"],
     )
     assert 'facechain fetch "http' in err
-    assert 'facechain audit "my faces" --regenerate' in err
+    assert 'facechain audit "my faces" --regenerate' in out
 
 
 def test_windows_fetches_the_names_that_it_allows_and_lists_the_others(image_node, tmp_path, capsys) -> None:

@@ -104,7 +104,7 @@ def test_intact_set_is_proven_and_complete(check, network, form):
 def test_suggested_command_writes_an_exact_folder(check, form):
     path = FORMS[form](FACES, OUT)
     for text in check(path, "--exact", code=2):
-        words = shlex.split(text.partition("as a whole: facechain")[2].partition("NOT EXACT")[0])
+        words = shlex.split(text.partition("as a whole, run `facechain")[2].partition("`")[0])
         assert run(words) == 0
         check(words[words.index("--out") + 1], "--exact")
 
@@ -469,7 +469,7 @@ def test_answer_names_the_file_its_cause_and_the_next_step(check, name, make, co
     shard = FORMS["Hub repository"](FACES, OUT) / "data/train-00000-of-00001.parquet"
     written(OUT / name, make(shard.read_bytes()))
     for text in check(OUT, code=code):
-        assert cause in text.partition(f"cause {name}:")[2]
+        assert cause in text.partition(f" {name}:")[2]
         assert "card leads" not in text
 
 

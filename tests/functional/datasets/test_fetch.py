@@ -132,7 +132,7 @@ def test_fetch_gives_the_authors_images_and_table(register, capsys, upload, sour
 
 def test_fetch_suggests_the_audit_that_proves_every_portrait(register, capsys):
     assert run(["fetch", register(), "--out", "faces"]) == 0
-    assert "Next: facechain audit faces --regenerate\n" in capsys.readouterr().err
+    assert "run `facechain audit faces --regenerate`\n" in capsys.readouterr().out
 
 
 def test_both_cards_name_registration_licence_and_credit(register, capsys, image_node, produced):

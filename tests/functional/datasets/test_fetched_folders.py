@@ -157,7 +157,7 @@ def test_marked_files_are_not_exact_and_the_suggested_commands_leave_the_marks_o
     client.ask(lambda api: api.put_objects([marked]))
     client.fetch(batch.group, FACES)
     assert run(["audit", "faces", "--exact"]) == 2
-    for command in capsys.readouterr().out.splitlines()[-1].split(";"):
+    for command in capsys.readouterr().out.split("`")[-2].split(";"):
         assert run(shlex.split(command)[1:]) == 0
     assert run(["audit", "faces-exact", "--exact"]) == 0
 

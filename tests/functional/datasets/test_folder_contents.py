@@ -86,7 +86,8 @@ def test_smuggled_data_fails(verify, what):
 @pytest.mark.parametrize("name", NAMED)
 def test_unknown_file_is_named_next_to_the_proof(verify, name):
     NAMED[name](FACES)
-    assert f"may read more from these files. Not checked: {name}." in verify()
+    assert f"generated the same pixels. Not checked: {name}." in (text := verify())
+    assert "may read more from these files" in text
     assert [json.loads(line)["not_checked"] for line in verify("--json").splitlines()] == [[name]] * 2
 
 
@@ -103,7 +104,11 @@ def test_harmless_change_is_proven_but_not_exact(verify, what):
     HARMLESS[what](FACES)
     text = verify()
     assert "Proven: for the 2 images that were found" in text
-    assert ("Not checked" in text, "Caution" in text, "is a photograph" in text) == (False, False, False)
+    assert (
+        "Not checked" in text.replace("Not checked: the label", ""),
+        "Caution" in text,
+        "is a photograph" in text,
+    ) == (False, False, False)
 
 
 def test_fetched_folder_is_exact(verify):
@@ -120,9 +125,9 @@ def test_fetched_folder_is_exact(verify):
 
 def test_answer_names_uncompared_files_and_the_command_for_an_exact_folder(verify, fetched, capsys):
     add("images/00000000.cls", b"3")(FACES)
-    assert "labels in metadata.jsonl are" in (text := verify())
+    assert "their registered labels in metadata.jsonl" in (text := verify())
     assert "images/00000000.cls" in text.partition("Not compared:")[2]
-    assert run(shlex.split(text.partition("as a whole: facechain")[2])) == 0
+    assert run(shlex.split(text.partition("as a whole, run `facechain")[2].partition("`")[0])) == 0
     assert run(["verify", "faces-exact", "--exact", "--network", fetched[1]]) == 0
 
 
@@ -225,7 +230,7 @@ def test_charts_of_a_produced_folder_and_their_hidden_copies_are_named(verify):
         (copy, photograph()),
     ):
         add(name, data)(FACES)
-    assert f"these files. Not checked: clustering/.ipynb_checkpoints, {chart}." in verify()
+    assert f"not checked clustering/.ipynb_checkpoints, {chart} " in verify()
 
 
 def test_hidden_image_that_is_not_also_in_its_place_is_misplaced(verify):

@@ -302,7 +302,7 @@ def suggested(capsys, *arguments, code):
     assert run(list(arguments)) == code
     text = capsys.readouterr().err
     assert "testnet" not in text
-    return ["verify", *shlex.split(text.partition("facechain verify")[2])]
+    return ["verify", *shlex.split(text.partition("`facechain verify")[2].partition("`")[0])]
 
 
 def test_remembered_network_holds_for_the_proof_file_when_the_node_is_gone(capsys):

@@ -245,7 +245,7 @@ def test_cut_off_node_says_how_old_its_evidence_is(lab, capsys, reader):
             lab.node.node.connected.clear()
         for command in commands:
             text = said(capsys, *command, *ask)
-            assert ("has no peers, so its evidence is as of 2023-11-14T" in text) == is_cut_off, command
+            assert ("has no peers, so its evidence is as of 2023-11-14 " in text) == is_cut_off, command
         with NodeClient(lab.node.url, network=lab.link.network.hex()) as node:
             assert bool(node.audit(Path("ours/ann/1.png")).cut_off) == is_cut_off
         with urllib.request.urlopen(str(lab.link)) as page:

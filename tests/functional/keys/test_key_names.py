@@ -38,7 +38,7 @@ def test_audits_lists_and_pages_show_the_name(named: ApiThread, tmp_path: Path, 
     found = output(capsys, "audit", picture)
     assert found["claims"][0]["story"]["author_name"] == "Example Lab"
     assert run(["audit", picture]) == 0
-    assert f"Example Lab (key {key[:12]}…)" in report(capsys)
+    assert f"Example Lab (key {key})" in report(capsys)
     assert run(["audit", picture, "--verbose"]) == 0
     assert f"Example Lab, key {key}" in report(capsys)
     assert run(["role", "list"]) == 0

@@ -67,6 +67,8 @@ def test_a_folder_has_a_line_for_each_picture_and_without_a_node_files_still_spe
     (found / "notes.txt").write_text("no picture")
     (found / "e-damaged.png").write_bytes(b"\x89PNG")
     assert run(["detect", str(found)]) == 2
+    assert capsys.readouterr().out.startswith("ALTERED: 5 images: 2 marked")
+    assert run(["detect", str(found), "--verbose"]) == 2
     told = capsys.readouterr()
     assert [line.split("  ")[0] for line in told.out.splitlines()] == [
         *("MARKED", "MARKED", "ALTERED", "NOT FOUND", "UNREADABLE")
@@ -75,7 +77,7 @@ def test_a_folder_has_a_line_for_each_picture_and_without_a_node_files_still_spe
 
     assert detected(capsys, found / "a-marked.png", "--api", silent)[0] == 0
     assert run(["detect", str(found / "d-stranger.png"), "--api", silent]) == 4
-    assert "not looked up: could not reach the node at" in report(capsys)
+    assert "not checked: could not reach the node at" in report(capsys)
 
 
 def test_what_is_no_picture_is_refused(tmp_path: Path, silent: str, capsys: Capture) -> None:
@@ -84,7 +86,7 @@ def test_what_is_no_picture_is_refused(tmp_path: Path, silent: str, capsys: Capt
     assert run(["detect", str(tmp_path / "none.png"), "--api", silent]) == 3
     (tmp_path / "empty").mkdir()
     assert run(["detect", str(tmp_path / "empty"), "--api", silent]) == 3
-    assert "contains no image" in capsys.readouterr().out
+    assert "contains no image" in report(capsys)
 
 
 @pytest.mark.parametrize("name, notes", [("a-marked.png", 1), ("", 1), ("d-stranger.png", 0)])

@@ -50,8 +50,11 @@ class AuditListener:
     def start(self, contents: Contents, *, is_plain: bool) -> None:
         """Note that the following images are those of `contents`, which may be a plain folder of image files."""
 
-    def has_result(self, name: str) -> bool:
-        """Return whether an image of a plain folder need not be audited. Another thread calls this."""
+    def has_result(self, name: str, read: Callable[[], bytes]) -> bool:
+        """Return whether an image of a plain folder, whose bytes `read` gives, need not be audited.
+
+        Another thread calls this.
+        """
         return False
 
     def image(self, item: Audited, *, is_loose_file: bool = False) -> None:

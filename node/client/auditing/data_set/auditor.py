@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
 from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.base.steps import Step
 from facechain.media.dataset.card_check import Listing
 from facechain.media.dataset.forms import holds_many
 from facechain.media.dataset.layout import IMAGES
@@ -39,7 +40,7 @@ from facechain.node.client.submitting.outbox.store import Outbox
 from .audit_options import AuditListener, AuditOptions
 from .batch_check import check_batch
 from .batch_download import BatchPruned, read_registered_batch, read_with_other_parts
-from .batch_proofs import ProofReader, choose_proof, claimed_ids, lacks_own_list
+from .batch_proofs import ProofReader, choose_proof, claimed_ids, lacks_own_list, merge_proofs
 from .claimed_batch import find_folder_batch
 from .earlier_proof import earlier_removals, with_removals_of
 from .expected_batch import ExpectedBatch
@@ -167,6 +168,24 @@ class Auditor(AuditOptions):
         """Audit the pixel hashes of a verified batch, and no files."""
         return await check_batch(self, batch, None)
 
+    async def audit_proven_batch(self, batch_id: bytes) -> BatchAudit:
+        """Audit the pixel hashes of the batch with this id by the given proof files, without a node.
+
+        Raises:
+            CheckFailedError: a proof is invalid, or none is about this batch.
+        """
+        reader = ProofReader(trust=self.trust, headers=self.headers, on_proof=self.listener.proof)
+        batches = merge_proofs([await in_thread(reader.read_one, proof) for proof in self.proofs], ())
+        for batch in batches:
+            if batch_id in {batch.id, batch.plain_id, *(part.id for part in batch.parts)}:
+                source = self.trust.of_proof(batch.id, batch.provenance.network_id).source
+                async with self.trust.of(source) as there:
+                    return await replace(self, trust=there).audit_records(batch)
+        raise CheckFailedError(
+            f"the proof is about batch {batches[0].id.hex()}, and not about {batch_id.hex()}",
+            advice="name the hash with which the proof was saved, or the batch's folder",
+        )
+
     def _read_proofs(self, data_set: DataSet) -> list[RegisteredBatch]:
         if self.trust.client is not None:
             return []
@@ -222,7 +241,7 @@ class Auditor(AuditOptions):
         raise CheckFailedError(
             f"{data_set.path} cannot be compared with the file list that the author signed: it lacks {OWN_LIST}, "
             "or the files that `fetch` writes beside that",
-            advice=f"{step}. To check only the images, pass --subset",
+            advice=Step(step, ". To check only the images, pass --subset"),
         )
 
     async def _fetched_batches(self, data_set: DataSet) -> list[RegisteredBatch]:

@@ -21,6 +21,7 @@ from facechain.consensus.audit.batch_versions import FILE_LIST_DETAIL, version_k
 from facechain.consensus.audit.combine_registrations import Result, result_of
 from facechain.consensus.audit.judgement import TrustAnchors
 from facechain.consensus.base.errors import ConsensusError, DecodeError
+from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.payloads import Stage
 from facechain.media.dataset.forms import holds_many
 from facechain.media.dataset.reader import open_data_set
@@ -44,7 +45,7 @@ if TYPE_CHECKING:
     from facechain.node.client.auditing.trust.node_and_network import NodeAndNetwork
     from facechain.node.client.base.low_level_client import NodeApi
 
-_SAVE_IT = "save it with `facechain audit FOLDER --proof FILE`"
+_SAVE_IT = Step("save it with ", Command("facechain audit FOLDER --proof FILE"))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -10,7 +10,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from facechain.consensus.audit.batch_versions import predecessor_in, version_number
-from facechain.consensus.base.display import SHORT_ID_DIGITS
+from facechain.consensus.base.display import short_batch_id
+from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.statement import group_id
 from facechain.node.client.base.errors import CheckFailedError
 
@@ -19,6 +20,8 @@ if TYPE_CHECKING:
 
     from facechain.consensus.audit.batch_evidence import RegisteredBatch
     from facechain.media.dataset.link import BatchLink
+
+_FETCH = Command("facechain fetch LINK")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,7 +72,7 @@ class ExpectedBatch:
             if is_part and self.is_required and not subset:
                 raise CheckFailedError(
                     f"{path} has only a part of the link's batch {_short(self.link.batch)}",
-                    advice="get all of it with `facechain fetch LINK`, or add --subset",
+                    advice=Step("get all of it with ", _FETCH, ", or add --subset"),
                 )
             return None
         found = f"batch {_short(batch.id)}, registered by key {_short(batch.provenance.author)}"
@@ -82,9 +85,9 @@ class ExpectedBatch:
         if len(batch.parts) < header.part_count and header.group == self.link.batch:
             text = f"{path} has one part that names the link's batch, which cannot be checked without the other parts"
         if self.is_required:
-            raise CheckFailedError(text, advice="get the link's batch with `facechain fetch LINK`")
+            raise CheckFailedError(text, advice=Step("get the link's batch with ", _FETCH))
         return text
 
 
 def _short(digest: bytes) -> str:
-    return digest.hex()[:SHORT_ID_DIGITS]
+    return short_batch_id(digest)

@@ -155,10 +155,13 @@ class LooseCheck:
                 contents.not_checked[entry.name] = "it is an image"
             elif entry.name in contents.unopened and not has_shards:
                 contents.not_checked[entry.name] = contents.unopened[entry.name]
-            elif self._is_plain and self._options.listener.has_result(contents.subject_prefix + entry.name):
-                self._counts["skipped"] += 1
             else:
-                yield contents.without_link(entry) if self._is_list else entry
+                taken = contents.without_link(entry) if self._is_list else entry
+                name = contents.subject_prefix + entry.name
+                if self._is_plain and self._options.listener.has_result(name, taken.read):
+                    self._counts["skipped"] += 1
+                else:
+                    yield taken
 
     async def _audits(self) -> AsyncGenerator[tuple[Entry, Audited], None]:
         prefix = self._contents.subject_prefix
@@ -186,6 +189,7 @@ class LooseCheck:
         audit = await regenerator.check_audit(item.audit, entry.read)
         deciding = None if audit.judgement is None else audit.judgement.deciding
         if audit.result is not Result.VERIFIED or audit.judgement is None or deciding is None:
+            self._note_present(audit)
             return entry, replace(item, audit=audit)
         valid = sorted(audit.judgement.claims, key=lambda claim: claim is not deciding)
         provenances = [
@@ -200,6 +204,12 @@ class LooseCheck:
             return entry, replace(item, audit=audit)
         audit = with_problem(audit, Result.ALTERED, f"its labels were changed: {fit.differences}")
         return entry, replace(item, audit=audit, problem=ImageProblem.RELABELLED)
+
+    def _note_present(self, audit: Audit) -> None:
+        """Count a registered image that did not pass as being there. An edited copy is not the registered image."""
+        if audit.lookup is None or audit.lookup.match is None:
+            for provenance in filter(None, (claim.story for claim in audit.claims)):
+                self._present[provenance.batch].add(provenance.record_index)
 
     async def _best_fit(
         self, regenerator: Regenerator, entry: Entry, provenances: Sequence[Provenance]

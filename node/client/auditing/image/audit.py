@@ -200,14 +200,14 @@ async def portable_proof(client: NodeApi, found: Audit) -> bytes | None:
 
 
 def audit_proof(
-    image: AuditedImage,
+    image: AuditedImage | bytes,
     proof: bytes,
     *,
     trusted: bytes | None,
     headers: LightClient | None = None,
     keeper: TrustStore | None = None,
 ) -> Audit:
-    """Check that a proof file shows `image` to be registered, without asking a node.
+    """Check that a proof file shows `image` to be registered, without asking a node. Bytes are an image's hash.
 
     The proof is checked against the block headers in `headers` or, by default, those that the trust store
     `keeper` saved from earlier audits. Raise DecodeError if the file is malformed.
@@ -219,12 +219,18 @@ def audit_proof(
 
     evidence = Evidence.decode(proof)
     own = TrustAnchors(network_id=trusted) if keeper is None else keeper.own(genesis_of(evidence))
-    is_file = image.is_lossy and Record.decode(evidence.record.record).file_hash == image.file_hash
-    about = Subject(pixel_hash=None if is_file else image.pixel_hash, file_hash=image.file_hash)
+    registered_file = Record.decode(evidence.record.record).file_hash
+    if isinstance(image, bytes):
+        about = Subject(file_hash=image) if image == registered_file else Subject(pixel_hash=image)
+    else:
+        is_file = image.is_lossy and registered_file == image.file_hash
+        about = Subject(pixel_hash=None if is_file else image.pixel_hash, file_hash=image.file_hash)
     judgement = judge([evidence], about, replace(own, headers=headers or own.headers))
     if keeper is not None and judgement.primary is not None:
         keeper.remember(judgement.primary.seen)
     found = JudgedClaims(judgement=judgement, proofs=(proof,))
+    if isinstance(image, bytes):
+        return _audit(found, image, None, trusted)
     return _audit(found, image.pixel_hash or image.file_hash, image, trusted)
 
 

@@ -99,6 +99,8 @@ class Audited:
     """In the audit of a batch, the most serious thing that is wrong with this image."""
     network_from_link: bool = False
     """Whether the network, and so the author's name, is known only from a link."""
+    listed_as: tuple[str, ...] = ()
+    """The file names beside this hash in a list of checksums. Those files were not read."""
 
     @property
     def is_unproven(self) -> bool:

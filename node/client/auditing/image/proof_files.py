@@ -9,11 +9,12 @@ from typing import TYPE_CHECKING
 from facechain.node.client.auditing.trust.header_chain import read_headers
 from facechain.node.client.auditing.trust.trust_store import read_network, trust_store
 from facechain.node.client.base.errors import NotFoundError, RefusedError, UsageError
+from facechain.node.client.base.hash_parsing import read_digest
 from facechain.node.settings.data_dir import DataDir
 
 from .absence_proof import fetch_absence, judge_absence_file
 from .audit import Result, audit_proof, portable_proof
-from .image_reading import open_image, read_image
+from .image_reading import AuditedImage, open_image, read_image
 from .regeneration_result import REFUTED
 
 if TYPE_CHECKING:
@@ -77,7 +78,7 @@ async def fetch_proof(
 
 
 def verify_proof(
-    image: Path | bytes,
+    image: Path | bytes | str,
     proof: Path | bytes,
     *,
     network: Path | str | None = None,
@@ -89,7 +90,7 @@ def verify_proof(
     Both have a `result`.
 
     Args:
-        image: the image file, or its bytes.
+        image: the image file, its bytes, or its pixel hash or file hash in hex.
         proof: the proof file, or its bytes.
         network: the network to trust, as its genesis file or its id in hex. Default: the data directory's.
         headers: a file from `facechain headers sync`. Its chain must contain the proof's newest block.
@@ -108,7 +109,7 @@ def verify_proof(
     trusted = read_network(network, folder)
     store = None if folder is None else trust_store(trusted, folder)
     chain = None if headers is None else read_headers(headers, trusted).client
-    own = open_image(image) if isinstance(image, Path) else read_image(image, "image")
+    own = _read_subject(image)
     if isinstance(proof, Path):
         with proof.open("rb") as file:
             name, data = str(proof), file.read(MAX_FILE_BYTES + 1)
@@ -118,7 +119,14 @@ def verify_proof(
         raise UsageError(f"{name} is the proof of a batch", advice="verify the batch's folder with it")
     try:
         if is_absence_file(data):
-            return judge_absence_file(data, own.pixel_hash, trusted=trusted, headers=chain, keeper=store)
+            pixel_hash = own if isinstance(own, bytes) else own.pixel_hash
+            return judge_absence_file(data, pixel_hash, trusted=trusted, headers=chain, keeper=store)
         return audit_proof(own, data, trusted=trusted, headers=chain, keeper=store)
     except DecodeError as error:
         raise UsageError(f"{name}: {error.what}", expected=error.expected, got=error.got) from error
+
+
+def _read_subject(image: Path | bytes | str) -> AuditedImage | bytes:
+    if isinstance(image, str):
+        return read_digest(image)
+    return open_image(image) if isinstance(image, Path) else read_image(image, "image")

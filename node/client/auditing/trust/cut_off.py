@@ -5,7 +5,8 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from facechain.consensus.audit.not_found_reliability import format_iso_time, why_cut_off
+from facechain.consensus.audit.not_found_reliability import why_cut_off
+from facechain.consensus.base.display import time_text
 from facechain.node.client.base.errors import ClientError
 from facechain.node.client.base.responses import Fields
 
@@ -28,7 +29,7 @@ async def cut_off_warning(client: NodeApi | None, trust_store: TrustStore | None
             if own is not None and own.network_id == status.network_id and own.is_ahead_of(status.height):
                 causes.append("is behind")
             if cause := " and ".join(filter(None, causes)):
-                time = format_iso_time(Fields.of("status", status.content).number("tip_time_ms"))
+                time = time_text(Fields.of("status", status.content).number("tip_time_ms"))
                 return (
                     f"the node at {client.api} {cause}, so its evidence is as of {time}, "
                     "and does not cover later withdrawals"

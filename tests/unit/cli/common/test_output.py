@@ -1,6 +1,7 @@
 """What commands print for people: lists as words, for programs as lists."""
 
 import json
+import os
 import sys
 
 import pytest
@@ -9,6 +10,7 @@ from facechain.cli.common.generator_options import show
 from facechain.cli.common.output import emit, emit_report, facts, say
 from facechain.cli.errors import report
 from facechain.cli.terminal_text import WIDTH, wrapped
+from facechain.consensus.base.steps import Command, Step
 
 
 def test_a_list_is_words_for_people_and_a_list_for_programs(capsys: pytest.CaptureFixture[str]) -> None:
@@ -68,3 +70,16 @@ def test_a_message_is_wrapped_only_on_a_terminal(capsys, monkeypatch):
     monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
     say(LONG)
     assert capsys.readouterr().err.splitlines() == wrapped(LONG)
+
+
+@pytest.mark.parametrize("columns, width", [(60, 60), (80, 80), (200, WIDTH), (0, WIDTH)])
+def test_an_answer_fits_its_terminal_and_commands_stay_whole(capsys, monkeypatch, columns, width):
+    command = Command(f"facechain fetch {'link ' * 20}--out faces")
+    monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
+    monkeypatch.setattr(sys.stdout, "fileno", lambda: 1)
+    monkeypatch.setattr(os, "get_terminal_size", lambda _: os.terminal_size((columns, 24)))
+    prose = "facechain did not write it: facechain has " + "a word " * 30
+    emit_report(None, as_json=False, lines=[prose, f"terms   {prose}"], step=Step(prose, "run ", command))
+    *lines, last = capsys.readouterr().out.splitlines()
+    assert width - 7 < max(map(len, lines)) <= width
+    assert last.strip() == f"`{command}`"

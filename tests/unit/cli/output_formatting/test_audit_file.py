@@ -25,7 +25,11 @@ def write(path, names):
 
 def subjects(path):
     with open_audit_file(path) as file:
-        assert all(row.exit_code == 3 and file.has(row.subject) for row in file.rows)
+        saved = path.read_bytes()
+        for row in file.rows:
+            assert row.exit_code == 3
+            file.add(unreadable(row.subject))
+        assert path.read_bytes() == saved, "an answer that is there already was not recognised"
         return [row.subject for row in file.rows]
 
 

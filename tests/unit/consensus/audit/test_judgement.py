@@ -352,7 +352,7 @@ def test_a_later_submitter_cannot_withdraw_an_image_and_is_named() -> None:
         found = judge(order, SUBJECT, NETWORK)
         assert found.result is Result.VERIFIED
         assert found.headline == (
-            f"claimed synthetic: registered, verified; key {COPYIST.public.hex()[:16]}… also registered it, "
+            f"claimed synthetic: registered, verified; key {COPYIST.public.hex()} also registered it, "
             "and for that registration the image was withdrawn by its author: a reason"
         )
 
@@ -362,7 +362,7 @@ def test_a_later_submitter_cannot_undo_a_withdrawal() -> None:
     assert (found.result, found.primary) == (Result.WITHDRAWN, found.claims[0])
     assert found.headline == (
         "registered as AI-generated, but the image was withdrawn by its author: a reason; "
-        f"key {COPYIST.public.hex()[:16]}… also registered it and has not withdrawn it"
+        f"key {COPYIST.public.hex()} also registered it and has not withdrawn it"
     )
 
 

@@ -6,8 +6,9 @@ import pytest
 
 from facechain.consensus.audit.evidence_verification import Subject
 from facechain.consensus.audit.judgement import Result, TrustAnchors, judge
-from facechain.consensus.audit.not_found_reliability import STALE_MS, Search, format_iso_time
+from facechain.consensus.audit.not_found_reliability import STALE_MS, Search
 from facechain.consensus.audit.revocation import Severity
+from facechain.consensus.base.display import time_text
 from support.chain import seed
 
 NETWORK = seed("network")
@@ -26,7 +27,7 @@ def test_not_found_says_where_up_to_when_and_who_was_asked() -> None:
     found = judge((), Subject(), TrustAnchors(network_id=NETWORK), search=SEARCH)
     assert (found.result, found.severity, found.reasons) == (Result.NOT_FOUND, Severity.CAUTION, ())
     assert found.headline == (
-        f"not registered on network faces ({NETWORK.hex()[:16]}…), up to block 7 of 2023-11-14T22:13:20+00:00, "
+        f"not registered on network faces ({NETWORK.hex()}), up to block 7 of 2023-11-14 22:13:20 UTC, "
         "according to https://node.example"
     )
     assert SEARCH.facts() == {
@@ -63,4 +64,4 @@ def test_a_node_that_may_have_missed_a_registration_cannot_tell(change: dict[str
 
 
 def test_a_time_that_no_calendar_has_is_told_in_milliseconds() -> None:
-    assert format_iso_time(2**63) == f"{2**63} ms"
+    assert time_text(2**63) == f"{2**63} ms"

@@ -96,7 +96,7 @@ def test_a_later_registration_that_is_withdrawn_is_named_and_decides_nothing() -
         found = standings.of_pixels(payload.records[0].pixel_hash)
         assert found is not None
         assert found.result is Result.VERIFIED
-        assert f"key {SUBMITTER.public.hex()[:16]}… also registered it, and for that" in found.headline
+        assert f"key {SUBMITTER.public.hex()} also registered it, and for that" in found.headline
         pixels = payload.records[0].pixel_hash
         listed = [standings.in_list(place, pixels) for place in chain.claims_of_pixels(pixels, limit=2)]
         assert listed == [Result.VERIFIED, Result.WITHDRAWN]

@@ -208,7 +208,7 @@ def test_a_registration_without_evidence_is_no_verdict(node: ApiThread) -> None:
     assert (found.result, found.result.exit_code) == (Result.CANNOT_TELL, ExitCode.UNVOUCHED)
     page = audit_lines(found)
     assert "names a registration but cannot prove it: evidence-unavailable: pruned" in page[0]
-    assert "What to do: ask another node" in page
+    assert "next: ask another node" in page
 
 
 def test_what_is_no_evidence_is_refused(node: ApiThread) -> None:

@@ -1,0 +1,163 @@
+"""Every verdict has the same layout. The folder `answers` has the expected output of each, to be read side by side.
+
+After a change of wording, write those files again with `WRITE_ANSWERS=1 pytest` on this file, and read the difference.
+"""
+
+import os
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+from PIL import Image
+
+from facechain.cli.terminal_text import WIDTH
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.media.dataset.model_privacy import privacy_rows
+from support.chain import make_stage
+from support.governance import LAB, governance
+from support.pictures import make_picture
+
+ANSWERS = Path(__file__).parent / "answers"
+LABELS = ["author", "date", "model", "batch", "terms"]
+SIGN = "--key lab --wait 1"
+
+
+@pytest.fixture
+def net(monkeypatch, tmp_path, capsys):
+    """A network with the batch `faces` of four images, and the unregistered image other.png."""
+    with governance(monkeypatch, tmp_path, capsys, version=3) as network:
+        Path("faces").mkdir()
+        for number, name in enumerate("abcd"):
+            Path(f"faces/{name}.png").write_bytes(make_picture(number).data)
+        Path("other.png").write_bytes(make_picture(99).data)
+        receipt = network.json(f"submit --batch faces --title People --model faces-v2 --terms CC0 {SIGN}")
+        network.batch = receipt["batch"]
+        yield network
+
+
+def without_changing_values(text, net):
+    """Replace what differs from run to run. A value in any other form than the usual one stays, and fails the test."""
+    for value, name in (
+        (net.node.url, "NODE"),
+        (LAB.public.hex(), "KEY"),
+        (net.node.genesis.network_id.hex(), "NETWORK"),
+    ):
+        text = text.replace(value, f"<{name}>")
+    text = re.sub(rf"\b{net.batch[:12]}\b", "<BATCH>", text)
+    text = re.sub(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC", "<TIME>", text)
+    return re.sub(r"\b\d{4}-\d\d-\d\d\b", "<DATE>", text)
+
+
+@pytest.fixture
+def expect(net, monkeypatch):
+    """Run commands, and compare all that they print with a file. Long lines stay whole, as their values change."""
+    monkeypatch.setattr("facechain.cli.common.output.WIDTH", 10 * WIDTH)
+
+    def compare(name, *commands):
+        shown = []
+        for command in commands:
+            code, text = net.run(command)
+            shown.append(without_changing_values(f"$ facechain {command}\n{text}[exit code {code}]\n", net))
+            assert re.match(r"[A-Z ]+: ", text), text
+            assert text.count("\nnext: ") <= 1, text
+            assert code == 0 or "\nnext: " in text or name == "absent", text
+            labels = [label for label in re.findall(r"^(\w+)  ", text, re.MULTILINE) if label in LABELS]
+            assert labels in (LABELS, []), text
+        file = ANSWERS / f"{name}.txt"
+        if os.environ.get("WRITE_ANSWERS"):
+            file.write_text("\n".join(shown))
+        assert "\n".join(shown) == file.read_text()
+
+    return compare
+
+
+def test_verified(net, expect):
+    net.run("audit faces/a.png --proof a.fcproof")
+    expect(
+        "verified",
+        "audit faces/a.png",
+        "verify faces/a.png a.fcproof",
+        "audit faces",
+        f"fetch {net.batch[:12]} --out fetched",
+        "audit fetched",
+        "verify fetched",
+    )
+    expect("marked", "detect faces/a.png", "detect faces")
+
+
+def test_not_found(net, expect):
+    shutil.copy("other.png", "faces")
+    net.run("audit other.png --proof other.fcproof")
+    expect("not_found", "audit other.png", "detect other.png", "audit faces", "detect faces")
+    expect("absent", "verify other.png other.fcproof")
+
+
+def test_altered(net, expect):
+    Path("copies").mkdir()
+    Image.open("faces/a.png").save("copies/a.jpg", quality=95)
+    expect("altered", "audit copies/a.jpg", "detect copies/a.jpg", "audit copies")
+
+
+def test_withdrawn(net, expect):
+    net.run(f"fetch {net.batch} --out fetched")
+    net.json(f"retract faces/a.png --reason mistake {SIGN}")
+    net.json(f"erase faces/b.png {SIGN}")
+    net.run("audit faces/a.png --proof a.fcproof")
+    Path("faces/metadata.csv").write_text("file_name,age\na.png,1\nb.png,2\nc.png,3\nd.png,4\n")
+    commands = (
+        "audit faces/a.png",
+        "verify faces/a.png a.fcproof",
+        "detect faces/a.png",
+        "audit faces",
+        "audit fetched",
+    )
+    expect("withdrawn", *commands)
+    text = net.run("audit faces --verbose")[1]
+    assert ("4 here" in text, "every registered image is here" in text, "3 of the 4" in text) == (
+        True,
+        True,
+        False,
+    )
+
+
+def test_disputed(net, expect):
+    net.decide("role revoke-stolen lab --suspect-since 1")
+    expect("disputed", "audit faces/a.png", "detect faces/a.png", "audit faces")
+
+
+def test_unvouched(net, expect):
+    net.run("audit faces/a.png --proof a.fcproof")
+    commands = ("audit faces/a.png", "verify faces/a.png a.fcproof", "detect faces/a.png", "audit faces")
+    expect("unvouched", *(f"{command} --data-dir stranger" for command in commands))
+
+
+def test_cannot_tell(net, expect):
+    expect("cannot_tell", f"audit other.png --trust-network {'ab' * 32}")
+
+
+def test_incomplete_and_failed(net, expect):
+    net.run(f"fetch {net.batch} --out fetched")
+    net.run("audit faces/a.png --proof a.fcproof")
+    min(Path("fetched/images").iterdir()).unlink()
+    expect("incomplete", "audit fetched", "verify fetched")
+    shutil.copy("other.png", "fetched/images")
+    expect("failed", "verify other.png a.fcproof", "audit fetched")
+
+
+@pytest.mark.parametrize("command", ["audit faces/a.png", "audit faces", "detect faces/a.png"])
+def test_verbose_takes_no_line_of_text_away(net, command):
+    net.json(f"retract faces/a.png --reason mistake {SIGN}")
+    brief, whole = (" ".join(net.run(line)[1].split()) for line in (command, f"{command} --verbose"))
+    assert brief.partition(" author key")[0] in whole
+    assert len(whole) > len(brief)
+
+
+def test_verbose_shows_the_guarantee_that_the_model_states_without_a_privacy_report(net):
+    stage = make_stage(
+        StageType.TRAINING, dp_epsilon="9.87", dp_delta="1e-05", dp_unit="identity", dp_draws="per record"
+    )
+    net.register(LAB, 7, model=net.put(LAB, stage).id)
+    rows = re.findall(r"^privacy +(.*)", net.run("audit 7.png --verbose")[1], re.MULTILINE)
+    assert rows == [text for _, text in privacy_rows(stage, ())]
+    assert rows[0].startswith("ε = 9.87, δ = 1e-05 per identity")

@@ -1,0 +1,80 @@
+"""A command that is nearly right gets the right one, and paths and `--wait` mean the same in all commands."""
+
+import hashlib
+import re
+from pathlib import Path
+
+import pytest
+
+from facechain.node.client.submitting import finality
+from support.governance import LAB, governance
+from support.pictures import make_picture
+
+
+@pytest.fixture
+def net(monkeypatch, tmp_path, capsys):
+    """A network on which 1.png and 2.png are registered."""
+    with governance(monkeypatch, tmp_path, capsys, version=3) as network:
+        network.batch = network.register(LAB, 1, 2).id.hex()
+        yield network
+
+
+def follow(net, command):
+    """Run a command that is refused, and then each command that it advises. Return their exit codes."""
+    code, text = net.run(command)
+    assert code == 3, text
+    return [net.run(line)[0] for line in re.findall(r"`facechain ([^`]*)`", text)]
+
+
+def test_verify_without_a_proof_names_the_proof_beside_the_image_or_an_audit(net):
+    assert "its proof file is missing" in net.run("verify 1.png")[1]
+    assert follow(net, "verify 1.png") == [0]
+    net.run("audit 1.png --proof 1.fcproof")
+    assert "`facechain verify 1.png 1.fcproof`" in net.run("verify 1.png")[1]
+    assert follow(net, "verify 1.png") == [0]
+
+
+def test_read_with_two_files_names_commands_that_work(net):
+    assert follow(net, "read 1.png 2.png") == [1, 0]
+
+
+def test_the_proof_of_a_hash_is_verified_with_that_hash_and_no_other(net):
+    first, second = make_picture(1), make_picture(2)
+    hashes = (first.pixel_hash.hex(), hashlib.sha256(first.data).hexdigest(), net.batch, "ab" * 32)
+    for digest, code in zip(hashes, (0, 0, 0, 1), strict=True):
+        assert net.run(f"audit {digest} --proof saved.fcproof")[0] == code
+        assert net.run(f"verify {digest} saved.fcproof")[0] == code
+        assert net.run(f"verify {second.pixel_hash.hex()} saved.fcproof")[0] == 2
+    assert [net.run(line)[0] for line in (f"verify {hashes[0]}", "verify absent.png saved.fcproof")] == [3, 3]
+
+
+def test_a_tilde_means_the_home_folder_in_arguments_and_options(net, monkeypatch, tmp_path):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    assert net.run("audit ~/1.png --proof=~/saved.fcproof --trust-network=~/data/genesis.json")[0] == 0
+    assert net.run("verify ~/1.png ~/saved.fcproof")[0] == 0
+    assert not Path("~").exists()
+    Path("1.png").rename("~root")
+    assert net.run("audit ~root")[0] == 0
+
+
+@pytest.mark.parametrize(
+    "command, is_slow",
+    [
+        ("retract 1.png --reason mistake --key lab", False),
+        ("erase 1.png --key lab", False),
+        ("role propose --grant submitter new --key alice", True),
+        ("role revoke-stolen lab --suspect-since 1 --key alice", True),
+        ("checkpoint create 1 --key alice", False),
+    ],
+)
+def test_wait_final_waits_for_a_checkpoint_and_says_when_that_takes_long(net, monkeypatch, command, is_slow):
+    monkeypatch.setattr(finality, "POLL_SECONDS", 0.05)
+    code, text = net.run(f"{command} --wait final --timeout 0.5")
+    assert (code, "not final after" in text, "--resume" in text) == (2, True, False), text
+    assert ("this may take long" in text) == is_slow, text
+
+
+def test_wait_final_of_the_last_vote_ends_at_once(net):
+    net.json("checkpoint create 1 --key alice --wait 1")
+    code, text = net.run("checkpoint create 1 --key bob --wait final")
+    assert (code, "final: proofs verify" in text) == (0, True), text
