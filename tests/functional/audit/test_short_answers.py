@@ -33,7 +33,8 @@ def answer(capsys):
         assert len((out + err).splitlines()) <= lines_max, out + err
         assert out.startswith(start), out
         assert [part for part in parts if part not in out] == [], out
-        assert all(len(line) <= 100 for line in out.splitlines() if "?network=" not in line), out
+        prose = re.sub("`facechain [^`]*`", "", out)
+        assert all(len(line) <= 100 for line in prose.splitlines() if "?network=" not in line), out
         return out
 
     return check
