@@ -242,7 +242,9 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
         yield examine_checkpoint(status["height"], (status.get("checkpoint") or {}).get("height"))
     if checkpoints:
         yield from examine_decisions(proposals, checkpoints[0], status["block_version"])
-        yield from ask_node(api, settings.layout, partial(_examine_proofs_and_protocol, settings.data_dir))
+        yield from ask_node(
+            api, settings.layout, partial(_examine_proofs_and_protocol, data_dir=settings.data_dir)
+        )
     yield from ask_node(api, settings.layout, partial(_examine_roles, settings))
     yield from examine_peer_versions(status, peers["peers"])
     is_single = is_single_server(status, has_named_peers=bool(peers["named"]))
@@ -349,7 +351,7 @@ async def _examine_finality(client: NodeApi, layout: DataDir) -> list[DoctorFind
     return [finding, *(warning("votes", *refusal) for refusal in refusals)]
 
 
-async def _examine_proofs_and_protocol(data_dir: Path, client: NodeApi) -> list[DoctorFinding]:
+async def _examine_proofs_and_protocol(client: NodeApi, data_dir: Path | None = None) -> list[DoctorFinding]:
     from facechain.node.client.administering.proof_reach import check_proof_reach
     from facechain.node.maintenance.doctor_findings import good, warning
     from facechain.node.maintenance.doctor_quorum_checks import examine_protocol

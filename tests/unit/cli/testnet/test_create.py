@@ -82,7 +82,7 @@ def test_a_folder_with_other_files_is_refused_and_left_alone(tmp_path: Path) -> 
 def test_a_variable_left_from_an_earlier_network_is_named(tmp_path: Path, monkeypatch, capsys) -> None:
     (tmp_path / "wallet").mkdir()
     monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "wallet"))
-    with pytest.raises(RefusedError, match=r"\(wallet\); .* 'unset FACECHAIN_API FACECHAIN_DATA_DIR'"):
+    with pytest.raises(RefusedError, match=r"\(wallet\); .* `unset FACECHAIN_API FACECHAIN_DATA_DIR`"):
         create_testnet(tmp_path, count=1, mines=False)
     assert run(["testnet", "down", "--dir", str(tmp_path)]) == 1
     assert "run: unset FACECHAIN_API FACECHAIN_DATA_DIR\n" in capsys.readouterr().err

@@ -160,7 +160,7 @@ def test_doctor_names_the_files_that_the_owner_cannot_use(tmp_path: Path) -> Non
     os.chown(config.layout.store / "data.mdb", 0, 0)
     (finding,) = (item for item in examine_files(config) if item.name == "owner")
     assert (finding.state, finding.found.endswith("store/data.mdb")) == ("problem", True)
-    assert finding.cure == f"run as root: chown -R {SERVICE}:{SERVICE} {config.data_dir}"
+    assert finding.cure.command == f"chown -R {SERVICE}:{SERVICE} {config.data_dir}"
 
 
 @pytest.fixture
