@@ -16,6 +16,7 @@ from typing import Any, Final, Self
 from facechain.cli.testnet.process import clean_environment, facechain_command
 from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.client.base.responses import NodeStatus
+from support.commands import joined
 from support.deadline import wait_until
 from support.warm_start import warm_facechain
 
@@ -38,7 +39,7 @@ def run_command(*arguments: str, seconds: float = START_SECONDS) -> subprocess.C
 
 def error_line(done: subprocess.CompletedProcess[str]) -> str:
     """Return an error's cause and next step as one line; log lines may stand before them."""
-    lines = done.stderr.replace("\nnext: ", "; ").splitlines()
+    lines = joined(done.stderr).splitlines()
     assert lines, "expected an error, got silence"
     assert "Traceback" not in done.stderr, done.stderr
     assert [line for line in lines if line.startswith("error: ")] == lines[-1:], done.stderr

@@ -123,10 +123,14 @@ def test_a_restored_server_signs_nothing_until_it_gives_up_and_then_every_link_w
         status = lab.status()
         assert str(lab.root.parent) not in json.dumps(status)
         assert status["lost_final_blocks"]["cure"] == status["mining_waits"]["cure"]
+        signed = set(lab.root.glob("outbox/**/*.statement"))
         assert "lost final blocks" in lab.run("submit --batch ccc", code=4)
+        assert (len(signed) >= 2, set(lab.root.glob("outbox/**/*.statement"))) == (True, signed)
         for line in (
             "retract a/00000001.png --reason mistake --key publisher",
             "role quorum 1 --key admin",
+            f"role approve {'ab' * 32} --key admin",
+            f"view grant '{link}' admin --key publisher",
             "checkpoint create 1 --key admin",
         ):
             assert "repeat your command" in lab.run(line, code=4)
@@ -138,9 +142,11 @@ def test_a_restored_server_signs_nothing_until_it_gives_up_and_then_every_link_w
     assert "GIVEN UP: " in answer
     with lab.running():
         lab.run(command(answer, "facechain submit --resume"))
+        assert len(set(lab.root.glob("outbox/**/*.statement"))) > len(signed), "the waiting batch is sent too"
         lab.run("submit --batch ccc --wait final")
         Machine("reader").run(f"fetch '{link}' --out copy --api http://{lab.api}")
         assert lab.findings() == {}
+        assert lab.run("node status").splitlines()[0].split() == ["node", f"http://{lab.api}"]
     assert lab.run(GIVE_UP).startswith("UNCHANGED: ")
 
 

@@ -10,9 +10,15 @@ import click
 import pytest
 
 from facechain.cli.main import run
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.payloads import Cancel
 from facechain.node import repair_advice
 from facechain.node.api.auth.token_file import load_or_create_token
 from facechain.node.api.views.node_status import live_status
+from facechain.node.client.base.final_blocks import FinalBlocksLost
+from facechain.node.client.base.low_level_client import NodeApi
+from facechain.node.client.base.node_requests import NodeBusy
+from facechain.node.client.submitting.statement_signing import Author, sign_now
 from facechain.node.client.witnessing.vote_file import Vote
 from facechain.node.keys.node_key import open_node_key
 from facechain.node.maintenance.doctor_status_checks import examine_status
@@ -24,7 +30,7 @@ from facechain.node.store.schema import Table, height_key
 from support.chain import ADMIN, PRODUCER, keys, make_genesis
 from support.commands import failure, output
 from support.lab import GENESIS, Lab, follow
-from support.live import live_node
+from support.live import TOKEN, live_node
 from support.submitting import PAST_MS
 
 TIP, FINAL = 7, 6
@@ -118,6 +124,72 @@ def test_an_emptied_store_waits_until_a_peer_brings_its_final_blocks(lab, caplog
 
     asyncio.run(recover())
     assert f"`facechain peers add HOST:PORT --data-dir {lab.layout.root}`" in caplog.text
+
+
+def test_a_node_that_lacks_final_blocks_takes_new_statements_only_from_its_peers(lab):
+    lab.restore("--replace")
+    shutil.copytree(lab.layout.store, "second/store")
+    author = Author(key=ADMIN, network_id=None)
+
+    async def submit():
+        async with (
+            live_node(lab.layout.root, GENESIS) as server,
+            live_node(Path("second").absolute(), GENESIS, peers=[server]) as second,
+            NodeApi(f"http://{server.addresses.api}", token=TOKEN) as own,
+            NodeApi(f"http://{second.addresses.api}", token=TOKEN) as other,
+        ):
+            with pytest.raises(FinalBlocksLost):
+                await author.say(own, Kind.CANCEL, Cancel(note=""), wait=0, timeout=0)
+            sequence = (await own.account(ADMIN.public)).next_sequence
+            statement = await sign_now(
+                ADMIN, GENESIS.network_id, Kind.CANCEL, Cancel(note=""), sequence=sequence
+            )
+            with pytest.raises(NodeBusy) as refusal:
+                await own.submit(statement)
+            assert (refusal.value.code, len(server.node.pool)) == ("final-blocks-lost", 0)
+            await other.submit(statement)
+            await server.until(lambda: len(server.node.pool))
+            assert (await own.submit(statement)).id == statement.id
+
+    asyncio.run(submit())
+
+
+def test_the_nightly_backup_is_found_and_named(lab, capsys, monkeypatch, tmp_path):
+    monkeypatch.setattr("facechain.node.maintenance.backups.loss_plan.SERVICE_BACKUPS", tmp_path / "nightly")
+    lab.json("db backup --out nightly/latest")
+    shutil.rmtree(lab.layout.store)
+    code, advice = failure(capsys, "db", "restore", "--abandon-final-blocks", "--yes")
+    assert (code, lab.votes.abandoned(), "nightly/latest --replace" in advice) == (5, [], True)
+    repair(lab, advice, "facechain db restore")
+    assert (height(lab), findings(lab)) == (TIP, {})
+
+
+def test_another_nodes_backup_is_never_advised(lab):
+    shutil.copytree(lab.layout.root, "other")
+    lab.json("db backup --out others-backup --data-dir other")
+    lab.restore("--replace")
+    assert "db restore BACKUP --replace" in findings(lab)["final blocks"]
+
+
+@pytest.mark.parametrize(
+    "line, word",
+    [
+        ("verify", "INTACT"),
+        ("stats", "STORED"),
+        ("backup --out new", "BACKED UP"),
+        ("restore backup --replace", "RESTORED"),
+        ("restore backup --uploads-only", "RESTORED"),
+        (f"rollback --to {FINAL}", "ROLLED BACK"),
+        ("reindex", "REINDEXED"),
+        ("prune --keep 2", "PRUNED"),
+        ("snapshot export --out chain", "EXPORTED"),
+    ],
+)
+def test_a_db_command_begins_with_a_headline_and_has_plain_labels(lab, capsys, line, word):
+    assert run(["db", *line.split()]) == 0
+    headline, *rows = capsys.readouterr().out.partition("\n\n")[0].splitlines()
+    assert headline.startswith(f"{word}: ")
+    assert [row for row in rows if "_" in row.partition("  ")[0]] == []
 
 
 def test_abandoned_votes_prove_no_loss_even_if_a_backup_brings_them_back(lab):

@@ -91,7 +91,7 @@ def test_a_variable_left_from_an_earlier_network_is_named(tmp_path: Path, monkey
 def test_a_folder_with_a_network_is_refused(tmp_path: Path) -> None:
     record = create_testnet(tmp_path, count=1, mines=False)
     with pytest.raises(
-        RefusedError, match="already contains a test network; stop it with: facechain testnet down"
+        RefusedError, match="already contains a test network; stop it with `facechain testnet down"
     ):
         create_testnet(tmp_path, count=1, mines=False)
     assert NetworkRecord.load(tmp_path) == record

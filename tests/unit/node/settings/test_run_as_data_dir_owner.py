@@ -234,7 +234,7 @@ def test_doctors_advice_repairs_through_links(linked: Path, tmp_path: Path, has_
     (linked / "images/0e").mkdir(parents=True)
     (finding,) = examine_owner(NodeConfig(data_dir=linked))
     assert (finding.state, "objects/13/upload" in finding.found) == ("problem", True)
-    subprocess.run(["sh", "-c", finding.cure.removeprefix("run as root: ")], check=True)
+    subprocess.run(["sh", "-c", finding.cure.command], check=True)
     assert list(examine_owner(NodeConfig(data_dir=linked))) == []
     assert run(["db", "backup", "--out", str(tmp_path / "copy"), "--data-dir", str(linked)]) == 0
 
