@@ -68,10 +68,18 @@ class Signing:
         )
 
     def ask(self, action: Callable[[NodeApi], Awaitable[T]]) -> T:
-        """Run `action` with a client of the node that `--api` names, and return its result."""
-        from facechain.node.client.base.api_tokens import ask_node
+        """Run `action` with a client of the node that `--api` names, and return its result.
 
-        return ask_node(self.api, self.data_dir, action)
+        A node that has lost final blocks is not asked, because it may lack what the statement is about.
+        """
+        from facechain.node.client.base.api_tokens import ask_node
+        from facechain.node.client.base.final_blocks import check_final_blocks
+
+        async def checked(client: NodeApi) -> T:
+            check_final_blocks(await client.status())
+            return await action(client)
+
+        return ask_node(self.api, self.data_dir, checked)
 
     def ask_and_wait(self, action: Callable[[NodeApi], Awaitable[T]]) -> T:
         """Run `ask`, and show on a terminal that the command waits for confirmations."""
