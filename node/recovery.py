@@ -71,7 +71,7 @@ class Loss:
         """Return a phrase for each thing that is given up."""
         phrases = []
         if self.block is not None:
-            phrases.append(f"the final blocks up to {self.block.height} ({self.block.hash.hex()})")
+            phrases.append(f"the final blocks up to {self.block.height}")
         for file, votes in self.votes:
             first, last = votes[0].height, votes[-1].height
             blocks = f"block {last}" if first == last else f"blocks {first} to {last}"

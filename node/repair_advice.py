@@ -97,7 +97,7 @@ def lost_blocks(
         "if the store's disk is only unmounted, stop the node and mount it" if is_empty else None,
         _from_a_node("the blocks", data_dir),
         restore_store(backup, data_dir),
-        Step("if no node and no backup has them, give them up: ", give_up),
+        Step("if neither a node nor a backup has them, give them up: ", give_up),
     )
 
 

@@ -7,6 +7,7 @@ import re
 import threading
 import time
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from types import SimpleNamespace
 
 import aiohttp
@@ -17,6 +18,7 @@ from facechain.consensus.base.signing import LedgerKey
 from facechain.media.marks import certificates
 from facechain.media.marks.mark_summary import read_marks
 from facechain.node.api.auth.named_tokens import Scope, Tokens
+from facechain.node.chain.final_block import LostBlock
 from facechain.node.keys.external_signer_key import CommandPrivateKey
 from facechain.node.maintenance.doctor_checks import examine_files
 from facechain.node.settings.config import NodeConfig
@@ -60,7 +62,7 @@ async def marking_node(config, key=SUBMITTER):
                 )
             return {name: float(value) for name, value in found}
 
-        yield SimpleNamespace(post=post, metrics=metrics)
+        yield SimpleNamespace(post=post, metrics=metrics, ledger=served.node)
 
 
 async def until(condition):
@@ -89,6 +91,20 @@ async def test_an_expiry_is_announced_and_a_renewal_needs_no_restart(tmp_path, c
     assert caplog.text.count("certificate of Old expires on") == 1
     assert after['failures_total{reason="certificate-expired"}'] == 1
     assert after["backlog_age_seconds"] > before["backlog_age_seconds"] > 0
+
+
+async def test_images_are_marked_but_nothing_is_signed_while_final_blocks_are_lost(
+    tmp_path, caplog, monkeypatch
+):
+    async with marking_node(settings(tmp_path)) as node:
+        with monkeypatch.context() as patch:
+            lost = replace(node.ledger.status(), lost_final_block=LostBlock(height=9, hash=bytes(32)))
+            patch.setattr(node.ledger, "status", lambda: lost)
+            assert read_marks(await node.post())["manifest"]
+            assert "could not be signed in advance: nothing new was signed" in caplog.text
+            assert (await node.post("/v1/images", number=2))["code"] == "final-blocks-lost"
+            assert ((await node.metrics())["backlog_images"], len(node.ledger.pool)) == (1, 0)
+        await until(lambda: len(node.ledger.pool))
 
 
 async def test_an_expired_certificate_is_a_problem_everywhere(tmp_path, caplog):

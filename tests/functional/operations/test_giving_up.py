@@ -138,7 +138,7 @@ def test_a_restored_server_signs_nothing_until_it_gives_up_and_then_every_link_w
         assert "is in use" in lab.run(command(restored, GIVE_UP), code=5)
 
     question, answer = lab.give_up(restored)
-    assert re.search(r"gives up the final blocks up to \d+ .* of key \w+ for block", question)
+    assert re.search(r"gives up the final blocks up to \d+, and .* of key \w+ for block", question)
     assert "GIVEN UP: " in answer
     with lab.running():
         lab.run(command(answer, "facechain submit --resume"))
@@ -175,11 +175,25 @@ def test_a_lost_store_is_given_up_only_as_far_as_no_backup_has_it(lab):
         assert lab.findings() == {}
 
 
+def test_the_printed_first_step_brings_the_blocks_back_and_nothing_is_given_up(lab):
+    second = Machine("second")
+    with lab.running():
+        lab.run("db backup --out backup")
+        link = lab.publish("a")
+    shutil.copytree(lab.root / "store", second.root / "store")
+    advice = lab.run("db restore backup --replace")
+    with lab.running() as node, second.running() as peer:
+        lab.run(command(advice, "facechain peers add").replace("HOST:PORT", peer.peer))
+        node.wait_for(lambda status: not status.content["mining_waits"], seconds=60, what="the lost blocks")
+        assert link in lab.run("submit --batch a --wait final")
+    assert not (lab.root / "votes/abandoned").exists()
+
+
 def test_one_step_brings_back_a_server_that_has_neither_store_nor_backup(lab):
     with lab.running():
         link = lab.publish("a")
     (lab.root / "store").rename("unreadable")
-    advice = lab.run("doctor")
+    advice = lab.run(command(lab.run("db verify", code=5), "facechain doctor"))
     assert "MINING_CATCH_UP" not in advice
     question, _ = lab.give_up(advice)
     assert ("only unmounted" in question, (lab.root / "store").exists()) == (True, False)

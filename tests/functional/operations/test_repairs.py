@@ -384,3 +384,15 @@ def test_only_a_restore_that_brings_tokens_back_names_them(lab, capsys):
     lab.move("new")
     said = " ".join(lab.json("db restore newer")["warnings"])
     assert ("since: museum;" in said, "api-token" in said) == (True, True)
+    repair(lab, said, "facechain node token drop", NAME="museum")
+    assert list(lab.layout.tokens.glob("*.json")) == []
+
+
+def test_a_key_that_the_restore_kept_is_added_under_another_name(lab):
+    saved = lab.json("key show publisher")["public_key"]
+    (lab.layout.keys / "publisher.pem").unlink()
+    repair(lab, findings(lab, 2)["mining key"], "facechain key list")
+    lab.json("key new publisher --no-passphrase")
+    lab.monkeypatch.setenv("FACECHAIN_PASSPHRASE", "sesame")
+    repair(lab, lab.restore("--replace"), "facechain key import", NEW_NAME="former")
+    assert lab.json("key show former")["public_key"] == saved
