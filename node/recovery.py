@@ -25,9 +25,9 @@ from .client.base.api_tokens import ask_node
 from .client.base.default_node import default_address
 from .client.base.errors import UnreachableError
 from .client.base.low_level_client import NodeApi
-from .client.submitting.outbox.lost_batches import forget_finality
 from .client.submitting.outbox.store import Outbox
 from .client.submitting.statement_signing import check_network
+from .client.submitting.upkeep.lost_batches import forget_finality
 from .client.witnessing.lost_votes import Chain, NodeChain, ask_for_chain, lost_votes, stored_refusals
 from .client.witnessing.vote_file import FOLDER, Vote, VoteFile
 from .maintenance.backups.backup import Backup

@@ -292,8 +292,8 @@ def _examine_producers(
 
 
 def _examine_batch_folders(layout: DataDir) -> list[DoctorFinding]:
-    from facechain.node.client.submitting.outbox.folder_draft import describe_damaged_folders
     from facechain.node.client.submitting.outbox.store import Outbox
+    from facechain.node.client.submitting.upkeep.folder_draft import describe_damaged_folders
     from facechain.node.maintenance.doctor_findings import warning
 
     damaged = describe_damaged_folders(Outbox.of(layout))
@@ -303,8 +303,8 @@ def _examine_batch_folders(layout: DataDir) -> list[DoctorFinding]:
 async def _examine_outbox(client: NodeApi, layout: DataDir) -> list[DoctorFinding]:
     from facechain.node.client.administering.lost_decisions import find_lost_decisions
     from facechain.node.client.marking.manage_queued_images import describe_lost_images
-    from facechain.node.client.submitting.outbox.lost_batches import describe_lost
     from facechain.node.client.submitting.outbox.store import Outbox
+    from facechain.node.client.submitting.upkeep.lost_batches import describe_lost
     from facechain.node.maintenance.doctor_findings import warning
     from facechain.node.repair_advice import command_in
 

@@ -80,7 +80,7 @@ if TYPE_CHECKING:
     from facechain.media.marks.marker import Marker
     from facechain.media.watermark.interface import Watermarks
     from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
-    from facechain.node.client.submitting.checks.likely_mistakes import LikelyMistake
+    from facechain.node.client.submitting.likely_mistakes import LikelyMistake
     from facechain.node.settings.data_dir import DataDir
 
 STORE_FOLDER = "images"
@@ -555,8 +555,8 @@ def _open_producer(
     from facechain.gan.batch.imagestore import ImageStore
     from facechain.gan.producer_setup import ProducerSetup
     from facechain.media.dataset.seed_store import SeedStore
-    from facechain.node.client.submitting.outbox.folder_draft import draft_of_folder
     from facechain.node.client.submitting.outbox.seed_uses import uses_before_producing
+    from facechain.node.client.submitting.upkeep.folder_draft import draft_of_folder
 
     asked, choice, cluster = making.asked, making.origin.choice, making.cluster
     watermarks = making.watermark.open()

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from facechain.gan.batch.producer import BatchProducer
     from facechain.gan.batch.rounds import Round
     from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
-    from facechain.node.client.submitting.checks.likely_mistakes import LikelyMistake
+    from facechain.node.client.submitting.likely_mistakes import LikelyMistake
     from facechain.node.client.submitting.request import SubmitRequest
     from facechain.node.client.submitting.unattended import UnattendedSubmitter
 
@@ -167,7 +167,7 @@ def find_version_mistakes(
     A mistake is something that the predecessor has and the new version would lack, such as a title. The check
     runs before any face is generated.
     """
-    from facechain.node.client.submitting.checks.likely_mistakes import planned_version_mistakes
+    from facechain.node.client.submitting.likely_mistakes import planned_version_mistakes
 
     if predecessor is None:
         return []
@@ -209,8 +209,8 @@ def run_rounds(
     """Make batches in `out` until the schedule ends, and print a line for each."""
     from facechain.gan.batch.only_copy import read_contents
     from facechain.gan.batch.rounds import ProducerNode, RoundsFolder
-    from facechain.node.client.submitting.outbox.deletion import FolderGuard
-    from facechain.node.client.submitting.outbox.pruning import OutboxPruner
+    from facechain.node.client.submitting.upkeep.deletion import FolderGuard
+    from facechain.node.client.submitting.upkeep.pruning import OutboxPruner
 
     fit_once = cache(producer.fit_clusters)  # it prints a note
     node = ProducerNode(

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import asdict
 from functools import cache, partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from facechain.cli.common.final_wait import await_final
 from facechain.cli.common.key_files_and_passphrases import ledger_key_info
@@ -16,17 +17,17 @@ from facechain.cli.common.progress import bars
 from facechain.cli.common.submit_image_batch import SubmissionReporter, SubmissionTarget, open_author
 from facechain.cli.errors import CommandError, UnreachableError, UsageError, describe
 from facechain.cli.output_formatting.submission import receipt_lines
+from facechain.consensus.base.signing import LedgerKey
+from facechain.node.client.administering.lost_decisions import LostDecision, find_lost_decisions
+from facechain.node.client.base.low_level_client import NodeApi
+from facechain.node.client.marking.manage_queued_images import Backlog, backlogs, deliver_backlog
+from facechain.node.client.marking.queue_delivery import QueueKey
+from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
+from facechain.node.client.submitting.key_rotation_lookup import successors
+from facechain.node.client.submitting.outbox.store import Draft
+from facechain.node.client.submitting.resending import resume_batches
+from facechain.node.keys.keystore import Keystore, KeystoreError
 from facechain.node.settings.data_dir import known_network
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from facechain.consensus.base.signing import LedgerKey
-    from facechain.node.client.administering.lost_decisions import LostDecision
-    from facechain.node.client.base.low_level_client import NodeApi
-    from facechain.node.client.marking.manage_queued_images import Backlog
-    from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
-    from facechain.node.client.submitting.outbox.store import Draft
 
 
 def resume_all(
@@ -37,10 +38,6 @@ def resume_all(
     These are batches whose submission was interrupted, and images that a program marked as AI-generated and
     queued for registration. If one fails, the rest are still tried, and then the first error is raised.
     """
-    from facechain.node.client.marking.manage_queued_images import backlogs
-    from facechain.node.client.submitting.submitter import resume_batches
-    from facechain.node.keys.keystore import Keystore
-
     is_final, wait = wait is Wait.FINAL, int(wait)
     receipts: list[SubmissionReceipt] = []
     marked: list[dict[str, Any]] = []
@@ -110,8 +107,6 @@ def _report(
 
 
 async def _lost_decisions(client: NodeApi, target: SubmissionTarget) -> list[LostDecision]:
-    from facechain.node.client.administering.lost_decisions import find_lost_decisions
-
     if not target.outbox.root.exists():
         return []
     options = () if is_default("api") else ("--api", client.api)
@@ -143,11 +138,6 @@ async def _send_marked(
     else from the data directory, and is decrypted only if something must be signed. Returns the public key
     and the number of images, as JSON.
     """
-    from facechain.node.client.marking.manage_queued_images import deliver_backlog
-    from facechain.node.client.marking.queue_delivery import QueueKey
-    from facechain.node.client.submitting.key_rotation_lookup import successors
-    from facechain.node.keys.keystore import Keystore
-
     names = {
         _public_key(target, name): name
         for name in ((key,) if key else Keystore(target.data_dir.keys).names())
@@ -171,8 +161,6 @@ async def _send_marked(
 
 def _public_key(target: SubmissionTarget, name: str | None) -> bytes | None:
     """Return the public key of the signing key with this name or path, or None if it cannot be read."""
-    from facechain.node.keys.keystore import KeystoreError
-
     with suppress(KeystoreError):
         return None if name is None else ledger_key_info(target.data_dir, name).public
     return None

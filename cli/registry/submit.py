@@ -50,9 +50,6 @@ from facechain.consensus.base.exit_codes import ReportedError
 from facechain.consensus.base.steps import Command, Step
 from facechain.node.client.submitting.request import SubmitRequest
 
-from .resume_submissions import resume_all
-from .upload_copy import upload_files
-
 if TYPE_CHECKING:
     from collections.abc import Coroutine
 
@@ -60,7 +57,7 @@ if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.batch.batch_reader import BatchFolder
     from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
-    from facechain.node.client.submitting.checks.likely_mistakes import LikelyMistake
+    from facechain.node.client.submitting.likely_mistakes import LikelyMistake
     from facechain.node.client.submitting.planning import BatchPlan
 
 T = TypeVar("T")
@@ -217,11 +214,15 @@ def submit(
     _refuse_arguments(has_batch=batch is not None)
     request = SubmitRequest(images=batch or (), upload=not no_objects, wait=int(wait), **choices)
     if upload_only:
+        from .upload_copy import upload_files
+
         copy = _check_upload_only(batch, request, resume=resume)
         return upload_files(copy, request, target, dry_run=dry_run, as_json=as_json, yes=yes)
     _check_mode(batch, request, resume=resume, dry_run=dry_run, replaces=replaces)
     request = replace(request, replaces=read_predecessor(replaces, target))
     if resume:
+        from .resume_submissions import resume_all
+
         resume_all(target, wait=wait, key=key, as_json=as_json, verbose=verbose)
     elif dry_run:
         plan, folder = _plan(for_target(replace(request, author=_author(key, target)), target), target)
@@ -307,7 +308,7 @@ def _check_mode(
 
 def _plan(request: SubmitRequest, target: SubmissionTarget) -> tuple[BatchPlan, BatchFolder]:
     """Make a dry run. With the data directory's genesis, it needs neither a valid address nor a valid token."""
-    from facechain.node.client.submitting.checks.likely_mistakes import likely_mistakes, with_warnings
+    from facechain.node.client.submitting.likely_mistakes import likely_mistakes, with_warnings
     from facechain.node.client.submitting.planning import plan_batch, read_request
     from facechain.node.settings.genesis_file import read_genesis
 

@@ -4,27 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from facechain.cli.common.output import emit, facts, say
 from facechain.cli.common.progress import bars
 from facechain.cli.common.questions import confirm_loss
+from facechain.cli.common.submit_image_batch import SubmissionTarget
 from facechain.cli.errors import ExitCode
-
-if TYPE_CHECKING:
-    from facechain.cli.common.submit_image_batch import SubmissionTarget
-    from facechain.node.client.base.low_level_client import NodeApi
-    from facechain.node.client.submitting.request import SubmitRequest
-    from facechain.node.client.submitting.uploads.copy_upload import UploadedBatch, UploadedCopy
+from facechain.media.files.image_finder import join_names
+from facechain.media.files.listed_paths import OWN_LIST
+from facechain.node.client.base.low_level_client import NodeApi
+from facechain.node.client.base.node_requests import persistent_for
+from facechain.node.client.submitting.request import SubmitRequest
+from facechain.node.client.submitting.uploads.copy_upload import UploadedBatch, UploadedCopy, upload_copy
 
 
 def upload_files(
     path: Path, request: SubmitRequest, target: SubmissionTarget, *, dry_run: bool, as_json: bool, yes: bool
 ) -> ExitCode:
     """Upload the files of the copy at `path`, print what the node has of each batch, and return the exit code."""
-    from facechain.node.client.base.node_requests import persistent_for
-    from facechain.node.client.submitting.uploads.copy_upload import upload_copy
-
     shown: list[str] = []
 
     def ask(warnings: Sequence[str]) -> None:
@@ -58,9 +55,6 @@ def upload_files(
 
 
 def _lines(batch: UploadedBatch, path: Path, what: str, *, dry_run: bool) -> Iterator[str]:
-    from facechain.media.files.image_finder import join_names
-    from facechain.media.files.listed_paths import OWN_LIST
-
     if batch.exit_code is ExitCode.WITHDRAWN:
         yield "NOT UPLOADED: every file of this batch was erased or withdrawn"
     elif batch.exit_code is not ExitCode.OK:

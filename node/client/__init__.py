@@ -80,7 +80,7 @@ if TYPE_CHECKING:
     from .submitting.batch_splitting_and_receipts import SubmissionReceipt
     from .submitting.planning import BatchPlan
     from .submitting.removals.erasure import ErasureReceipt
-    from .submitting.submitter import ResumedBatch
+    from .submitting.resending import ResumedBatch
     from .submitting.uploads.copy_upload import UploadedBatch, UploadedCopy
     from .submitting.uploads.upload_result import UploadResult, UploadState
     from .synchronous import NodeClient
@@ -208,7 +208,7 @@ _MODULES = {
     ".submitting.removals.erasure": "ErasureReceipt",
     ".submitting.batch_splitting_and_receipts": "SubmissionReceipt",
     ".submitting.planning": "BatchPlan",
-    ".submitting.submitter": "ResumedBatch",
+    ".submitting.resending": "ResumedBatch",
     ".submitting.uploads.upload_result": "UploadResult UploadState",
     ".synchronous": "NodeClient",
 }

@@ -65,7 +65,8 @@ if TYPE_CHECKING:
     from .submitting.delivery import Progress
     from .submitting.planning import BatchPlan
     from .submitting.removals.erasure import ErasureReceipt
-    from .submitting.submitter import ResumedBatch, Submitter
+    from .submitting.resending import ResumedBatch
+    from .submitting.submitter import Submitter
     from .submitting.uploads.copy_upload import UploadedCopy
 
 PATIENCE_SECONDS: Final = 60.0
@@ -562,7 +563,7 @@ class AsyncNodeClient:
         `author` to include what that key has used today. If neither `author` nor `replaces` is given, the
         node is only asked for the genesis file, and about a produced batch's seed commitment.
         """
-        from .submitting.checks.likely_mistakes import likely_mistakes, with_warnings
+        from .submitting.likely_mistakes import likely_mistakes, with_warnings
         from .submitting.planning import plan_batch, read_request
 
         request = SubmitRequest(
@@ -594,7 +595,7 @@ class AsyncNodeClient:
 
         The arguments are those of `submit`; the timeout applies to each batch.
         """
-        from .submitting.submitter import resume_batches
+        from .submitting.resending import resume_batches
 
         batches = resume_batches(self._submitter(key, timeout_seconds), wait=wait, author=key.public)
         return [batch async for batch in batches]

@@ -24,7 +24,8 @@ from facechain.media.system.role_advice import grant_advice
 from .base.asyncio_bridge import in_thread
 from .base.errors import CheckFailedError, NotFoundError, RefusedError, UsageError
 from .base.responses import Fields
-from .submitting.batch_parts import all_parts, is_split_version, registered_parts, whole_batch_parts
+from .submitting.batch_parts import all_parts, registered_parts
+from .submitting.removals.withdrawal_targets import is_split_version, whole_batch_parts
 from .submitting.uploads.file_upload import removed_files
 
 if TYPE_CHECKING:

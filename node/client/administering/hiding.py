@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final
 from facechain.media.dataset.given_up import given_up_marker
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError, NotFoundError, UnreachableError, UsageError
-from facechain.node.client.submitting.batch_parts import all_parts
-from facechain.node.client.submitting.removals.shared_images import BATCHES_NAMED_MAX, registered_files
+from facechain.node.client.submitting.batch_parts import all_parts, registered_records
+from facechain.node.client.submitting.removals.shared_images import BATCHES_NAMED_MAX
 from facechain.node.client.submitting.statement_signing import status_if_held
 
 if TYPE_CHECKING:
@@ -121,7 +121,7 @@ async def thinned_sets(client: NodeApi, target: HidingTarget, hidden: Collection
     files = set(target.files)
     for part in target.statements:
         with suppress(NotFoundError):  # a group's id, or a pruned part
-            files.update(await registered_files(client, part))
+            files.update((await registered_records(client, part)).file_hashes())
     found = await client.find(sorted(files)) if files else ()
     claims, seen, look_ups = defaultdict[bytes, list[tuple[int, bytes | None, bytes]]](list), set[bytes](), 0
     for image in found:
@@ -132,7 +132,9 @@ async def thinned_sets(client: NodeApi, target: HidingTarget, hidden: Collection
             if item.batch is not None and item.batch not in seen:
                 seen.add(item.batch)
                 with suppress(NotFoundError):
-                    for digest in filter(files.__contains__, await registered_files(client, item.batch)):
+                    for digest in filter(
+                        files.__contains__, (await registered_records(client, item.batch)).file_hashes()
+                    ):
                         claims[digest].append((item.height, item.author, item.batch))
     losses = Counter[bytes]()
     for image in found:

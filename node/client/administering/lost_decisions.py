@@ -15,15 +15,17 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.enums_and_permissions import Role, RoleAction
-from facechain.consensus.payloads import ImageBatch, KeyRotate, Retract, RoleApproval, RoleProposal
+from facechain.consensus.payloads import KeyRotate, Retract, RoleApproval, RoleProposal
 from facechain.consensus.reinstatement import Target, split_targets
 from facechain.consensus.statement import Statement
 from facechain.consensus.withhold_or_erase_requests import KEEP_ATTACHED_TAG, Erasure
 from facechain.media.dataset.attachments import ATTACHMENTS_RECORD
 from facechain.media.system.command_lines import join_words
 from facechain.node.client.base.asyncio_bridge import in_thread
-from facechain.node.client.base.errors import NotFoundError
+from facechain.node.client.base.errors import NotFoundError, RefusedError
 from facechain.node.client.base.responses import Fields
+from facechain.node.client.base.signed_statements import signed_pages
+from facechain.node.client.submitting.batch_parts import registered_records
 from facechain.node.client.submitting.key_rotation_lookup import successors
 from facechain.node.client.submitting.outbox.sent_decisions import Change, SentDecision, SentDecisions
 from facechain.node.client.submitting.outbox.store import RESUME_COMMAND, Outbox
@@ -111,23 +113,10 @@ async def _held(client: NodeApi, sent: Sequence[SentDecision], tip: int) -> set[
             continue
         if tip - status.height < counts[item.author] * BLOCKS_PER_REQUEST:
             listed.add(item.author)
-            held |= await _signed_since(client, item.author, status.height, tip)
+            with suppress(RefusedError):  # an old node cannot list them
+                async for page in signed_pages(client, item.author, status.height):
+                    held.update(row.hash("id") for row in page.objects("statements"))
     return held
-
-
-async def _signed_since(client: NodeApi, key: bytes, height: int, tip: int) -> set[bytes]:
-    """Return the ids of a key's statements from a block on. An old node, which cannot list them, gives none."""
-    found, before, position = set[bytes](), (-1, 0), (height, 0)
-    with suppress(NotFoundError):
-        while before < position and position[0] <= tip:
-            query = {"since": str(position[0]), "index": str(position[1])}
-            page = Fields.of("statements", await client.get(f"/v1/accounts/{key.hex()}/statements", query))
-            found.update(item.hash("id") for item in page.objects("statements"))
-            if page.is_null("next"):
-                break
-            following = Fields.of("next", page.content["next"])
-            before, position = position, (following.number("since"), following.number("index"))
-    return found
 
 
 class StoredStatements(Protocol):
@@ -267,14 +256,12 @@ async def _is_withdrawn_or_absent(client: NodeApi, lost: Retract, *, is_only_mar
     if is_only_marked:
         return bool(found.items("withdrawals") or found.optional_number("reinstated_height"))
     for other in found.objects("withdrawals"):
-        reason = Retract.decode(await _payload(client, other.hash("id"))).reason
+        reason = Retract.decode(
+            Statement.decode(await client.statement_bytes(other.hash("id"))).payload
+        ).reason
         if lost.reason.endswith(KEEP_ATTACHED_TAG) or not reason.endswith(KEEP_ATTACHED_TAG):
             return True
     return False
-
-
-async def _payload(client: NodeApi, statement: bytes) -> bytes:
-    return Statement.decode(await client.statement_bytes(statement)).payload
 
 
 async def _is_in_force(client: NodeApi, proposal: RoleProposal) -> bool:
@@ -328,9 +315,7 @@ async def _erasure_command(client: NodeApi, erasure: Erasure) -> list[str]:
         return ["erase", batch, "--attachments"]
     image = "IMAGE"
     with suppress(NotFoundError):  # the node has pruned the batch
-        image = (
-            ImageBatch.decode(await _payload(client, erasure.batch)).records[erasure.record].file_hash.hex()
-        )
+        image = (await registered_records(client, erasure.batch))[erasure.record].file_hash.hex()
     return ["erase", image]
 
 

@@ -11,9 +11,13 @@ from facechain.consensus.reinstatement import MAX_TARGETS, TARGET_BYTES, Target
 from facechain.consensus.upgrade import has_v3_rules
 from facechain.node.client.base.errors import RefusedError, UsageError
 from facechain.node.client.base.responses import Fields
-from facechain.node.client.submitting.batch_parts import is_split_version, whole_batch_parts
 from facechain.node.client.submitting.removals.deciding_claims import image_claims
-from facechain.node.client.submitting.removals.withdrawal_targets import WithdrawalTarget, claims_of
+from facechain.node.client.submitting.removals.withdrawal_targets import (
+    WithdrawalTarget,
+    claims_of,
+    is_split_version,
+    whole_batch_parts,
+)
 from facechain.node.settings.quorum_advice import UPGRADE
 
 if TYPE_CHECKING:

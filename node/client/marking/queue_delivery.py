@@ -34,11 +34,11 @@ from facechain.node.client.base.node_requests import NodeBusy, NodeRefused
 from facechain.node.client.submitting.checks.withdrawn_models import ModelWithdrawnError
 from facechain.node.client.submitting.key_rotation_lookup import NO_ROLE
 from facechain.node.client.submitting.outbox.archive import archive_marked
-from facechain.node.client.submitting.outbox.lost_batches import batch_height, reopen_lost
 from facechain.node.client.submitting.outbox.store import Outbox, shared_outbox
 from facechain.node.client.submitting.removals.pending_erasures import PendingErasures
 from facechain.node.client.submitting.statement_signing import check_network, status_if_held
 from facechain.node.client.submitting.submitter import Submitter
+from facechain.node.client.submitting.upkeep.lost_batches import batch_height, reopen_lost
 from facechain.node.client.submitting.uploads.pieces import image_in_pieces
 
 from .advance_signing import AdvanceSigner, use_advance_signatures

@@ -21,16 +21,15 @@ from facechain.node.client.base.errors import CheckFailedError, ClientError, Ref
 from facechain.node.client.base.final_blocks import FinalBlocksLost
 from facechain.node.client.base.links import batch_link
 from facechain.node.client.base.node_requests import NodeRefused, persistent_for
-from facechain.node.client.submitting.checks.batch_titles import (
+from facechain.node.client.submitting.checks.daily_quota import quota_warnings
+from facechain.node.client.submitting.checks.fixed_details import (
     TitleFixedError,
     author_name,
     check_registered_title,
 )
-from facechain.node.client.submitting.checks.daily_quota import quota_warnings
-from facechain.node.client.submitting.outbox.lost_batches import BatchWithdrawn
 from facechain.node.client.submitting.outbox.store import RESUME_COMMAND
 from facechain.node.client.submitting.removals.shared_images import removed_images
-from facechain.node.client.submitting.uploads.batch_upload import BatchUpload
+from facechain.node.client.submitting.upkeep.lost_batches import BatchWithdrawn
 from facechain.node.client.submitting.uploads.thumbnails_and_privacy_warnings import (
     OLD_NODE_PUBLISHES,
     already_public_warnings,
@@ -39,6 +38,7 @@ from facechain.node.client.submitting.uploads.thumbnails_and_privacy_warnings im
 
 from .batch_parts import registered_parts
 from .batch_splitting_and_receipts import SubmissionReceipt
+from .batch_upload import BatchUpload
 from .folder_registration import note_registration
 from .key_rotation_lookup import NO_ROLE, advice_without_role
 from .predecessor import UnknownPredecessorError, with_predecessor

@@ -72,6 +72,11 @@ async def advice_for_kind(client: NodeApi, key: bytes, kind: Kind) -> str | None
     return await advice_without_role(client, key, "submitter" if "submitter" in allowed else "admin")
 
 
+async def is_administrator(client: NodeApi, key: bytes) -> bool:
+    roles = await client.roles(None)
+    return any((entry.role, entry.key, entry.held) == ("admin", key, True) for entry in roles.entries)
+
+
 async def stolen_since(client: NodeApi, key: bytes) -> int | None:
     """Return the block height from which a key's statements are disputed, or None if it was not revoked as stolen."""
     heights = (role.suspect_since for role in await _roles(client, key))

@@ -19,14 +19,12 @@ from facechain.media.marks.generator_model import Model, name_for_programs
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import UsageError
 from facechain.node.client.batch.apply_privacy_level import apply_publication
-from facechain.node.client.batch.attach_model import with_model
-from facechain.node.client.batch.attach_terms import with_terms
-from facechain.node.client.batch.attach_title import with_details, with_title
 from facechain.node.client.batch.batch_listing import attached_folders
 from facechain.node.client.batch.batch_reader import BatchFolder, read_batch, read_images
 from facechain.node.client.batch.provenance_stages import mark_composite, mark_unpublished
 from facechain.node.client.batch.published_folder import read_published_folder
 from facechain.node.client.batch.secret_checks import check_plain_folder
+from facechain.node.client.batch.stated_details import with_details, with_model, with_terms, with_title
 from facechain.node.client.submitting.checks.daily_quota import quota_warnings
 from facechain.node.client.submitting.checks.produced_batch_checks import check_planned_batch
 from facechain.node.client.submitting.outbox.seed_uses import own_secrets

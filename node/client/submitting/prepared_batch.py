@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from facechain.node.client.base.asyncio_bridge import in_thread
-from facechain.node.client.submitting.outbox.lost_batches import statement_slots
 from facechain.node.client.submitting.removals.pending_erasures import PendingErasures
+from facechain.node.client.submitting.upkeep.lost_batches import statement_slots
 from facechain.node.client.submitting.uploads.upload_result import UploadResult
 
 from .batch_splitting_and_receipts import Part, StatementProgress, split

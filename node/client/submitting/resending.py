@@ -1,6 +1,6 @@
-"""Sends a key's lost statements again under their old sequence numbers, so that its batches keep their links.
+"""Resumes interrupted submissions, and sends again the batches that a node has lost.
 
-A link names a statement, whose id depends on its sequence number, and a node accepts a key's statements only
+Lost statements keep their old sequence numbers, so that their batches keep their links. A link names a statement, whose id depends on its sequence number, and a node accepts a key's statements only
 in order. The saved statements of all lost batches are therefore sent as one sequence.
 
 The sequence can have gaps, left by statements that are not sent again, such as a withdrawn batch or a change
@@ -10,37 +10,178 @@ nodes do not count it as equivocation.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+import logging
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Stage
 from facechain.consensus.statement import ABSENT
-from facechain.node.client.base.node_requests import NodeRefused
+from facechain.node.client.base.errors import ClientError, UnreachableError
+from facechain.node.client.base.node_requests import NodeRefused, persistent_for
 from facechain.node.client.submitting.outbox.sequence_numbers import (
     SEQUENCE_REFUSALS,
     next_sequence,
     status_if_held,
 )
+from facechain.node.client.submitting.upkeep.lost_batches import (
+    in_signed_order,
+    is_final,
+    is_lost,
+    lost_batches,
+    reopen_lost,
+)
+from facechain.node.client.submitting.uploads.upload_result import UploadResult
 
-from .key_rotation_lookup import NO_ROLE, advice_without_role
+from .key_rotation_lookup import NO_ROLE, advice_without_role, predecessors
 from .prepared_batch import prepare_batch
 from .statement_sender import StatementSender
+from .submitter import Submitter
 
 if TYPE_CHECKING:
+    from facechain.consensus.base.signing import LedgerKey
     from facechain.consensus.statement import Statement
     from facechain.node.client.base.low_level_client import NodeApi
-    from facechain.node.client.submitting.outbox.store import OutboxBatch
+    from facechain.node.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
 
-    from .submitter import Submitter
+    from .batch_splitting_and_receipts import SubmissionReceipt
+
+
+_log = logging.getLogger(__name__)
 
 GAP_MAX: Final = 10_000
 """The largest gap in sequence numbers that is filled to keep a link. Each filler stays on the chain."""
 
 
-async def resend_in_order(
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ResumedBatch:
+    """The result of resuming one batch's interrupted submission: either a receipt or an error."""
+
+    path: str
+    """The path from which the batch was first submitted."""
+    receipt: SubmissionReceipt | None = None
+    error: ClientError | None = None
+    source: str = ""
+    """Where the batch's images came from, for messages: their path, or "a program's list"."""
+    blocked_key: bytes | None = None
+    """The key whose lost statements could not be sent again because of `error`.
+
+    If that key signs anything new now, the links of its lost batches change.
+    """
+
+
+async def resume_batches(
+    submitter: Submitter,
+    *,
+    wait: int,
+    author: bytes | None = None,
+    signer: bytes | None = None,
+    key_of: Callable[[Draft], LedgerKey] | None = None,
+) -> AsyncIterator[ResumedBatch]:
+    """Finish each batch in the outbox that is incomplete or that the node has lost, and yield its result.
+
+    A failure does not stop the other batches, except those that would take the sequence numbers of lost
+    statements.
+
+    `key_of` opens the signing key of a batch, in place of the submitter's `open_key`. If all batches get the same
+    key, pass its public key as `signer`. That key then also signs the batches of earlier keys that were rotated to
+    it. `author` has the same effect as `signer`, and also skips the batches of all other keys.
+    """
+    client, outbox = persistent_for(submitter.client, submitter.timeout_seconds), submitter.outbox
+    warn = submitter.on_warning or _log.warning
+    with suppress(ClientError):  # the checks below report a node that does not answer
+        await reopen_lost(client, outbox)
+    signer, due = signer or author, {group.path for group, _ in unfinished(outbox, wait)}
+    batches = [
+        (group, group.draft()) for group in outbox.groups() if group.path in due or not is_final(group)
+    ]
+    lineage: tuple[bytes, ...] = () if signer is None else (signer,)
+    if signer is not None and any(draft.author != signer for _, draft in batches):
+        with suppress(UnreachableError):  # each batch reports that error itself
+            lineage = (signer, *await predecessors(client, signer))
+    batches = [(group, draft) for group, draft in batches if author is None or draft.author in lineage]
+    finished = [group for group, _ in batches if group.path not in due]
+    lost = await lost_batches(client, finished, warn)
+    due.update(group.path for group in lost)
+    sending = partial(replace, submitter, client=client, lineage=lineage)
+    queue = [
+        (group, draft, sending(open_key=submitter.open_key if key_of is None else partial(key_of, draft)))
+        for group, draft in in_signed_order([(group, draft) for group, draft in batches if group.path in due])
+    ]
+    failures = await _keep_links(client, queue, warn)
+    for failure in {error for _, error in failures.values()}:
+        submitter.on_failure(failure, None)
+    for group, draft, sender in queue:
+        if group.path in failures and not await _needs_no_statement(client, group):
+            key, failure = failures[group.path]
+            yield ResumedBatch(path=draft.path, source=draft.source, error=failure, blocked_key=key)
+            continue
+        try:
+            receipt = await sender.deliver(group, wait=max(wait, draft.wait))
+            yield ResumedBatch(path=draft.path, source=draft.source, receipt=receipt)
+        except ClientError as error:
+            yield ResumedBatch(path=draft.path, source=draft.source, error=error)
+
+
+async def _needs_no_statement(client: NodeApi, group: OutboxBatch) -> bool:
+    """Return whether the node already has a batch, so that no statement needs to be sent for it.
+
+    The batch's uploads and erasures can then proceed, even if other batches could not be sent again.
+    """
+    with suppress(ClientError):
+        return group.batch_id() is not None and not await is_lost(client, group)
+    return False
+
+
+async def _keep_links(
+    client: NodeApi, queue: Sequence[tuple[OutboxBatch, Draft, Submitter]], warn: Callable[[str], object]
+) -> dict[Path, tuple[bytes, ClientError]]:
+    """Send each key's lost statements again in their original order.
+
+    If that fails for a key, the result maps the path of each of its batches to the key and the error.
+    """
+    if not any(group.given_link() for group, _, _ in queue):
+        return {}
+    try:
+        status = await client.status()
+    except ClientError as error:
+        return {group.path: (draft.author, error) for group, draft, _ in queue}
+    by_key: dict[bytes, list[tuple[OutboxBatch, Submitter]]] = {}
+    for group, draft, submitter in queue:
+        if draft.network == status.network_id and not status.syncing:
+            by_key.setdefault(draft.keys_in(submitter.lineage)[0], []).append((group, submitter))
+    failures: dict[Path, tuple[bytes, ClientError]] = {}
+    for key, batches in by_key.items():
+        try:
+            await _resend_in_order(client, key, batches, warn)
+        except ClientError as error:
+            failures |= {group.path: (key, error) for group, _ in batches}
+    return failures
+
+
+def unfinished(outbox: Outbox, wait: int) -> Iterator[tuple[OutboxBatch, int]]:
+    """Yield each saved batch whose submission is incomplete, with the number of confirmations that it needs.
+
+    A submission is incomplete if statements, confirmations or uploads are missing. The number is the larger
+    of `wait` and what the original submission asked for.
+    """
+    for group in outbox.groups():
+        draft, receipt = group.draft(), group.receipt()
+        wanted = max(wait, draft.wait)
+        if (
+            group.is_being_resent
+            or not (receipt and receipt["complete"] and receipt["confirmations"] >= max(wanted, 1))
+            or (UploadResult.from_json(receipt["objects"]).needs_retry and draft.folder)
+        ):
+            yield group, wanted
+
+
+async def _resend_in_order(
     client: NodeApi,
     author: bytes,
     batches: Sequence[tuple[OutboxBatch, Submitter]],
@@ -48,7 +189,7 @@ async def resend_in_order(
 ) -> None:
     """Send again those saved statements of an author's batches that can keep their ids.
 
-    `BatchDelivery.run` sends the remaining statements afterwards.
+    Their deliveries send the remaining statements afterwards.
 
     Raises:
         ClientError: sending stopped partway. Running the deliveries now would sign later batches again,

@@ -29,11 +29,6 @@ from facechain.node.client.base.node_requests import NodeRefused, retries_of
 from facechain.node.client.base.responses import Receipt
 from facechain.node.client.submitting.checks.private_digest import digest_warnings
 from facechain.node.client.submitting.checks.withdrawn_models import check_models, known_stages, named_stages
-from facechain.node.client.submitting.outbox.lost_batches import (
-    BatchWithdrawn,
-    check_not_withdrawn,
-    note_stale_withdrawals,
-)
 from facechain.node.client.submitting.outbox.sent_decisions import SentDecisions
 from facechain.node.client.submitting.outbox.sequence_numbers import (
     SEQUENCE_REFUSALS,
@@ -44,6 +39,11 @@ from facechain.node.client.submitting.outbox.sequence_numbers import (
 )
 from facechain.node.client.submitting.removals.attachment_erasure import erasure_name
 from facechain.node.client.submitting.removals.shared_images import removed_images
+from facechain.node.client.submitting.upkeep.lost_batches import (
+    BatchWithdrawn,
+    check_not_withdrawn,
+    note_stale_withdrawals,
+)
 from facechain.node.client.submitting.uploads.pieces import statement_in_pieces
 
 from .batch_splitting_and_receipts import MISSING, Part, StatementProgress, part_header

@@ -1,4 +1,4 @@
-"""Submits batches of images to a node, and resumes submissions that were interrupted.
+"""Submits batches of images to a node.
 
 Each batch is first saved in the *outbox*, a queue on disk, and then signed and sent. The commands, the
 producer and the Python client all call `Submitter.send`, from which the whole order can be read.
@@ -7,11 +7,10 @@ producer and the Python client all call `Submitter.send`, from which the whole o
 from __future__ import annotations
 
 import logging
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
 from facechain.consensus.audit.declared_image_kind import COMPOSITE_DETAIL
@@ -20,34 +19,27 @@ from facechain.consensus.base.steps import Plan, Step, StepKind
 from facechain.media.dataset.title import TITLE_STAGE_NAME
 from facechain.node.client.base.asyncio_bridge import ResultT, in_thread
 from facechain.node.client.base.errors import ClientError, UnreachableError, UsageError
-from facechain.node.client.base.node_requests import persistent_for
-from facechain.node.client.submitting.checks.batch_terms import check_reused_terms, terms_are_fixed
-from facechain.node.client.submitting.checks.batch_titles import TitleFixedError, check_same_title
-from facechain.node.client.submitting.checks.likely_mistakes import (
+from facechain.node.client.submitting.checks.fixed_details import (
+    TitleFixedError,
+    check_reused_terms,
+    check_same_title,
+    terms_are_fixed,
+)
+from facechain.node.client.submitting.checks.produced_batch_checks import check_produced_batch
+from facechain.node.client.submitting.checks.withdrawn_models import ModelWithdrawnError
+from facechain.node.client.submitting.outbox.store import RESUME_COMMAND, drop_command
+from facechain.node.client.submitting.uploads.file_upload import max_file_bytes
+
+from .delivery import BatchDelivery, Progress
+from .likely_mistakes import (
     LikelyMistake,
     likely_mistakes,
     with_warnings,
 )
-from facechain.node.client.submitting.checks.produced_batch_checks import check_produced_batch
-from facechain.node.client.submitting.checks.withdrawn_models import ModelWithdrawnError
-from facechain.node.client.submitting.outbox.lost_batches import (
-    in_signed_order,
-    is_final,
-    is_lost,
-    lost_batches,
-    reopen_lost,
-)
-from facechain.node.client.submitting.outbox.store import RESUME_COMMAND, drop_command
-from facechain.node.client.submitting.uploads.file_upload import max_file_bytes
-from facechain.node.client.submitting.uploads.upload_result import UploadResult
-
-from .delivery import BatchDelivery, Progress
-from .inherited_labels import keys_back_to_author
-from .key_rotation_lookup import predecessors
 from .planning import draft_batch, read_request
 from .predecessor import UnknownPredecessorError
 from .request import SubmitRequest
-from .resending import resend_in_order
+from .reuse import keys_back_to_author
 
 if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
@@ -237,129 +229,6 @@ class Submitter:
         except UsageError as error:
             error.advice = Step(f"delete {group.path}; then ", error.advice or "", kind=StepKind.DISCARDS)
             raise
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ResumedBatch:
-    """The result of resuming one batch's interrupted submission: either a receipt or an error."""
-
-    path: str
-    """The path from which the batch was first submitted."""
-    receipt: SubmissionReceipt | None = None
-    error: ClientError | None = None
-    source: str = ""
-    """Where the batch's images came from, for messages: their path, or "a program's list"."""
-    blocked_key: bytes | None = None
-    """The key whose lost statements could not be sent again because of `error`.
-
-    If that key signs anything new now, the links of its lost batches change.
-    """
-
-
-async def resume_batches(
-    submitter: Submitter,
-    *,
-    wait: int,
-    author: bytes | None = None,
-    signer: bytes | None = None,
-    key_of: Callable[[Draft], LedgerKey] | None = None,
-) -> AsyncIterator[ResumedBatch]:
-    """Finish each batch in the outbox that is incomplete or that the node has lost, and yield its result.
-
-    A failure does not stop the other batches, except those that would take the sequence numbers of lost
-    statements.
-
-    `key_of` opens the signing key of a batch, in place of the submitter's `open_key`. If all batches get the same
-    key, pass its public key as `signer`. That key then also signs the batches of earlier keys that were rotated to
-    it. `author` has the same effect as `signer`, and also skips the batches of all other keys.
-    """
-    client, outbox = persistent_for(submitter.client, submitter.timeout_seconds), submitter.outbox
-    warn = submitter.on_warning or _log.warning
-    with suppress(ClientError):  # the checks below report a node that does not answer
-        await reopen_lost(client, outbox)
-    signer, due = signer or author, {group.path for group, _ in unfinished(outbox, wait)}
-    batches = [
-        (group, group.draft()) for group in outbox.groups() if group.path in due or not is_final(group)
-    ]
-    lineage: tuple[bytes, ...] = () if signer is None else (signer,)
-    if signer is not None and any(draft.author != signer for _, draft in batches):
-        with suppress(UnreachableError):  # each batch reports that error itself
-            lineage = (signer, *await predecessors(client, signer))
-    batches = [(group, draft) for group, draft in batches if author is None or draft.author in lineage]
-    finished = [group for group, _ in batches if group.path not in due]
-    lost = await lost_batches(client, finished, warn)
-    due.update(group.path for group in lost)
-    sending = partial(replace, submitter, client=client, lineage=lineage)
-    queue = [
-        (group, draft, sending(open_key=submitter.open_key if key_of is None else partial(key_of, draft)))
-        for group, draft in in_signed_order([(group, draft) for group, draft in batches if group.path in due])
-    ]
-    failures = await _keep_links(client, queue, warn)
-    for failure in {error for _, error in failures.values()}:
-        submitter.on_failure(failure, None)
-    for group, draft, sender in queue:
-        if group.path in failures and not await _needs_no_statement(client, group):
-            key, failure = failures[group.path]
-            yield ResumedBatch(path=draft.path, source=draft.source, error=failure, blocked_key=key)
-            continue
-        try:
-            receipt = await sender.deliver(group, wait=max(wait, draft.wait))
-            yield ResumedBatch(path=draft.path, source=draft.source, receipt=receipt)
-        except ClientError as error:
-            yield ResumedBatch(path=draft.path, source=draft.source, error=error)
-
-
-async def _needs_no_statement(client: NodeApi, group: OutboxBatch) -> bool:
-    """Return whether the node already has a batch, so that no statement needs to be sent for it.
-
-    The batch's uploads and erasures can then proceed, even if other batches could not be sent again.
-    """
-    with suppress(ClientError):
-        return group.batch_id() is not None and not await is_lost(client, group)
-    return False
-
-
-async def _keep_links(
-    client: NodeApi, queue: Sequence[tuple[OutboxBatch, Draft, Submitter]], warn: Callable[[str], object]
-) -> dict[Path, tuple[bytes, ClientError]]:
-    """Send each key's lost statements again in their original order.
-
-    If that fails for a key, the result maps the path of each of its batches to the key and the error.
-    """
-    if not any(group.given_link() for group, _, _ in queue):
-        return {}
-    try:
-        status = await client.status()
-    except ClientError as error:
-        return {group.path: (draft.author, error) for group, draft, _ in queue}
-    by_key: dict[bytes, list[tuple[OutboxBatch, Submitter]]] = {}
-    for group, draft, submitter in queue:
-        if draft.network == status.network_id and not status.syncing:
-            by_key.setdefault(draft.keys_in(submitter.lineage)[0], []).append((group, submitter))
-    failures: dict[Path, tuple[bytes, ClientError]] = {}
-    for key, batches in by_key.items():
-        try:
-            await resend_in_order(client, key, batches, warn)
-        except ClientError as error:
-            failures |= {group.path: (key, error) for group, _ in batches}
-    return failures
-
-
-def unfinished(outbox: Outbox, wait: int) -> Iterator[tuple[OutboxBatch, int]]:
-    """Yield each saved batch whose submission is incomplete, with the number of confirmations that it needs.
-
-    A submission is incomplete if statements, confirmations or uploads are missing. The number is the larger
-    of `wait` and what the original submission asked for.
-    """
-    for group in outbox.groups():
-        draft, receipt = group.draft(), group.receipt()
-        wanted = max(wait, draft.wait)
-        if (
-            group.is_being_resent
-            or not (receipt and receipt["complete"] and receipt["confirmations"] >= max(wanted, 1))
-            or (UploadResult.from_json(receipt["objects"]).needs_retry and draft.folder)
-        ):
-            yield group, wanted
 
 
 def _models(draft: Draft) -> set[tuple[object, ...]]:

@@ -13,12 +13,13 @@ from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import CheckFailedError, RefusedError, UnreachableError
 from facechain.node.client.base.final_blocks import check_final_blocks
 from facechain.node.client.submitting.checks.withdrawn_models import ModelWithdrawnError
-from facechain.node.client.submitting.outbox.lost_batches import is_lost, published, reopen_lost
 from facechain.node.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
+from facechain.node.client.submitting.upkeep.lost_batches import is_lost, published, reopen_lost
 
 from .key_rotation_lookup import predecessors
 from .planning import read_request
-from .submitter import Submitter, resume_batches
+from .resending import resume_batches
+from .submitter import Submitter
 
 if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey

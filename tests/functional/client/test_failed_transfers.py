@@ -14,10 +14,10 @@ from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.client import NodeApi, UnreachableError, UploadResult, UploadState
 from facechain.node.client.base import proxy_tunnel, retries
+from facechain.node.client.submitting.batch_upload import BatchUpload
 from facechain.node.client.submitting.outbox.store import Outbox
 from facechain.node.client.submitting.request import SubmitRequest
 from facechain.node.client.submitting.submitter import Submitter
-from facechain.node.client.submitting.uploads.batch_upload import BatchUpload
 from facechain.node.keys.keystore import Keystore
 from support.chain import PRODUCER, SUBMITTER
 from support.commands import output

@@ -25,10 +25,10 @@ from facechain.media.dataset.attachments import PIECE_BYTES
 from facechain.media.dataset.published_model import PublishedModel
 from facechain.node.client import AsyncNodeClient, NodeApi, NodeRefused
 from facechain.node.client.base.errors import RefusedError
-from facechain.node.client.submitting.outbox.deletion import FolderGuard
 from facechain.node.client.submitting.outbox.store import Outbox
 from facechain.node.client.submitting.request import SubmitRequest
 from facechain.node.client.submitting.unattended import UnattendedSubmitter
+from facechain.node.client.submitting.upkeep.deletion import FolderGuard
 from support.chain import PRODUCER, SUBMITTER
 from support.commands import output
 from support.folder_trees import download_zip

@@ -18,10 +18,10 @@ from facechain.node.client.base.api_tokens import ask_node
 from facechain.node.client.base.final_blocks import FinalBlocksLost
 from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.client.submitting.outbox import archive as outbox_archive
-from facechain.node.client.submitting.outbox import lost_batches
 from facechain.node.client.submitting.outbox.store import Outbox
 from facechain.node.client.submitting.request import SubmitRequest
 from facechain.node.client.submitting.unattended import UnattendedSubmitter
+from facechain.node.client.submitting.upkeep import lost_batches
 from facechain.node.keys.keystore import Keystore
 from support.chain import ADMIN, PRODUCER, STRANGER, keys, make_genesis
 from support.commands import failure

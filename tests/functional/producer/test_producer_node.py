@@ -23,9 +23,9 @@ from facechain.node.client.base.api_tokens import ask_node
 from facechain.node.client.base.errors import UnreachableError
 from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.client.submitting.outbox import archive as outbox_archive
-from facechain.node.client.submitting.outbox import pruning as outbox_pruning
-from facechain.node.client.submitting.outbox.lost_batches import describe_lost
 from facechain.node.client.submitting.outbox.store import Outbox
+from facechain.node.client.submitting.upkeep import pruning as outbox_pruning
+from facechain.node.client.submitting.upkeep.lost_batches import describe_lost
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.data_dir import DataDir
 from support.chain import ADMIN, STRANGER, SUBMITTER

@@ -239,9 +239,9 @@ def test_files_that_were_kept_back_need_a_yes_and_their_list_does_not(
 ):
     publish(capsys, SET, *FOLDER, "--no-objects")
     only_list, folder = lose_files(), str(data_dir) if has_outbox else "nobody"
-    monkeypatch.setattr("facechain.cli.registry.upload_copy.can_ask", lambda: True)
-    monkeypatch.setattr("facechain.cli.registry.upload_copy.confirm", lambda _question: False)
-    monkeypatch.setattr("facechain.cli.registry.upload_copy.is_script", lambda: False)
+    monkeypatch.setattr("facechain.cli.common.questions.can_ask", lambda: True)
+    monkeypatch.setattr("facechain.cli.common.questions.confirm", lambda _question: False)
+    monkeypatch.setattr("facechain.cli.common.questions.is_script", lambda: False)
     command = ["submit", "--batch", "ours", "--upload-only", "--data-dir", folder]
     assert (run(command), stored()) == (5, {})
     assert "makes 6 of its files public" in capsys.readouterr().err
@@ -269,6 +269,6 @@ def test_batch_without_a_list_has_nothing_to_upload_with_no_objects(capsys):
 def test_script_is_warned_and_not_asked_also_if_a_sample_is_public(capsys, monkeypatch):
     publish(capsys, {"1.png": FACES["ann/2.png"]}, folder="sample")
     publish(capsys, FACES, "--no-objects")
-    monkeypatch.setattr("facechain.cli.registry.upload_copy.can_ask", lambda: True)
+    monkeypatch.setattr("facechain.cli.common.questions.can_ask", lambda: True)
     assert run(["submit", "--batch", "ours", "--upload-only", "--data-dir", "nobody"]) == 0
     assert "makes 2 of its files public" in capsys.readouterr().err

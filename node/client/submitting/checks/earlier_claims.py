@@ -22,8 +22,7 @@ from facechain.media.system.command_lines import join_words
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.responses import Fields
 from facechain.node.client.batch.published_folder import open_tree
-from facechain.node.client.submitting.batch_parts import all_parts
-from facechain.node.client.submitting.removals.shared_images import registered_files
+from facechain.node.client.submitting.batch_parts import all_parts, registered_records
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
@@ -51,7 +50,9 @@ async def still_claimed(
         withdrawals = Fields.of("withdrawals", await client.get(f"/v1/batches/{part.hex()}/withdrawals"))
         gone = {*withdrawals.numbers("withdrawn"), *withdrawals.numbers("erased")}
         claimed.update(
-            digest for at, digest in enumerate(await registered_files(client, part)) if at not in gone
+            digest
+            for at, digest in enumerate((await registered_records(client, part)).file_hashes())
+            if at not in gone
         )
     faces = set(folder.records.file_hashes())
     claimed -= faces

@@ -17,8 +17,8 @@ from facechain.consensus.enums_and_permissions import Kind, StageType
 from facechain.node.client.base.errors import ClientError, NotFoundError
 from facechain.node.client.base.responses import Fields
 from facechain.node.client.batch.provenance_stages import is_statement_id
-from facechain.node.client.submitting.outbox.lost_batches import BatchWithdrawn
 from facechain.node.client.submitting.outbox.store import drop_command
+from facechain.node.client.submitting.upkeep.lost_batches import BatchWithdrawn
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi

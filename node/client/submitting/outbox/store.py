@@ -15,7 +15,7 @@ registers a slice of the images. A "slot" is the name of either within its batch
     outbox/groups/NAME/receipt.json   the latest receipt
     outbox/groups/NAME/SLOT.withdrawn exists if that part, or with `stages` any stage, has a withdrawal;
                                       SLOT-whole.withdrawn exists too if the whole part was withdrawn
-    outbox/groups/NAME/final          exists once a checkpoint covers the batch (see `lost_batches`)
+    outbox/groups/NAME/final          exists once a checkpoint covers the batch (see `upkeep.lost_batches`)
     outbox/archive/                   batches that a producer has deleted, and marked images (see `archive`)
     outbox/decisions/                 withdrawals, erasures and role changes (see `sent_decisions`)
     outbox/stages/DIGEST              the id of the statement that already registered this stage

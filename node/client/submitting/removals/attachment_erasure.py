@@ -31,10 +31,11 @@ from facechain.node.client.base.final_blocks import check_final_blocks
 from facechain.node.client.base.links import batch_link
 from facechain.node.client.base.versions import versions_of
 from facechain.node.client.submitting.batch_parts import all_parts, author_of_pruned, stage_details
-from facechain.node.client.submitting.outbox.lost_batches import batches_with
+from facechain.node.client.submitting.key_rotation_lookup import is_administrator
+from facechain.node.client.submitting.upkeep.lost_batches import batches_with
 
 from .pending_erasures import PendingErasures
-from .withdrawal_targets import claims_of, is_administrator
+from .withdrawal_targets import claims_of
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi

@@ -11,10 +11,8 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.audit.combine_registrations import Result, oldest_undisputed
 from facechain.consensus.base.errors import DecodeError
-from facechain.consensus.enums_and_permissions import Kind
-from facechain.consensus.payloads import ImageBatch
-from facechain.consensus.statement import Statement
 from facechain.node.client.base.errors import NotFoundError, RefusedError
+from facechain.node.client.submitting.batch_parts import registered_records
 from facechain.node.client.submitting.key_rotation_lookup import predecessors
 
 from .withdrawal_targets import RegistrationRecord, WithdrawalTarget, claims_of
@@ -98,10 +96,8 @@ async def valid_elsewhere(
     found, unknown = {}, None
     for part in parts:
         try:
-            statement = Statement.decode(await client.statement_bytes(part))
-            if statement.kind is not Kind.IMAGE_BATCH:
+            if not (hashes := list((await registered_records(client, part)).pixel_hashes())):
                 continue
-            hashes = list(ImageBatch.decode(statement.payload).records.pixel_hashes())
             images = await client.find(hashes if record is None else hashes[record : record + 1])
         except (NotFoundError, RefusedError, DecodeError) as error:
             unknown = error

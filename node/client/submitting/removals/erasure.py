@@ -30,8 +30,8 @@ from facechain.node.client.base.errors import (
     UsageError,
 )
 from facechain.node.client.base.final_blocks import check_final_blocks
-from facechain.node.client.submitting.batch_parts import author_of_pruned, target_parts
-from facechain.node.client.submitting.key_rotation_lookup import predecessors
+from facechain.node.client.submitting.batch_parts import author_of_pruned
+from facechain.node.client.submitting.key_rotation_lookup import is_administrator, predecessors
 from facechain.node.client.submitting.outbox.archive import with_archived
 from facechain.node.client.submitting.statement_signing import status_if_held
 from facechain.node.client.submitting.uploads.thumbnails_and_privacy_warnings import predates_erasure
@@ -40,13 +40,7 @@ from .attachment_erasure import attachment_warnings
 from .pending_erasures import PendingErasures, WaitingImage
 from .retraction import send_patiently
 from .shared_images import DEFAULT_GUARD, PIXELS_BARRED, LossGuard
-from .withdrawal_targets import (
-    RegistrationRecord,
-    WithdrawalTarget,
-    claims_of,
-    is_administrator,
-    oldest_claim,
-)
+from .withdrawal_targets import RegistrationRecord, WithdrawalTarget, claims_of, oldest_claim, target_parts
 
 if TYPE_CHECKING:
     from facechain.node.client.base.listing_responses import ImageStatus

@@ -26,13 +26,12 @@ from facechain.node.client.base.errors import ClientError, NotFoundError, Refuse
 from facechain.node.client.base.final_blocks import check_final_blocks
 from facechain.node.client.base.node_requests import NodeRefused
 from facechain.node.client.batch.batch_rejection import BatchRejected
-from facechain.node.client.submitting.batch_parts import target_parts
-from facechain.node.client.submitting.key_rotation_lookup import NO_ROLE
-from facechain.node.client.submitting.outbox.lost_batches import batches_with, note_withdrawal
+from facechain.node.client.submitting.key_rotation_lookup import NO_ROLE, is_administrator
+from facechain.node.client.submitting.upkeep.lost_batches import batches_with, note_withdrawal
 
 from .deciding_claims import image_claims, valid_elsewhere
 from .shared_images import DEFAULT_GUARD, LossGuard
-from .withdrawal_targets import RegistrationRecord, WithdrawalTarget, is_administrator
+from .withdrawal_targets import RegistrationRecord, WithdrawalTarget, target_parts
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi

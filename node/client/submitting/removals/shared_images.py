@@ -14,13 +14,12 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, Literal, Self
 
 from facechain.consensus.base.errors import DecodeError
-from facechain.consensus.payloads import ImageBatch
-from facechain.consensus.statement import Statement
 from facechain.media.dataset.title import safe_title
 from facechain.media.files.image_finder import join_names
 from facechain.node.client.base.errors import ClientError, NotFoundError, RefusedError
 from facechain.node.client.base.responses import Fields
 from facechain.node.client.base.versions import versions_of
+from facechain.node.client.submitting.batch_parts import registered_records
 
 if TYPE_CHECKING:
     from facechain.consensus.image_records import Records
@@ -150,7 +149,7 @@ async def _attached_losses(
     attaching = dict[bytes, tuple[bytes, ...]]()
     for part, wanted in records.items():
         with suppress(ClientError, DecodeError):  # the request does not depend on this remark
-            hashes = await registered_files(client, part)
+            hashes = (await registered_records(client, part)).file_hashes()
             named = [digest for at, digest in enumerate(hashes) if None in wanted or at in wanted]
             found = await client.find(named) if named else ()
             attaching |= {image.hash: image.attached_by for image in found if image.attached_by}
@@ -166,12 +165,6 @@ async def _attached_losses(
         f"batch {batch.hex()} would lose {count:,} of its attachments{unless}"
         for batch, count in counts.most_common(BATCHES_NAMED_MAX)
     ]
-
-
-async def registered_files(client: NodeApi, part: bytes) -> Sequence[bytes]:
-    """Return the file hash of each record of a part. A statement that is no batch has none."""
-    payload = Statement.decode(await client.statement_bytes(part)).decode_payload()
-    return payload.records.file_hashes() if isinstance(payload, ImageBatch) else ()
 
 
 def _sentences(losses: Sequence[Fields]) -> list[str]:

@@ -6,14 +6,19 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from facechain.consensus.audit.batch_versions import version_key
 from facechain.consensus.audit.revocation import Cause, Severity
 from facechain.consensus.base.steps import Command, Step
+from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import NotFoundError, RefusedError
 from facechain.node.client.base.responses import Fields
+from facechain.node.client.base.versions import versions_of
+from facechain.node.client.submitting.batch_parts import all_parts, registered_parts, stage_details
 
 if TYPE_CHECKING:
     from facechain.node.client.base.image_responses import Registration
     from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.submitting.outbox.store import Outbox
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,6 +47,59 @@ class RegistrationRecord:
     """Whether a withdrawal names this record or its batch."""
     is_withdrawn: bool = field(default=False, compare=False)
     """Whether it is withdrawn for any cause, which may also be its model or training data."""
+
+
+async def whole_batch_parts(client: NodeApi, batch: bytes) -> tuple[bytes, ...]:
+    """Return the parts of the batch that a link or a list names, by its group or its first part. Otherwise none."""
+    parts = await all_parts(client, batch)
+    return () if batch in parts[1:] else parts
+
+
+async def group_parts(client: NodeApi, outbox: Outbox, group: bytes) -> tuple[bytes, ...]:
+    """Return the parts of the user's own registration of a group, or else those that the node knows."""
+    return await in_thread(outbox.parts_of, group) or await registered_parts(client, group)
+
+
+async def target_parts(
+    client: NodeApi, outbox: Outbox, target: WithdrawalTarget, *, allows_part: bool
+) -> tuple[bytes, ...]:
+    """Return the ids of all parts if the target of a withdrawal or an erasure is a whole batch.
+
+    For any other target, return an empty tuple.
+
+    Raises:
+        RefusedError: the target is a version whose parts are not all mined, and `allows_part` is False.
+    """
+    if target.is_file:
+        return ()
+    if parts := await group_parts(client, outbox, target.digest):
+        return parts
+    is_version = await is_split_version(client, target.digest)
+    if target.is_whole_batch or is_version:
+        parts = await whole_batch_parts(client, target.digest)
+    if is_version and not parts and not allows_part:
+        raise RefusedError(
+            f"not all parts of batch {target.digest.hex()} are in a block yet",
+            advice="try again when they are, or add --force to take only its first part",
+        )
+    return parts
+
+
+async def is_split_version(client: NodeApi, batch: bytes) -> bool:
+    """Return whether `batch` is the id of a version that is split into several parts.
+
+    Such a version is identified by the id of its first part, and not by that of its group.
+    """
+    with suppress(NotFoundError):
+        content = (await client.statement(batch)).content
+        header = content.get("batch")
+        if isinstance(header, dict) and header.get("part_count") != 1 and header.get("part_index") == 0:
+            return bool(version_key(await stage_details(client, header, "clustering")))
+        if "author" not in content and len(await all_parts(client, batch)) > 1:  # it was pruned
+            # A second registration of the same images also goes by its first part, and is no version.
+            versions = await versions_of(client, batch)
+            return versions.hash("id") == batch and bool(list(versions.objects("earlier")))
+    return False
 
 
 async def claims_of(client: NodeApi, target: WithdrawalTarget) -> list[RegistrationRecord]:
@@ -86,11 +144,6 @@ async def oldest_claim(client: NodeApi, file_hash: bytes) -> RegistrationRecord 
     """
     found = await client.file_registrations(file_hash)
     return _claim(found[0]) if found else None
-
-
-async def is_administrator(client: NodeApi, key: bytes) -> bool:
-    roles = await client.roles(None)
-    return any((entry.role, entry.key, entry.held) == ("admin", key, True) for entry in roles.entries)
 
 
 def _claim(item: Registration) -> RegistrationRecord:

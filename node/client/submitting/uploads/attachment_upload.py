@@ -1,4 +1,4 @@
-"""Uploads a batch's file list and attachments. A failure is reported in the receipt, and not raised.
+"""Uploads a batch's file list, attachments and published model. A failure is reported in the receipt, and not raised.
 
 The node says which files it lacks, and how much of each it has. Only the missing data is therefore sent when
 an upload is repeated, or a new version is published.
@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import io
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Final, TypeAlias
 
@@ -26,9 +26,17 @@ from facechain.node.client.base.failures import Failure, FileChanged, failure_of
 
 from .label_upload import state_of
 from .pieces import attach_in_pieces, send_in_requests
-from .upload_result import ATTACHMENTS_HELD, ONLY_LIST_HELD, TAKES_NO_ATTACHMENTS, UploadResult, UploadState
+from .upload_result import (
+    ATTACHMENTS_HELD,
+    KEPT_BACK,
+    ONLY_LIST_HELD,
+    TAKES_NO_ATTACHMENTS,
+    UploadResult,
+    UploadState,
+)
 
 if TYPE_CHECKING:
+    from facechain.media.dataset.published_model import PublishedModel
     from facechain.media.files.file_sources import StreamSource
     from facechain.node.client.base.low_level_client import NodeApi
 
@@ -283,3 +291,54 @@ def _read(file: ListedFile, open_file: Opener) -> bytes | None:
         if RecordedFile.of(data := stream.read(file.size_bytes + 1)) == file.content:
             return data
     return None
+
+
+async def send_model(
+    client: NodeApi,
+    batch: bytes,
+    model: PublishedModel,
+    *,
+    folder: Path,
+    images: UploadResult,
+    on_progress: Callable[[str, int, int], None],
+) -> tuple[UploadResult, str | None]:
+    """Upload the generator's file from `folder`, and return the updated result and any warning.
+
+    `batch` is the id of the batch's first part, and `images` is the result of the image upload. Nothing is
+    uploaded if the node already has the file, or if the author withheld the images.
+    """
+    if images.files_state is UploadState.KEPT_BACK:
+        return replace(images, attachments=KEPT_BACK, attachments_failed=False), None
+    try:
+        await send_attachments(
+            client,
+            batch,
+            [model.entry],
+            partial(_open_model, folder),
+            lambda done: on_progress("attached bytes", done, model.content.size_bytes),
+        )
+    except ClientError as error:
+        return not_uploaded(images, error, "the model was")
+    return replace(images, attachments=ATTACHMENTS_HELD, attachments_failed=False), None
+
+
+@contextmanager
+def _open_model(folder: Path, name: str) -> Iterator[IO[bytes]]:
+    """Open a file of a batch folder or its zip archive, which may have the folder itself at its top."""
+    from facechain.node.client.batch.published_folder import open_tree
+
+    if folder.exists():
+        with open_tree(folder) as source:
+            if found := [path for path in source.names if path.rpartition("/")[2] == name]:
+                with source.open(min(found, key=len)) as file:
+                    yield file
+                return
+    raise FileChanged(f"{folder / name} is missing", advice="restore it")
+
+
+async def attachment_at_node(client: NodeApi, batch: bytes, file: RecordedFile) -> UploadState:
+    """Ask a node whether it has one of a batch's attached files, such as its model, complete on its disk."""
+    try:
+        return UploadState.FAILED if await client.missing_attachments(batch, [file]) else UploadState.HELD
+    except ClientError as error:
+        return state_of(error)

@@ -15,8 +15,6 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from facechain.consensus.payloads import ImageBatch
-from facechain.consensus.statement import Statement
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.attachments import AttachmentKind, RecordedFile, recorded_files
 from facechain.media.dataset.file_list import FileList, ListedFile
@@ -28,7 +26,7 @@ from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.attachment_download import download_list
 from facechain.node.client.base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
 from facechain.node.client.base.low_level_client import LOOK_UPS_PER_REQUEST
-from facechain.node.client.submitting.batch_parts import all_parts, stage_details
+from facechain.node.client.submitting.batch_parts import all_parts, registered_records, stage_details
 from facechain.node.client.submitting.outbox.archive import with_archived
 
 from .label_upload import state_of
@@ -187,19 +185,14 @@ async def _read_batch(client: NodeApi, parts: tuple[bytes, ...]) -> CopiedBatch 
     header = status.content.get("batch")
     if not isinstance(header, dict) or header.get("part_index"):
         return None
-    statements = [Statement.decode(await client.statement_bytes(part)) for part in parts]
-    payloads = (statement.decode_payload() for statement in statements)
     return CopiedBatch(
         parts=parts,
-        author=statements[0].author,
+        author=bytes.fromhex(status.content["author"]),
         height=status.height or 0,
         group=bytes.fromhex(header["group"]),
         publication=await publication_of(client, header),
         details=await stage_details(client, header, "clustering"),
         images=[
-            digest
-            for item in payloads
-            if isinstance(item, ImageBatch)
-            for digest in item.records.file_hashes()
+            digest for part in parts for digest in (await registered_records(client, part)).file_hashes()
         ],
     )

@@ -9,9 +9,9 @@ from typing import Final
 from facechain.media.dataset.folder_damage import REPAIR_ADVICE, has_short_description, is_damaged
 from facechain.media.dataset.registration_file import read_registration
 from facechain.media.files.image_finder import join_names
+from facechain.node.client.submitting.outbox.store import Draft, Outbox
 
 from .deletion import DAMAGE
-from .store import Draft, Outbox
 
 SEARCHED_WHOLE: Final = 20
 """The number of newest folders in which the size of every image is checked.

@@ -29,20 +29,18 @@ from facechain.media.system.command_lines import join_words
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
 from facechain.node.client.base.responses import Fields
-from facechain.node.client.submitting.removals.withdrawal_targets import is_administrator
+from facechain.node.client.submitting.key_rotation_lookup import is_administrator
+from facechain.node.client.submitting.outbox.archive import OutboxArchive, with_archived
+from facechain.node.client.submitting.outbox.store import RESUME_COMMAND, drop_command
 from facechain.node.client.submitting.statement_signing import status_if_held
 from facechain.node.client.submitting.uploads.attachment_upload import PublishedFiles, lacks_attachments
 from facechain.node.client.submitting.uploads.file_upload import files_at_node
 from facechain.node.client.submitting.uploads.label_upload import labels_at_node
 from facechain.node.client.submitting.uploads.upload_result import ATTACHMENTS_HELD, UploadResult, UploadState
 
-from .archive import OutboxArchive, with_archived
-from .store import RESUME_COMMAND, drop_command
-
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
-
-    from .store import Draft, Outbox, OutboxBatch
+    from facechain.node.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
 
 FINAL_FILE: Final = "final"
 """An empty file in the folder of a batch that a checkpoint covers."""
@@ -94,7 +92,7 @@ async def reopen_lost(client: NodeApi, outbox: Outbox) -> bool:
 
 def _mark_from_record(outbox: Outbox, network: bytes, groups: Sequence[OutboxBatch]) -> None:
     """Mark the withdrawals of marked images that were made before their batch had left the marking queue."""
-    from .sent_decisions import SentDecisions
+    from facechain.node.client.submitting.outbox.sent_decisions import SentDecisions
 
     slots = {name: (group, slot) for group in groups for name, slot in statement_slots(group).items()}
     for item in SentDecisions(outbox.root, network).oldest_first() if slots else ():
@@ -341,7 +339,7 @@ async def batch_height(client: NodeApi, parts: Iterable[bytes]) -> int | None:
 
 async def _lacks_files(client: NodeApi, group: OutboxBatch, receipt: dict[str, Any]) -> bool:
     """Return whether the node has lost files of a complete upload, or lacks labels that it would now accept."""
-    from facechain.node.client.submitting.uploads.model_upload import model_at_node
+    from facechain.node.client.submitting.uploads.attachment_upload import attachment_at_node
 
     upload = UploadResult.from_json(receipt["objects"])
     if upload.files_state is UploadState.HELD:
@@ -352,7 +350,7 @@ async def _lacks_files(client: NodeApi, group: OutboxBatch, receipt: dict[str, A
         listed = PublishedFiles(data, Path(group.draft().path))
         return await lacks_attachments(client, bytes.fromhex(receipt["batches"][0]), listed, upload)
     if upload.attachments == ATTACHMENTS_HELD and (model := group.draft().published_model):
-        state = await model_at_node(client, bytes.fromhex(receipt["batches"][0]), model)
+        state = await attachment_at_node(client, bytes.fromhex(receipt["batches"][0]), model.content)
         if state is UploadState.FAILED and group.draft().folder:
             return True
     if upload.labels_state in {UploadState.HELD, UploadState.NOT_TAKEN} and group.draft().folder:

@@ -39,22 +39,23 @@ from facechain.node.client.base.attachment_download import download_list
 from facechain.node.client.base.errors import CheckFailedError, ClientError
 from facechain.node.client.base.links import batch_link
 from facechain.node.client.base.versions import newer_version
-from facechain.node.client.batch.attach_terms import has_fixed_terms
 from facechain.node.client.batch.published_folder import matching_names
-from facechain.node.client.submitting.batch_parts import all_parts, stage_details
+from facechain.node.client.batch.stated_details import has_fixed_terms
+from facechain.node.client.submitting.checks.earlier_claims import still_claimed
+from facechain.node.client.submitting.checks.erased_pixels import erased_pixel_warnings
 from facechain.node.client.submitting.outbox.archive import with_archived
-from facechain.node.client.submitting.outbox.lost_batches import is_wholly_withdrawn
-from facechain.node.client.submitting.planning import draft_batch
-from facechain.node.client.submitting.predecessor import find_predecessor
+from facechain.node.client.submitting.upkeep.lost_batches import is_wholly_withdrawn
 
-from .earlier_claims import still_claimed
-from .erased_pixels import erased_pixel_warnings
+from .batch_parts import all_parts, stage_details
+from .planning import draft_batch
+from .predecessor import find_predecessor
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.batch.batch_reader import BatchFolder
     from facechain.node.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
-    from facechain.node.client.submitting.request import SubmitRequest
+
+    from .request import SubmitRequest
 
 IMAGES_LOOKED_UP: Final = 5
 """How many images of a folder are looked up, to find out whether its author has published it before."""

@@ -19,19 +19,29 @@ from facechain.node.client.base.errors import ClientError
 from facechain.node.client.base.failures import FileChanged
 from facechain.node.client.submitting.removals.attachment_erasure import erasure_name
 from facechain.node.client.submitting.removals.shared_images import RemovedImages
-
-from .attachment_upload import PublishedFiles, send_folder, send_list
-from .file_upload import Progress, send_objects
-from .label_upload import send_labels
-from .model_upload import send_model
-from .thumbnails_and_privacy_warnings import send_references
-from .upload_result import KEPT_BACK, LABELS_ERASED, PRIVATE, UploadResult, UploadState
+from facechain.node.client.submitting.uploads.attachment_upload import (
+    PublishedFiles,
+    send_folder,
+    send_list,
+    send_model,
+)
+from facechain.node.client.submitting.uploads.file_upload import Progress, send_objects
+from facechain.node.client.submitting.uploads.label_upload import send_labels
+from facechain.node.client.submitting.uploads.thumbnails_and_privacy_warnings import send_references
+from facechain.node.client.submitting.uploads.upload_result import (
+    KEPT_BACK,
+    LABELS_ERASED,
+    PRIVATE,
+    UploadResult,
+    UploadState,
+)
 
 if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.batch.batch_reader import BatchFolder
-    from facechain.node.client.submitting.prepared_batch import BatchProgress, PreparedBatch
+
+    from .prepared_batch import BatchProgress, PreparedBatch
 
 _INTERRUPTED: Final = "the upload was interrupted"
 

@@ -15,8 +15,6 @@ from typing import TYPE_CHECKING, Final, Protocol
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.image_records import Records
-from facechain.consensus.payloads import ImageBatch
-from facechain.consensus.statement import Statement
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.batch_file import read_batch_file
 from facechain.media.dataset.layout import BATCH_FILE, MANIFEST_FILE, PUBLISHED_LABELS_FILE, RECORDS_FILE
@@ -25,9 +23,10 @@ from facechain.media.dataset.registration_file import read_registration
 from facechain.media.errors import FileRejected
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import CheckFailedError, ClientError
+from facechain.node.client.submitting.batch_parts import registered_records
+from facechain.node.client.submitting.uploads.attachment_upload import attachment_at_node
 from facechain.node.client.submitting.uploads.file_upload import files_at_node
 from facechain.node.client.submitting.uploads.label_upload import labels_at_node
-from facechain.node.client.submitting.uploads.model_upload import model_at_node
 from facechain.node.client.submitting.uploads.thumbnails_and_privacy_warnings import publication_of
 from facechain.node.client.submitting.uploads.upload_result import UploadResult, UploadState
 
@@ -35,8 +34,7 @@ from .lost_batches import batch_height
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
-
-    from .store import Outbox, OutboxBatch
+    from facechain.node.client.submitting.outbox.store import Outbox, OutboxBatch
 
 DAMAGE: Final = (CheckFailedError, DecodeError, FileRejected, OSError, KeyError, TypeError, ValueError)
 """What reading a damaged folder or entry of the outbox can raise."""
@@ -188,7 +186,7 @@ class FolderGuard:
         else:
             batch = _unconfirmed(batch)
         if (model := await in_thread(_model_in, folder)) is not None:
-            batch = replace(batch, model=await model_at_node(client, batch.parts[0], model))
+            batch = replace(batch, model=await attachment_at_node(client, batch.parts[0], model.content))
         return reason_to_keep(batch, contents)
 
 
@@ -224,8 +222,9 @@ async def _named_in_folder(client: NodeApi, folder: Path) -> tuple[Delivered, Re
             return None
         is_public = await publication_of(client, header) is Publication.PUBLISHED
         if not is_public:  # an encrypted batch registers other files than the folder's
-            parts = [Statement.decode(await client.statement_bytes(part)) for part in registration.parts]
-            records = Records(b"".join(ImageBatch.decode(part.payload).records.packed for part in parts))
+            records = Records(
+                b"".join([(await registered_records(client, part)).packed for part in registration.parts])
+            )
     except ClientError:
         return None
     has_labels = is_public and (folder / PUBLISHED_LABELS_FILE).exists()

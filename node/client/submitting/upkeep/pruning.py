@@ -2,7 +2,7 @@
 
 An entry is archived once a checkpoint covers its batch, because then only restoring a backup can lose the
 batch. On a network without checkpoints, the outbox would grow for ever, so there an entry is archived when
-its batch is `SETTLED_BLOCKS` deep. The archive has a fixed size (see `outbox_archive`).
+its batch is `SETTLED_BLOCKS` deep. The archive has a fixed size (see `outbox.archive`).
 
 Batches that are unfinished or have left the chain stay in the outbox. So do erasures and the stages of
 models.
@@ -19,15 +19,14 @@ from typing import TYPE_CHECKING, Final
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError, RefusedError
+from facechain.node.client.submitting.outbox.archive import OutboxArchive
 
-from .archive import OutboxArchive
 from .deletion import DAMAGE, Delivered, reason_to_keep
 from .lost_batches import batch_height
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
-
-    from .store import Outbox, OutboxBatch
+    from facechain.node.client.submitting.outbox.store import Outbox, OutboxBatch
 
 SETTLED_BLOCKS: Final = 10_000
 """A week of a standard network's blocks."""
