@@ -100,9 +100,8 @@ async def _examine_used_node(layout: DataDir, client: NodeApi) -> list[DoctorFin
     from facechain.node.settings.genesis_file import read_genesis
 
     network_id = None
-    with suppress(
-        OSError, ConsensusError
-    ):  # a client needs no genesis, and a damaged one has a finding of its own
+    # A client needs no genesis, and a damaged one has a finding of its own.
+    with suppress(OSError, ConsensusError):
         network_id = read_genesis(layout.genesis_file).network_id
     status = await check_network(client, network_id)
     findings = [good("node", f"{client.api} answers, at height {status.height}")]

@@ -1,4 +1,4 @@
-"""Finds the final blocks that a store has lost, and counts and keeps the blocks that a repair is about to drop."""
+"""Reads a store for the repairs that drop blocks, and counts and keeps the blocks that they are about to drop."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from facechain.consensus.params import Genesis
 from facechain.media.files.atomic_write import sync_folder
 from facechain.media.files.synced import make_folders
 from facechain.node.chain.active_chain import ActiveChain
-from facechain.node.chain.final_block import FinalBlockRecord, LostBlock
+from facechain.node.chain.final_block import FinalBlockRecord
 from facechain.node.index.chain_index import TIP_KEY, ChainReader
 from facechain.node.repair_advice import Notice, command_in
 from facechain.node.settings.data_dir import PRIVATE_MODE, DataDir
@@ -63,12 +63,6 @@ def record_of(layout: DataDir, reader: Reader) -> FinalBlockRecord:
 def final_height(folder: Path, reader: Reader) -> int:
     """Return the height up to which the store in `folder` is final."""
     return record_of(DataDir(root=folder.parent), reader).height_in(reader)
-
-
-def lost_final_block(layout: DataDir) -> LostBlock | None:
-    """Return the newest final block of a data directory, if its store lacks it."""
-    with reading_store(layout.store) as reader:
-        return record_of(layout, reader).lost_in(reader)
 
 
 @contextmanager

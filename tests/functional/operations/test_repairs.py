@@ -22,7 +22,7 @@ from facechain.node.client.submitting.statement_signing import Author, sign_now
 from facechain.node.client.witnessing.vote_file import Vote
 from facechain.node.keys.node_key import open_node_key
 from facechain.node.maintenance.doctor_status_checks import examine_status
-from facechain.node.maintenance.lost_blocks import lost_final_block
+from facechain.node.maintenance.lost_blocks import reading_store, record_of
 from facechain.node.mining import catch_up
 from facechain.node.settings.last_start import note_start
 from facechain.node.store.lmdb_store import LmdbStore
@@ -68,6 +68,11 @@ def lab(template, tmp_path, capsys, monkeypatch):
 
 def height(lab):
     return lab.json("db stats")["height"]
+
+
+def lost_final_block(layout):
+    with reading_store(layout.store) as reader:
+        return record_of(layout, reader).lost_in(reader)
 
 
 def findings(lab, code=0):
