@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from itertools import chain, groupby, islice
 from threading import Lock
-from typing import Final
+from typing import Final, cast
 
 from facechain.consensus.audit.batch_evidence import BatchMember, BatchPart, RegisteredBatch
 from facechain.consensus.audit.combine_registrations import Result, result_of
@@ -244,7 +244,7 @@ async def batch_table(context: ApiContext, batch_id: bytes) -> tuple[BatchConten
         return gone, frozenset(withheld), has_labels, has_list, losses
 
     key = await context.reader.view(rows_key)
-    if (known := context.tables.get(key)) is not None:
+    if known := cast("tuple[BatchContents, list[bytes]] | None", context.tables.get(key)):
         return known[0], chain(known[1], (END_OF_IMAGES,))
     contents = await batch_contents(context, batch_id, is_zip=False)
     is_unchanged = key == await context.reader.view(rows_key)

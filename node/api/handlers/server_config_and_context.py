@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import Final, TypeVar
 
 from aiohttp import StreamReader, web
 
@@ -53,9 +53,6 @@ from facechain.node.settings.config import DOWNLOAD_PORTRAITS_MAX, DOWNLOADS_AT_
 from facechain.node.sized_cache import SizedCache
 
 from .metrics import Metrics
-
-if TYPE_CHECKING:
-    from .batch_contents import BatchContents
 
 T = TypeVar("T")
 
@@ -194,9 +191,7 @@ class ApiContext:
     headers: HeaderProver = field(default_factory=HeaderProver)
     proofs: ProofFiles = field(default_factory=ProofFiles)
     batch_proofs: BatchProofs = field(default_factory=BatchProofs)
-    tables: SizedCache[Hashable, tuple[BatchContents, list[bytes]]] = field(
-        default_factory=lambda: SizedCache(TABLES_KEPT_BYTES)
-    )
+    tables: SizedCache[Hashable, object] = field(default_factory=lambda: SizedCache(TABLES_KEPT_BYTES))
     losses: RecentLosses = field(default_factory=RecentLosses)
     absence: AbsenceProver = field(default_factory=AbsenceProver)
     stale_withdrawals: StaleWithdrawals = field(default_factory=StaleWithdrawals)

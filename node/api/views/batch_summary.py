@@ -155,7 +155,7 @@ class SummaryReader:
         A file's size never changes, so an estimate for which no file was lacking stays right.
         """
         key, objects = tuple((part.id, part.available) for part in summary.parts), self._objects
-        if (size_bytes := objects and objects.estimated_sizes.get(key)) is None:
+        if (size_bytes := None if objects is None else objects.estimated_sizes.get(key)) is None:
             images = self._image_files(summary)
             size_bytes = images.size_bytes
             if objects is not None and size_bytes and not images.lacking:

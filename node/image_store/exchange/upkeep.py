@@ -107,7 +107,7 @@ class ImageUpkeep:
         self._catalogue, self._tally = SetCatalogue(runner.chain), SetTally()
         self._reading, self._counting = asyncio.Lock(), asyncio.Lock()
         self._rounds = itertools.count()
-        self._filled_blocks = 0
+        self._filled_blocks = self._full_passes = 0
         self._chain_losses = 0
         """How many reorganisations, removals and decisions there have been."""
         self._lost = 0
@@ -158,7 +158,8 @@ class ImageUpkeep:
         folders = self._folders
         files = folders.uploaded.count, folders.uploaded.attached.changes, folders.fetched.count
         searches = self._mirror.changes, len(self._fetcher.on_demand.unavailable)
-        return self._filled_blocks, files, searches, self.missing_files is None
+        # Files may have arrived while a set was counted for the first time, or by a full pass.
+        return self._filled_blocks, files, searches, len(self._tally.rounds), self._full_passes
 
     def _losses(self) -> object:
         """Return a value that changes whenever a set may have stopped being whole, or may be back on the chain."""
@@ -211,7 +212,9 @@ class ImageUpkeep:
             if lost > self._lost:
                 _log.warning("this node has lost %d of its uploads, and asks its peers for them", lost)
             self._lost = lost
-            return await self._publish()
+            missing = await self._publish()
+            self._full_passes += 1
+            return missing
 
     async def count_newest(self) -> None:
         """Count the new sets, and those of the `NEWEST_SETS` that are not whole. This waits for no other count."""

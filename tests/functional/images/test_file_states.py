@@ -2,7 +2,9 @@
 
 import asyncio
 import json
+import os
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -109,7 +111,10 @@ class Cell:
         return self.authors.builder.statement(self.key, Retract(target=target, record=record, reason=""))
 
     def copies(self, root):
-        return list((root / "objects").rglob(self.digest.hex()))
+        name = (
+            self.digest.hex()
+        )  # unlike `rglob`, `walk` passes over a folder that the node deletes meanwhile
+        return [Path(folder, name) for folder, _, names in os.walk(root / "objects") if name in names]
 
     def state_on(self, node):
         contents = node.node.hub.images.mirror.contents

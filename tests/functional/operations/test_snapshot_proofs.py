@@ -7,8 +7,10 @@ import shlex
 
 from facechain.consensus.enums_and_permissions import Role, RoleAction
 from facechain.consensus.payloads import Checkpoint, RoleProposal
+from facechain.node.client.base.checkpoint_status import MARGIN_BLOCKS
+from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.genesis_file import read_genesis
-from support.chain import ADMIN, SUBMITTER, keys
+from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder, keys, make_genesis
 from support.file_requests import Authors
 from support.live import live_node
 from support.node_processes import NodeProcess, run_command
@@ -27,7 +29,8 @@ def must(*words):
 def import_snapshot(tmp_path, *, is_changed, is_pruned=False):
     """Import a chain with a final image into `tmp_path / "new"`, and return the import's messages."""
     authors, server, file = Authors(), tmp_path / "server", tmp_path / "chain.snapshot"
-    builder = authors.builder
+    authors.genesis = make_genesis(time_ms=authors.genesis.time_ms, spacing_ms=200, heartbeat_ms=100)
+    builder = authors.builder = ChainBuilder(authors.genesis)
 
     async def make_chain():
         async with live_node(server, authors.genesis) as node:
@@ -60,8 +63,8 @@ def role(action, key):
     )
 
 
-def new_node(tmp_path):
-    return NodeProcess(tmp_path / "new", tmp_path / "new" / "genesis.json")
+def new_node(tmp_path, *options):
+    return NodeProcess(tmp_path / "new", tmp_path / "new" / "genesis.json", *options)
 
 
 def stranger_audits(node):
@@ -113,4 +116,12 @@ def test_pruned_snapshot_names_another_node(tmp_path):
 def test_snapshot_with_the_first_administrators_needs_only_the_next_checkpoint(tmp_path):
     assert "warning" not in import_snapshot(tmp_path, is_changed=False)
     with new_node(tmp_path) as node:
-        assert re.findall("`facechain (.*?) --key", doctors_cure(node)) == ["checkpoint create"]
+        (vote,) = re.findall("`facechain (.*?)`", doctors_cure(node))
+    Keystore(node.data_dir / "keys").add("ADMIN", ADMIN, None)
+    Keystore(node.data_dir / "keys").add("miner", PRODUCER, None)
+    with new_node(tmp_path, "--mine", "--mining-key", "miner") as node:
+        node.wait_for(
+            lambda status: status.height > 2 + MARGIN_BLOCKS, seconds=120, what="a block after the snapshot"
+        )
+        must(*vote.split(), "--data-dir", node.data_dir, "--api", node.api)
+        assert stranger_audits(node) == "verified"
