@@ -13,16 +13,16 @@ from .errors import UsageError
 _BASH_FILES: Final = (
     "[[ ${COMP_WORDS[COMP_CWORD]} == = || ${COMP_WORDS[COMP_CWORD-1]} == = ]] && compopt -o default"
 )
-_FISH_OPTION: Final = "(string replace -r -- '^(--[^=]*=)?.*' '$1' (commandline -t))''"
-_AFTER_EQUALS_SIGN: Final = {
-    "bash": ("local response\n", f"local response\n    {_BASH_FILES}\n"),
-    "zsh": ("_path_files ", "compset -P 1 '--*='; _path_files "),
-    "fish": (
-        "$metadata[2];\n        else",
-        f"$metadata[2] | string replace -r -- '^' {_FISH_OPTION};\n        else",
-    ),
+_AMENDMENTS: Final = {
+    "bash": {"local response\n": f"local response\n    {_BASH_FILES}\n"},
+    "zsh": {"_path_files ": "compset -P 1 '--*='; _path_files "},
+    "fish": {
+        # For a command that it does not know, fish completes files.
+        "__fish_complete_path $metadata[2]": 'complete -C "__facechain_any_file "(commandline -ct)',
+        "__fish_complete_directories $metadata[2]": "__fish_complete_directories (commandline -ct)",
+    },
 }
-"""For each shell, a part of click's script and its replacement, with which Tab also completes `--option=FILE`."""
+"""For each shell, parts of click's script and their replacements, with which Tab also completes `--option=~/FILE`."""
 
 
 @click.command(
@@ -42,4 +42,6 @@ def completion(context: click.Context, *, shell: str) -> None:
         raise UsageError(f"the installed version of click has no completion for {shell}")
     name = str(root.info_name)
     script = completion_class(root.command, {}, name, f"_{name.replace('-', '_').upper()}_COMPLETE").source()
-    click.echo(script.replace(*_AFTER_EQUALS_SIGN[shell]))
+    for part, replacement in _AMENDMENTS[shell].items():
+        script = script.replace(part, replacement)
+    click.echo(script)

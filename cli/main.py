@@ -177,10 +177,10 @@ class LazyGroup(click.Group):
         found, command, rest = super().resolve_command(ctx, [name, *args[1:]])
         if command is not None and not ctx.resilient_parsing:
             from .common.options import repeated_inputs
-            from .common.output import say
+            from .common.output import say_warning
 
             for option in repeated_inputs(ctx, command, rest):
-                say(f"warning: {option} takes one path, so only the last one is used")
+                say_warning(f"{option} takes one path, so only the last one is used")
         return found, command, rest
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:

@@ -15,9 +15,8 @@ WIDTH: Final = 100
 """Human-readable output is wrapped at this column, or earlier in a narrower terminal."""
 _WIDTH_MIN: Final = 40
 
-_QUOTED: Final = re.compile(r"`[^`]*`|'facechain [^']*'")
-_UNQUOTED: Final = re.compile(r"(?:^|(?<=[: ] ))facechain ([a-z-]+).*")
-"""Matches what may be a command that runs from a colon or a column to the line's end."""
+_COMMAND: Final = re.compile(r"`[^`]*`|'facechain [^']*'|(?:^|(?<=[: ] ))facechain [a-z-]+.*")
+"""Matches a command that a user may paste: in backticks, in quotes, or from a colon or a column to the line's end."""
 _UNSAFE: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
 """Matches control characters, line breaks, bidirectional overrides, and surrogates from undecodable file names."""
 
@@ -32,35 +31,26 @@ def escaped_json(text: str) -> str:
     return _UNSAFE.sub(lambda match: "\n" if match[0] == "\n" else f"\\u{ord(match[0]):04x}", text)
 
 
-def wrapped(line: str, width: int = WIDTH) -> list[str]:
+def wrapped(line: str, width: int | None = None) -> list[str]:
     """Escape a line and wrap it, without breaking commands, or long words such as paths.
 
-    Continuation lines are indented (in a table row, to its last column), so that untrusted text never starts
-    a line.
+    The default `width` suits stdout. Continuation lines are indented (in a table row, to its last column), so that
+    untrusted text never starts a line.
     """
-    line = escaped(line)
+    line, width = escaped(line), width or terminal_width(sys.stdout) or WIDTH
     if len(line) <= width:
         return [line]
     column = re.match(rf".{{0,{width // 3}}}  (?=\S)", line)
     indent = " " * (column.end() if column else 2)
+    line = _COMMAND.sub(lambda command: command[0].replace(" ", "\0"), line)
     parts = textwrap.wrap(
-        _with_whole_commands(line),
+        line,
         width,
         subsequent_indent=indent,
         break_long_words=False,
         break_on_hyphens=False,
     )
     return [part.replace("\0", " ") for part in parts]
-
-
-def _with_whole_commands(line: str) -> str:
-    """Replace the spaces within the commands of an escaped line by null characters, at which nothing is wrapped."""
-    from .main import COMMANDS
-
-    line = _QUOTED.sub(lambda found: found[0].replace(" ", "\0"), line)
-    return _UNQUOTED.sub(
-        lambda found: found[0].replace(" ", "\0") if found[1] in COMMANDS else found[0], line
-    )
 
 
 def terminal_width(stream: TextIO | None) -> int | None:

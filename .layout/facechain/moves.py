@@ -975,6 +975,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "clustering_options": "cli.common.clustering_options:clustering_options",
     },
     "cli.common.hexadecimal": {"HASH_BYTES": "cli._compat:HASH_BYTES"},
+    "cli.access.checkpoint": {"KEY_DIGITS": "consensus._compat:KEY_DIGITS"},
     "cli.common.key_files_and_passphrases": {"PUBLIC_KEY_DIGITS": "cli._compat:PUBLIC_KEY_DIGITS"},
     "cli.common.options": {"gathered": "bundle_options", "trust_options": "cli._compat:trust_options"},
     "cli.common.regeneration": {

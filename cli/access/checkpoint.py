@@ -7,7 +7,7 @@ import json
 import signal
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -35,8 +35,6 @@ if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.witnessing.witness import WitnessReport
     from facechain.node.settings.data_dir import DataDir
-
-KEY_DIGITS: Final = 16
 
 
 @click.group()
@@ -204,4 +202,4 @@ def show(*, api: str, data_dir: DataDir, as_json: bool) -> None:
 
 def _row(checkpoints: Checkpoints, block: EndorsedBlock, missing: list[bytes]) -> tuple[str, str, str]:
     votes = f"{len(checkpoints.approvals(block.height))} of {checkpoints.quorum}"
-    return str(block.height), votes, " ".join(key.hex()[:KEY_DIGITS] for key in missing)
+    return str(block.height), votes, " ".join(key.hex() for key in missing)

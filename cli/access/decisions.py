@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from facechain.cli.common.concerns import advise
-from facechain.cli.common.output import columns, emit, say
+from facechain.cli.common.output import columns, emit, say_error
 from facechain.cli.errors import ExitCode, UsageError
 from facechain.consensus.base.steps import Step
 
@@ -70,7 +70,7 @@ def report_decisions(signing: Signing, results: Sequence[tuple[str, Decision]], 
     emit(content, as_json=signing.as_json, lines=lines)
     for what, item in results:
         if item.failure:
-            say(f"error: could not {what}: {item.failure}")
+            say_error(f"could not {what}: {item.failure}")
     return ExitCode.REFUSED if any(item.failure for _, item in results) else ExitCode.OK
 
 

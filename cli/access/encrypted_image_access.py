@@ -80,7 +80,7 @@ def key(*, out: Path, no_passphrase: bool, passphrase_file: Path | None, as_json
     passphrase = None if no_passphrase else Passphrases(file=passphrase_file).new(out.name)
     write_view_key(out, made, passphrase)
     if passphrase is None:
-        say(UNPROTECTED.format(path=out))
+        say(UNPROTECTED.format(path=out), is_warning=True)
     public = public_bytes(made).hex()
     emit(
         {"encryption_key": public, "file": str(out)},

@@ -18,7 +18,7 @@ from facechain.cli.common.options import (
     passphrase_file_option,
     path_option,
 )
-from facechain.cli.common.output import columns, emit, facts, say
+from facechain.cli.common.output import columns, emit, facts, say, say_error
 from facechain.cli.common.path_types import PATH_OR_TEXT, PathType
 from facechain.cli.common.submit_statement import Signing, statement_options
 from facechain.cli.errors import RefusedError, UsageError
@@ -96,7 +96,7 @@ def list_keys(*, data_dir: DataDir, as_json: bool) -> None:
         lines=columns(("NAME", "PUBLIC KEY", "ENCRYPTED"), rows),
     )
     for further in problems[1:]:
-        say(f"error: {further.diagnostics()}")
+        say_error(further.diagnostics())
     if problems:
         raise problems[0]
 
@@ -282,7 +282,7 @@ def rotate(*, new_key: str, signing: Signing, force: bool = False) -> None:
 
 def _report(info: KeyInfo, *, as_json: bool) -> None:
     if not info.encrypted and not info.external:
-        say(UNPROTECTED.format(name=info.name, path=info.path))
+        say(UNPROTECTED.format(name=info.name, path=info.path), is_warning=True)
     lines = facts((("name", info.name), ("public key", info.public.hex()), ("file", info.path)))
     emit(_as_json(info), as_json=as_json, lines=lines)
 

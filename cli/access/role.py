@@ -302,7 +302,7 @@ def _proposal_rows(proposals: list[Proposal], quorum: int) -> list[tuple[str, st
     return [
         (
             item.id.hex(),
-            "unknown" if item.proposer is None else item.proposer.hex()[:16],
+            "unknown" if item.proposer is None else item.proposer.hex(),
             _proposed_change(item) + (f" ({item.note})" if item.note else ""),
             _approval_status(item, quorum),
         )

@@ -75,7 +75,7 @@ def revoke_stolen(*, subject: str, suspect_since: int, note: str, signing: Signi
         )
     )
     held = [{"key": entry.key.hex(), "role": entry.role} for entry in done.theft.roles if entry.held]
-    results = [(f"revoke {item.role.label} {item.subject.hex()[:16]}", step) for item, step in done.steps]
+    results = [(f"revoke {item.role.label} {item.subject.hex()}", step) for item, step in done.steps]
     if done.is_complete:
         signing.await_final(step.statement for _, step in done.steps)
         return _report_revoked(signing, done.theft, results)
@@ -142,7 +142,7 @@ def trace(*, subject: str, suspect_since: int, api: str, data_dir: DataDir, as_j
     rows = [
         (
             str(item.height),
-            item.author.hex()[:16],
+            item.author.hex(),
             "erasure" if item.erased else item.kind,
             _summary(theft, item),
         )

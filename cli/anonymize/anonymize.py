@@ -12,7 +12,7 @@ import click
 from facechain.cli.common.certificate_options import mark_signer_options, open_marker
 from facechain.cli.common.generator_options import folders_are_people_option
 from facechain.cli.common.options import data_dir_option, examples, json_option
-from facechain.cli.common.output import emit, say
+from facechain.cli.common.output import emit, say, say_warning
 from facechain.cli.common.path_types import PathType
 from facechain.cli.common.ray_options import EngineOptions, engine_options
 from facechain.cli.common.submit_image_batch import bars
@@ -200,7 +200,7 @@ def _read_stand_ins(path: Path, detector: Detector) -> StandIns:
     skipped = "".join(f"; {count:,} skipped ({reason})" for reason, count in stand_ins.skipped.items())
     say(f"Using {len(stand_ins):,} stand-ins{skipped}")
     for warning in stand_ins.warnings:
-        say(f"warning: {warning}")
+        say_warning(warning)
     return stand_ins
 
 
@@ -235,4 +235,4 @@ def _release(
     line = f"{counted(len(groups), 'synthetic face')} for {sum(sizes):,} people, at least {min(sizes):,} each, in {out}"
     emit(content, as_json=as_json, lines=[line])
     if warning:
-        say(f"warning: {warning}")
+        say_warning(warning)

@@ -6,7 +6,7 @@ from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.cli.common.failed_files import raise_failures
-from facechain.cli.common.output import emit, say
+from facechain.cli.common.output import emit, say, say_warning
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -48,10 +48,10 @@ def print_report(report: AnonymizationReport, out: Path | str, *, as_json: bool)
         for note in file.notes:
             say(f"note: {file.result}: {note}")
         for warning in () if file.is_checked else file.warnings:
-            say(f"warning: {file.result}: {warning}")
+            say_warning(f"{file.result}: {warning}")
     if report.without_face:
-        say(
-            f"warning: no face was found in {counted(len(report.without_face), 'image')}; only metadata was removed"
+        say_warning(
+            f"no face was found in {counted(len(report.without_face), 'image')}; only metadata was removed"
         )
     _warn_of_other_options(report)
     if rewritten := sum(file.is_rewritten for file in report.files):
@@ -73,10 +73,10 @@ def _say_folder(report: AnonymizationReport, out: Path | S3Path) -> None:
         if out / item.name not in printed:
             say(f"note: {out / item.name}: {', '.join(_visible(item.kept, item.dropped, item.undecided))}")
     for warning in report.warnings:
-        say(f"warning: {warning}")
+        say_warning(warning)
     for name, problem in folder.problems():
         if str(out / name) not in failed:
-            say(f"warning: {out / name} {problem}")
+            say_warning(f"{out / name} {problem}")
     if folder.checked:
         others = len(folder.other_files)
         beside = f" The folder also has {counted(others, 'other file')}." if others else ""
@@ -90,8 +90,8 @@ def _say_folder(report: AnonymizationReport, out: Path | S3Path) -> None:
 def _warn_of_other_options(report: AnonymizationReport) -> None:
     for name, option in OPTIONS.items():
         if files := [file for file in report.files if name in file.other_options]:
-            say(
-                f"warning: another choice of {option} stays in {counted(len(files), 'earlier result')}, such as "
+            say_warning(
+                f"another choice of {option} stays in {counted(len(files), 'earlier result')}, such as "
                 f"{files[0].result}. To apply the new choice, choose another --out, or delete the results and run "
                 "the command again."
             )

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import click
 
 from facechain.cli.common.options import Command, file_option
-from facechain.cli.common.output import say, say_left_out
+from facechain.cli.common.output import say, say_left_out, say_warning
 from facechain.cli.common.path_types import PathType
 from facechain.cli.common.submit_image_batch import bars
 from facechain.media.system.platforms import HAS_BUILT_IN_DESKTOP
@@ -116,7 +116,7 @@ def _review(run: FolderRun, report: AnonymizationReport) -> AnonymizationReport:
     from facechain.media.anonymization.review_session import ReviewSession
 
     for item in report.failed:
-        say(f"warning: {item.source} failed: {item.error}")
+        say_warning(f"{item.source} failed: {item.error}")
     session = ReviewSession(run)
     asyncio.run(_serve(session))
     return session.updated(report)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from facechain.cli.terminal_text import next_lines
 
-from .output import say, say_command
+from .output import say_command, say_warning
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 def warn_of(concerns: Iterable[Concern]) -> None:
     """Print each distinct warning, with its advice."""
     for text, advice in dict.fromkeys(concerns):
-        say(f"warning: {text}")
+        say_warning(text)
         advise(advice)
 
 

@@ -9,7 +9,7 @@ from facechain.cli.errors import UsageError
 from facechain.media.errors import ExplainedError
 from facechain.node.client.base.errors import ClientError
 
-from .output import say
+from .output import say_error
 
 
 def raise_failures(failures: Iterable[tuple[str, Any]]) -> None:
@@ -19,7 +19,7 @@ def raise_failures(failures: Iterable[tuple[str, Any]]) -> None:
     """
     problems = [with_file_name(source, error) for source, error in failures]
     for problem in problems[1:]:
-        say(f"error: {problem}")
+        say_error(f"{problem}")
     if problems:
         raise problems[0]
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.base.steps import Command, Step, StepKind
 
-from .output import say, say_detail
+from .output import say, say_detail, say_warning
 
 if TYPE_CHECKING:
     from facechain.node.client.base.checkpoint_status import Checkpoints, Overdue
@@ -59,7 +59,7 @@ def await_checkpoint(
     async def wait(client: NodeApi) -> int:
         async def warn(checkpoints: Checkpoints, overdue: Overdue) -> None:
             found, advice = await explain_overdue(client, target.data_dir, checkpoints, overdue)
-            say(f"warning: {found}; {advice}")
+            say_warning(f"{found}; {advice}")
 
         line_of(client).has_answered = True  # in the session that sent the statements
         return await wait_until_final(

@@ -23,7 +23,7 @@ from facechain.media.system.trial_advice import TRIAL_KEY, TRIAL_NETWORK
 from facechain.node.client.base.hash_parsing import parse_hash
 
 from .hexadecimal import read_hash
-from .output import say, say_detail
+from .output import say_detail, say_warning
 
 if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
@@ -75,14 +75,14 @@ class Passphrases:
             return _prompt(f"New passphrase for key {name}", self.variable, twice=True)
         typed = typed_form(given)
         if typed is None:
-            say(
-                f"warning: the passphrase from {self.source} is not one line of UTF-8 text, so you cannot type "
+            say_warning(
+                f"the passphrase from {self.source} is not one line of UTF-8 text, so you cannot type "
                 f"it; keep an exact copy, or key {name} is lost"
             )
             return _checked(without_line_end(given), str(self.source))
         if not is_unicode(given):
-            say(
-                f"warning: the passphrase from {self.source} is not UTF-8, so its encoding was guessed; keep "
+            say_warning(
+                f"the passphrase from {self.source} is not UTF-8, so its encoding was guessed; keep "
                 "it until you have opened the key with the typed passphrase"
             )
         return _checked(typed, str(self.source))

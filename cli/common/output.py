@@ -11,13 +11,11 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from facechain.cli.terminal_text import (
-    WIDTH,
     escaped,
     escaped_json,
     fitted,
     for_stderr,
     next_lines,
-    terminal_width,
     wrapped,
 )
 from facechain.media.system.systemd import Priority, with_priority
@@ -26,7 +24,6 @@ if TYPE_CHECKING:
     from facechain.media.files.image_finder import LeftOut
 
 _GAP: Final = "  "
-_PRIORITIES: Final = {"error": Priority.ERROR, "warning": Priority.WARNING}
 
 
 def emit(content: Any, *, as_json: bool, lines: Iterable[str]) -> None:
@@ -40,8 +37,7 @@ def emit(content: Any, *, as_json: bool, lines: Iterable[str]) -> None:
 
 def emit_report(content: Any, *, as_json: bool, lines: Iterable[str], step: str | None = None) -> None:
     """Print `content` as JSON if `as_json` is set. Otherwise print `lines` with long ones wrapped, and the next `step`."""
-    width = terminal_width(sys.stdout) or WIDTH
-    emit(content, as_json=as_json, lines=(part for line in lines for part in wrapped(line, width)))
+    emit(content, as_json=as_json, lines=(part for line in lines for part in wrapped(line)))
     for line in () if as_json else next_lines(step):
         show_fitted(line)
 
@@ -64,10 +60,22 @@ def show_json(content: Any, *, indent: int | None = None) -> None:
 def say(line: str, *, is_warning: bool = False) -> None:
     """Print a message on stderr: wrapped on a terminal, and as one line for logs and scripts.
 
-    In the systemd journal, a message that begins with "error:" or "warning:" gets that priority. `is_warning`
-    gives any message the priority of a warning.
+    With `is_warning`, it has the priority of a warning in the systemd journal.
     """
-    priority = _PRIORITIES.get("warning" if is_warning else line.partition(":")[0], Priority.INFO)
+    _say(line, Priority.WARNING if is_warning else Priority.INFO)
+
+
+def say_warning(text: str) -> None:
+    """Print a warning on stderr, with its label and its priority in the systemd journal."""
+    _say(f"warning: {text}", Priority.WARNING)
+
+
+def say_error(text: str) -> None:
+    """Print an error that does not end the command, as `say_warning` prints a warning."""
+    _say(f"error: {text}", Priority.ERROR)
+
+
+def _say(line: str, priority: Priority) -> None:
     # A progress bar replaces sys.stderr to keep messages above it. Without `file`, click would bypass that.
     click.echo(with_priority(for_stderr(line), priority), file=sys.stderr, err=True)
 

@@ -19,7 +19,7 @@ from facechain.node.settings.data_dir import known_network
 
 from .key_files_and_passphrases import Passphrases, ledger_key_info, open_key
 from .options import bundle_options
-from .output import facts, say, say_command, say_left_out
+from .output import facts, say, say_command, say_left_out, say_warning
 from .progress import Progress
 from .progress import bars as bars  # noqa: PLC0414 - exported
 from .questions import can_ask, confirm_signing, is_script
@@ -103,7 +103,7 @@ def submit_request(
         say_skipped(folder)
         has_model = any(PublishedModel.in_stage(stage.details) for stage in folder.stages)
         if has_model and request.upload and not request.is_private and RISKS not in said:
-            say(f"warning: {RISKS}")
+            say_warning(f"{RISKS}")
         new = [mistake for mistake in mistakes if mistake.warning not in said]
         warn_and_ask(new, may_ask=may_ask, must_ask=must_ask, folder=folder)
 
@@ -186,7 +186,7 @@ def warn_and_ask(
         for line in facts(listing_rows(registered_folders(folder), attached_folders(folder))):
             say(line)
     for mistake in mistakes:
-        say(f"warning: {mistake.warning}")
+        say_warning(f"{mistake.warning}")
     if not (is_due and may_ask):
         return
     if not can_ask():
@@ -276,7 +276,7 @@ class SubmissionReporter:
         """Print a warning, unless it was printed before."""
         if warning not in self._warned:
             self._warned.add(warning)
-            say(f"warning: {warning}")
+            say_warning(warning)
 
     def _fail(self, error: CommandError, receipt: SubmissionReceipt | None) -> None:
         from facechain.node.client.submitting.delivery import add_resume_advice
@@ -302,8 +302,8 @@ class SubmissionReporter:
         upload = receipt.upload
         if upload.failed:
             retry = ". To try again, run `facechain submit --resume`" if can_resume else ""
-            say(
-                f"warning: {upload.failed} of the files were not uploaded: {upload.skipped}. "
+            say_warning(
+                f"{upload.failed} of the files were not uploaded: {upload.skipped}. "
                 f"Their registration is not affected{retry}"
             )
         if upload.not_shared:

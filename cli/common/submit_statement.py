@@ -21,7 +21,7 @@ from .final_wait import await_checkpoint
 from .hexadecimal import batch_id_of
 from .key_files_and_passphrases import Passphrases, ledger_key_info, open_key, usual_key
 from .options import Wait, bundle_options, signing_options, usual_key_option
-from .output import emit, facts, say, say_command
+from .output import emit, facts, say, say_command, say_warning
 from .progress import bars
 from .questions import can_ask, confirm_signing
 
@@ -176,9 +176,7 @@ def loss_guard(question: str, *, instead: Sequence[str], force: bool, is_waived:
             say_command(line)
         confirm_signing(question, is_waived=is_waived or force)
 
-    return LossGuard(
-        force=force, on_warning=cache(lambda text: say(f"warning: {text}")), before_loss=before_loss
-    )
+    return LossGuard(force=force, on_warning=cache(say_warning), before_loss=before_loss)
 
 
 def read_target(text: str) -> WithdrawalTarget:
@@ -229,7 +227,7 @@ def report_receipt(
         approvals = ask_node(api, data_dir, ask_approvals)
     except CommandError as error:  # the statement was accepted, so the command has succeeded
         approvals = None
-        say(f"warning: cannot tell whether the decision is in force: {error.diagnostics()}")
+        say_warning(f"cannot tell whether the decision is in force: {error.diagnostics()}")
     content = receipt_json(status)
     if approvals is not None:
         content |= {"approvals": approvals.count, "quorum": approvals.quorum, "in_force": approvals.in_force}

@@ -9,7 +9,7 @@ import click
 
 from facechain.cli.common.certificate_options import write_trial_certificate
 from facechain.cli.common.options import data_dir_option, examples, json_option
-from facechain.cli.common.output import emit, facts, say
+from facechain.cli.common.output import emit, facts, say, say_warning
 from facechain.cli.common.path_types import PathType
 from facechain.media.marks.marker_from_certificate import read_pem
 from facechain.node.settings.data_dir import CHAIN_FILE, ROOT_FILE
@@ -78,4 +78,4 @@ def check(*, file: Path, as_json: bool) -> None:
         lines=facts((name.replace("_", " "), text) for name, text in shown.items()),
     )
     for text in certificates.warnings:
-        say(f"warning: {text}")
+        say_warning(text)

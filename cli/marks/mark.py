@@ -13,7 +13,7 @@ from facechain.cli.common.declared_model_options import model_options, weights_h
 from facechain.cli.common.failed_files import raise_failures, with_file_name
 from facechain.cli.common.key_files_and_passphrases import public_key
 from facechain.cli.common.options import api_option, data_dir_option, examples, folder_option, json_option
-from facechain.cli.common.output import emit, say, say_left_out
+from facechain.cli.common.output import emit, say, say_left_out, say_warning
 from facechain.cli.common.path_types import PATH_OR_TEXT, PathType
 from facechain.cli.common.progress import bars
 from facechain.cli.common.trusted_network import trusted_network
@@ -217,7 +217,7 @@ def _print(report: MarkReport, *, as_json: bool) -> None:
             say(f"note: {file.copy}: {note}")
     optional = [failure for failure in report.failed if failure.is_optional and report.files]
     for failure in optional:
-        say(f"warning: not marked: {with_file_name(failure.source, failure.error)}")
+        say_warning(f"not marked: {with_file_name(failure.source, failure.error)}")
     raise_failures(
         (failure.source, failure.error) for failure in report.failed if not (failure.is_optional and optional)
     )

@@ -22,7 +22,7 @@ from facechain.cli.common.options import (
     json_option,
     maintained_data_dir_option,
 )
-from facechain.cli.common.output import columns, emit, emit_report, facts, say
+from facechain.cli.common.output import columns, emit, emit_report, facts, say, say_warning
 from facechain.cli.common.path_types import PathType
 from facechain.cli.common.progress import bars
 from facechain.cli.common.questions import confirm, confirm_loss, yes_option
@@ -372,10 +372,10 @@ def _give_up(data_dir: DataDir, *, is_waived: bool, as_json: bool) -> None:
     from facechain.node.recovery import give_up, steps_after
 
     def ask(loss: Loss) -> None:
-        say(f"warning: this gives up {', and '.join(loss.describe())}")
+        say_warning(f"this gives up {', and '.join(loss.describe())}")
         if loss.node is None and not loss.height:
-            say(
-                "warning: the store has no block, so the whole chain is given up; if its disk is only unmounted, mount it instead"
+            say_warning(
+                "the store has no block, so the whole chain is given up; if its disk is only unmounted, mount it instead"
             )
         if not is_waived and not confirm("No other node has these blocks. Give them up for good?"):
             raise RefusedError(
@@ -405,7 +405,7 @@ def _bars_until_drop(action: str, *, is_waived: bool) -> Iterator[tuple[Progress
 
         def before_drop(dropped: DroppedBlocks) -> None:
             stack.close()
-            say(f"warning: this {action} drops {dropped}")
+            say_warning(f"this {action} drops {dropped}")
             confirm_loss("Drop these blocks?", is_waived=is_waived)
 
         yield stack.enter_context(bars()), before_drop
@@ -552,7 +552,7 @@ def prune(*, keep: int, compact: bool, data_dir: DataDir, as_json: bool, yes: bo
     if keep < NodeConfig().max_reorg:
         say(f"note: the node can then follow reorganisations of at most {keep} blocks")
     if loss := describe_pruning(data_dir.store, keep):
-        say(f"warning: {loss}")
+        say_warning(f"{loss}")
         confirm_loss("Prune these blocks?", is_waived=yes or has_configured_peers(data_dir, os.environ))
     with bars() as progress:
         done = drop(data_dir.store, keep, shrink=compact, progress=progress)

@@ -23,7 +23,7 @@ from facechain.cli.common.options import (
     key_option,
     passphrase_file_option,
 )
-from facechain.cli.common.output import emit, facts, say
+from facechain.cli.common.output import emit, facts, say, say_warning
 from facechain.cli.common.path_types import PATH_OR_TEXT, PathType
 from facechain.cli.errors import CheckFailedError, RefusedError, UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
@@ -353,8 +353,8 @@ def _warn_of_quorum(genesis: Genesis) -> None:
     """Warn if a new network's decisions need all administrators, because one lost key would block them forever."""
     count = len(genesis.administrators)
     if genesis.params.quorum >= count:
-        say(
-            f"warning: the quorum is {count} of {count}, so one lost administrator's key ends all grants and "
+        say_warning(
+            f"the quorum is {count} of {count}, so one lost administrator's key ends all grants and "
             "checkpoints for good; for a lasting network, name at least three administrators with a quorum below "
             "their number, and back up their keys"
         )

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from facechain.cli.common.options import api_option, data_dir_option, examples, json_option
-from facechain.cli.common.output import emit, say
+from facechain.cli.common.output import emit, say, say_warning
 from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.questions import confirm_loss, yes_option
 from facechain.cli.errors import CommandError, NotFoundError, UsageError
@@ -74,7 +74,7 @@ def _warn_of_other_sets(target: HidingTarget, api: str, data_dir: DataDir) -> No
     except CommandError as error:
         warnings = [f"it is not known whether other batches lose files: {error.message}"]
     for warning in warnings:
-        say(f"warning: {warning}")
+        say_warning(warning)
 
 
 @picture.command(name="show", epilog=examples("facechain node picture show 9d3e…01"))
@@ -119,7 +119,7 @@ def _report(word: str, target: HidingTarget) -> None:
     for digest in (*target.files, *target.statements):
         say(f"{word}: {digest.hex()}")
     if target.warning:
-        say(f"warning: {target.warning}")
+        say_warning(f"{target.warning}")
 
 
 def _find_with_hidden(image: str, api: str, data_dir: DataDir) -> HidingTarget:

@@ -118,7 +118,7 @@ def not_exact_line(added: Sequence[str], why: str | None = None) -> str:
     If there are `added` files, which facechain did not write, the line names them instead of `why`.
     """
     if added:
-        return f"Not exact: facechain did not write {_few_names(added)}."
+        return f"Not exact: the folder also has {_few_names(added)}."
     return (
         f"Not exact: {printable_name(why or 'only the images are proven, and other programs may read more')}."
     )

@@ -9,7 +9,7 @@ import click
 from facechain.cli.common.clustering_options import clustering_options, fit_default_clusters
 from facechain.cli.common.generator_options import report_ingest_statistics
 from facechain.cli.common.options import examples, json_option, path_option
-from facechain.cli.common.output import columns, emit, facts, plain, say
+from facechain.cli.common.output import columns, emit, facts, plain, say_warning
 from facechain.cli.common.progress import progress_bar
 from facechain.cli.help_pages import USUAL, SectionedCommand
 
@@ -80,7 +80,7 @@ def cluster(
     with progress_bar(len(faces), "cluster") as advance:
         result = stored.cluster(options, seed=parse_seed(seed), advance=advance)
     if result.without_face:
-        say(f"warning: no face was found in {result.without_face} of the {len(faces)} images")
+        say_warning(f"no face was found in {result.without_face} of the {len(faces)} images")
     digest = write_clustering(result, faces.names, stored.previews(result.medoids.tolist()), out)
     if umap:
         write_umap(result, out, seed=parse_seed(seed))

@@ -7,7 +7,7 @@ import click
 
 from facechain.cli.common.failed_files import raise_failures
 from facechain.cli.common.options import examples, file_option, folder_option, json_option
-from facechain.cli.common.output import emit, facts, say
+from facechain.cli.common.output import emit, facts, say, say_warning
 from facechain.cli.common.path_types import PathType
 from facechain.cli.common.progress import bars
 from facechain.cli.errors import UsageError
@@ -117,4 +117,4 @@ def _print(report: "CropReport", *, as_json: bool) -> None:
     }
     emit(content, as_json=as_json, lines=facts(rows.items()))
     for warning in report.warnings:
-        say(f"warning: {warning}")
+        say_warning(warning)

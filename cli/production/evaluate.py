@@ -23,7 +23,7 @@ from facechain.cli.common.options import (
     json_option,
     path_option,
 )
-from facechain.cli.common.output import emit, say
+from facechain.cli.common.output import emit, say, say_warning
 from facechain.cli.common.progress import bars
 from facechain.cli.help_pages import USUAL, SectionedCommand
 
@@ -199,8 +199,8 @@ def _held_out_share(loaded: "AnyGenerator", faces: "FaceSet", share: float) -> f
     asked = None if source is ParameterSource.DEFAULT else share
     chosen = TrainingData.of(loaded).share_to_hold_out(faces, asked, default=share)
     if asked is not None and chosen != asked:
-        say(
-            f"warning: --holdout-share is lowered to the run's {chosen:g}, because the other people were trained on"
+        say_warning(
+            f"--holdout-share is lowered to the run's {chosen:g}, because the other people were trained on"
         )
     return chosen
 

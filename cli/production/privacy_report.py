@@ -17,7 +17,7 @@ from facechain.cli.common.options import (
     json_option,
     path_option,
 )
-from facechain.cli.common.output import columns, emit, facts, say
+from facechain.cli.common.output import columns, emit, facts, say, say_warning
 from facechain.cli.common.path_types import PathType
 from facechain.cli.errors import UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
@@ -233,7 +233,7 @@ def privacy_report(
     )
     emit(report.to_json(), as_json=as_json, lines=_lines(report))
     for warning in report.person.warnings:
-        say(f"warning: {warning}")
+        say_warning(warning)
 
 
 def _check_mode(path: Path, *, is_set: bool) -> None:

@@ -29,7 +29,7 @@ from facechain.cli.common.options import (
     usual_key_option,
     wait_options,
 )
-from facechain.cli.common.output import emit, facts, plain, say, say_detail
+from facechain.cli.common.output import emit, facts, plain, say, say_detail, say_warning
 from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.progress import bars
 from facechain.cli.common.questions import yes_option
@@ -625,7 +625,7 @@ def _warn(producer: "BatchProducer") -> list[str]:
             say(f"the recogniser works best with this input: {form}")
         warnings += (f"release filter: {warning}" for warning in producer.release_filter.warnings)
     for warning in warnings:
-        say(f"warning: {warning}")
+        say_warning(warning)
     return warnings
 
 
@@ -744,11 +744,11 @@ def _check_options(asked: _BatchOptions, *, submit: bool, key: str | None, data_
     if submit and key is not None:
         ledger_key_info(data_dir, key)
     if asked.no_objects and not submit:
-        say("warning: the folder does not record --no-objects, so give it again when you submit the batch")
+        say_warning("the folder does not record --no-objects, so give it again when you submit the batch")
     elif asked.no_objects and (asked.publish_labels or asked.encrypt):
         kept = "the encrypted files" if asked.encrypt else "the labels"
-        say(f"warning: --no-objects also keeps back {kept}, until you submit the folder without it")
+        say_warning(f"--no-objects also keeps back {kept}, until you submit the folder without it")
     if asked.no_objects and submit and asked.publish_model:
-        say("warning: --no-objects also keeps back the model, until you submit the folder without it")
+        say_warning("--no-objects also keeps back the model, until you submit the folder without it")
     if (model_statement := asked.model_statement) is not None and not is_statement_id(model_statement):
         raise UsageError(f"--model-statement must be 64 lower-case hex digits, not {model_statement!r}")

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from facechain.cli.common.generator_options import report_ingest_statistics
-from facechain.cli.common.output import columns, emit, facts, say
+from facechain.cli.common.output import columns, emit, facts, say, say_warning
 from facechain.cli.common.progress import bars
 
 if TYPE_CHECKING:
@@ -54,7 +54,7 @@ def check_set(
         report = report_on_set(folder, real, sheet, progress)
     emit(report.to_json(), as_json=as_json, lines=_lines(report))
     for warning in report.warnings:
-        say(f"warning: {warning}")
+        say_warning(warning)
 
 
 def _lines(report: "SetReport") -> list[str]:

@@ -31,7 +31,7 @@ from facechain.cli.common.options import (
     json_option,
     path_option,
 )
-from facechain.cli.common.output import say, say_command
+from facechain.cli.common.output import say, say_command, say_warning
 from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.progress import progress_bar
 from facechain.cli.common.stop_signals import exit_code_of, stop_on_signals
@@ -403,7 +403,7 @@ def _finish(
     show(content, as_json=as_json)
     for warning in person.warnings:
         if warning not in announced:
-            say(f"warning: {warning}")
+            say_warning(warning)
     if result.finished:
         _say_verdict(verdict, advice)
     return result.finished
@@ -411,7 +411,7 @@ def _finish(
 
 def _say_verdict(verdict: "RunVerdict", advice: TrainingAdvice) -> None:
     """Print the verdict on a finished training run, and the commands that the user can run next."""
-    say(verdict.describe_variety() if verdict.is_varied else f"warning: {verdict.describe_variety()}")
+    (say if verdict.is_varied else say_warning)(verdict.describe_variety())
     say(verdict.describe_losses())
     for step in filter(None, (advice.generate(), advice.train_further())):
         say_command(step)
@@ -508,7 +508,7 @@ def _announce(run: "TrainingRun", faces: "FaceSet") -> tuple[str, ...]:
         *run.start_warnings,
     )
     for warning in warnings:
-        say(f"warning: {warning}")
+        say_warning(warning)
     return warnings
 
 

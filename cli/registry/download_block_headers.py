@@ -15,7 +15,7 @@ from facechain.cli.common.options import (
     file_option,
     json_option,
 )
-from facechain.cli.common.output import emit, facts, say
+from facechain.cli.common.output import emit, facts, say, say_warning
 from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.trusted_network import trusted_network
 from facechain.node.client.auditing.trust.header_chain import HeaderChain
@@ -76,7 +76,7 @@ def sync(*, out: Path, network: str | None, api: str, data_dir: DataDir, as_json
             trusted=trusted,
             progress=lambda height: say(f"height {height}"),
             data_dir=data_dir,
-            on_warning=lambda text: say(f"warning: {text}"),
+            on_warning=say_warning,
         ),
     )
     content = chain_json(chain)

@@ -19,10 +19,11 @@ from facechain.cli.common.options import (
     json_option,
     trust_network_option,
 )
-from facechain.cli.common.output import say
+from facechain.cli.common.output import say, say_warning
 from facechain.cli.common.progress import bars
 from facechain.cli.common.trusted_network import is_api_named, named_network, node_client
 from facechain.cli.errors import UsageError
+from facechain.cli.terminal_text import next_lines
 
 if TYPE_CHECKING:
     from facechain.node.settings.data_dir import DataDir
@@ -130,9 +131,11 @@ def fetch(
     trust = [] if trust_network is None else ["--trust-network", trust_network]
     trust += ["--data-dir", str(data_dir.root)] * (not trust and is_typed("data_dir"))
     for warning in fetched.warnings:
-        say(f"warning: {warning}")
+        say_warning(warning)
     answer = fetch_answer(
         fetched, [*check, *trust], is_offline=proof is not None, is_sample=count is not None and not only
     )
     answer.emit(fetched.to_json(), as_json=as_json, verbose=verbose)
+    for line in next_lines(answer.step) if as_json and not fetched.is_complete else ():
+        say(line)
     return fetched.exit_code

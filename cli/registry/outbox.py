@@ -132,7 +132,7 @@ def _marking_rows(backlog: Backlog) -> list[dict[str, Any]]:
         "id": key,
         **dict.fromkeys(("batch", "title", "link")),
         "path": "",
-        "source": f"marking client of key {key[:_DIGITS_SHOWN]}",
+        "source": f"marking client of key {key}",
         "key": key,
         "network": None,
     }

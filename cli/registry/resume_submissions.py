@@ -12,7 +12,7 @@ from typing import Any
 from facechain.cli.common.final_wait import await_final
 from facechain.cli.common.key_files_and_passphrases import ledger_key_info
 from facechain.cli.common.options import Wait, is_default
-from facechain.cli.common.output import emit, say, say_command, say_detail
+from facechain.cli.common.output import emit, say_command, say_detail, say_error, say_warning
 from facechain.cli.common.progress import bars
 from facechain.cli.common.submit_image_batch import SubmissionReporter, SubmissionTarget, open_author
 from facechain.cli.errors import CommandError, UnreachableError, UsageError, describe
@@ -72,7 +72,7 @@ def resume_all(
     failures += reporter.failed_uploads
     _report(receipts, marked, lost, failures=len(failures), as_json=as_json, verbose=verbose)
     for other in list(dict.fromkeys(failures))[1:]:  # one error may have stopped several batches
-        say(f"error: {describe(other)}")
+        say_error(describe(other))
     if failures:
         raise failures[0]
     if is_final:  # marked images, and batches that an earlier run delivered, have no receipt here
@@ -102,7 +102,7 @@ def _report(
     ]
     emit(content, as_json=as_json, lines=lines or ([] if failures or lost else ["nothing to resume"]))
     for found, advice in (item.describe() for item in lost):
-        say(f"warning: {found}")
+        say_warning(f"{found}")
         say_command(advice)
 
 
@@ -112,14 +112,14 @@ async def _lost_decisions(client: NodeApi, target: SubmissionTarget) -> list[Los
     options = () if is_default("api") else ("--api", client.api)
     try:
         if blocks := (await client.status()).content.get("lost_final_blocks"):
-            say(
-                f"warning: the node has lost final blocks up to {blocks['height']}; `facechain doctor` there says what to do first"
+            say_warning(
+                f"the node has lost final blocks up to {blocks['height']}; `facechain doctor` there says what to do first"
             )
         return await find_lost_decisions(client, target.data_dir, api_options=options)
     except UnreachableError:  # the batches report that, if there are any
         return []
     except CommandError as error:
-        say(f"warning: could not check for lost withdrawals and role changes: {describe(error)}")
+        say_warning(f"could not check for lost withdrawals and role changes: {describe(error)}")
         return []
 
 

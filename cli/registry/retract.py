@@ -15,7 +15,7 @@ import click
 
 from facechain.cli.common.key_files_and_passphrases import ledger_key_info
 from facechain.cli.common.options import LongNameOption, examples
-from facechain.cli.common.output import emit, say
+from facechain.cli.common.output import emit, say, say_warning
 from facechain.cli.common.path_types import PATH_OR_TEXT, PathType
 from facechain.cli.common.questions import yes_option
 from facechain.cli.common.submit_statement import (
@@ -150,7 +150,7 @@ def _plan(
         for warning in signing.ask(
             lambda client: attachment_warnings(client, wanted or first, named, is_erasure=False)
         ):
-            say(f"warning: {warning}")
+            say_warning(warning)
     return planned
 
 

@@ -29,7 +29,7 @@ from facechain.cli.common.options import (
     usual_key_option,
     wait_options,
 )
-from facechain.cli.common.output import emit, facts, plain, say
+from facechain.cli.common.output import emit, facts, plain, say, say_warning
 from facechain.cli.common.progress import bars
 from facechain.cli.common.questions import yes_option
 from facechain.cli.common.submit_image_batch import (
@@ -329,7 +329,7 @@ def _plan(request: SubmitRequest, target: SubmissionTarget) -> tuple[BatchPlan, 
 
     plan = _with_optional_node(target, check, needs_node=request.network is None)
     for warning in (*plan.warnings, *plan.likely_mistakes):
-        say(f"warning: {warning}")
+        say_warning(warning)
     say_meant_command(mistakes, folder)
     return plan, folder
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from facechain.cli.common.output import emit, facts, say
+from facechain.cli.common.output import emit, facts, say, say_warning
 from facechain.cli.common.progress import bars
 from facechain.cli.common.questions import confirm_loss
 from facechain.cli.common.submit_image_batch import SubmissionTarget
@@ -27,7 +27,7 @@ def upload_files(
     def ask(warnings: Sequence[str]) -> None:
         shown.extend(warnings)
         for warning in warnings:
-            say(f"warning: {warning}")
+            say_warning(warning)
         confirm_loss("Publish these files?", is_waived=yes or as_json or dry_run)
 
     async def upload(client: NodeApi) -> UploadedCopy:
@@ -40,10 +40,10 @@ def upload_files(
         result = target.ask(upload)
     for warning in result.warnings:
         if warning not in shown:
-            say(f"warning: {warning}")
+            say_warning(warning)
     for other in result.others:
         if other.lacking or other.refused:
-            say(f"warning: another batch with these images still lacks files on this node: {other.link}")
+            say_warning(f"another batch with these images still lacks files on this node: {other.link}")
         elif other.uploaded:
             say(
                 f"note: another batch with these images {'would get' if dry_run else 'got'} files too: {other.link}"

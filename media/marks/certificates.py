@@ -21,6 +21,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.x509.oid import NameOID, ObjectIdentifier
 
+from facechain.consensus.base.display import time_text
 from facechain.media.errors import CertificateError
 
 from .certificate_warning_log import log_daily
@@ -141,7 +142,7 @@ def _has_expired(certificate: x509.Certificate) -> bool:
 def _validity(certificate: x509.Certificate, kind: str = "signing") -> str:
     verb = "expired" if _has_expired(certificate) else "expires"
     end = certificate.not_valid_after_utc
-    return f"the {kind} certificate of {name_of(certificate)} {verb} on {end:%Y-%m-%d at %H:%M} UTC"
+    return f"the {kind} certificate of {name_of(certificate)} {verb} on {time_text(end)}"
 
 
 def read_certificates(pem: bytes, source: str) -> Certificates:

@@ -221,7 +221,7 @@ async def _resend_in_order(
     finally:
         if skipped:
             warn(
-                f"{skipped:,} of the lost statements of key {author.hex()[:16]} cannot be sent again; "
+                f"{skipped:,} of the lost statements of key {author.hex()} cannot be sent again; "
                 "repeat any withdrawal, grant or other change that this key made between the lost batches; "
                 "if the outbox no longer had a batch from that time, its link stays dead"
             )

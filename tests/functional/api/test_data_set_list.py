@@ -243,7 +243,9 @@ def test_command_pages_marks_withdrawals_and_escapes_the_nodes_text(capsys, tmp_
         assert run(["list", "new", "--limit", "1", "--api", node.url, "--verbose"]) == 0
         out, err = capsys.readouterr()
         assert re.match("[0-9a-f]{12}  WITHDRAWN", out)
-        assert [line.isprintable() for line in out.splitlines()] == [True] * 7
+        assert [line.isprintable() for line in out.splitlines()] == [
+            True
+        ] * 8  # the author's key has a line of its own
         assert "?network=" in out
         assert "the node's word" in err
         (older,) = output(capsys, *shlex.split(err.partition("Next page: facechain")[2]))["data_sets"]

@@ -52,7 +52,7 @@ def without_changing_values(text, net):
 @pytest.fixture
 def expect(net, monkeypatch):
     """Run commands, and compare all that they print with a file. Long lines stay whole, as their values change."""
-    monkeypatch.setattr("facechain.cli.common.output.WIDTH", 10 * WIDTH)
+    monkeypatch.setattr("facechain.cli.terminal_text.WIDTH", 10 * WIDTH)
 
     def compare(name, *commands):
         shown = []

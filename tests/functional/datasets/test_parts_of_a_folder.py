@@ -31,7 +31,7 @@ def test_parts_add_up_to_the_whole_and_each_verifies_as_a_subset(publish, capsys
         (("--only", "*.png", "--count", "1"), {"ann/1.png"}),
     ):
         assert run([*fetch, *options]) == 0
-        assert "--subset" in capsys.readouterr().err
+        assert "--subset" in capsys.readouterr().out
         assert read_tree("theirs").keys() == (expected := expected | added)
         assert (run(["verify", "theirs", "--subset"]), run(["verify", "theirs"])) == (0, 1)
         subprocess.run(["sha256sum", "--quiet", "-c", "facechain.sha256"], cwd="theirs", check=True)
@@ -41,7 +41,7 @@ def test_parts_add_up_to_the_whole_and_each_verifies_as_a_subset(publish, capsys
 
 def test_sample_says_how_to_leave_the_attachments_out(publish, capsys):
     assert run(["fetch", publish("--publish-folder"), "--count", "1"]) == 0
-    assert "add --only" in capsys.readouterr().err
+    assert "add --only" in " ".join(capsys.readouterr().out.split())
 
 
 @pytest.mark.parametrize("options, cause", [(("--publish-folder",), "has ann, bob"), ((), "use --count")])

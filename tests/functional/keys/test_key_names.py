@@ -40,7 +40,7 @@ def test_audits_lists_and_pages_show_the_name(named: ApiThread, tmp_path: Path, 
     assert run(["audit", picture]) == 0
     assert f"Example Lab (key {key})" in report(capsys)
     assert run(["audit", picture, "--verbose"]) == 0
-    assert f"Example Lab, key {key}" in report(capsys)
+    assert f"Example Lab (key {key})" in report(capsys)
     assert run(["role", "list"]) == 0
     assert f"{key}  Example Lab" in capsys.readouterr().out
     names = {entry["key"]: entry["name"] for entry in output(capsys, "role", "list")["entries"]}

@@ -14,7 +14,7 @@ from urllib.request import urlopen
 import pytest
 
 from facechain.cli import next_steps
-from facechain.cli.common.output import say
+from facechain.cli.common.output import say, say_error, say_warning
 from facechain.cli.main import run
 from facechain.cli.testnet.process import clean_environment
 from facechain.node.client.base.errors import UnreachableError
@@ -143,8 +143,9 @@ def test_a_commands_messages_have_their_priority(tmp_path, monkeypatch):
     with (tmp_path / "journal").open("w") as journal, redirect_stderr(journal):
         found = os.fstat(journal.fileno())
         monkeypatch.setenv("JOURNAL_STREAM", f"{found.st_dev}:{found.st_ino}")
-        for line in ("error: a", "warning: b", "note: c"):
-            say(line)
+        say_error("a")
+        say_warning("b")
+        say("note: c")
     assert (tmp_path / "journal").read_text() == "<3>error: a\n<4>warning: b\n<6>note: c\n"
 
 

@@ -45,7 +45,7 @@ def test_show_says_whose_votes_are_missing(node: ApiThread, capsys: pytest.Captu
     output(capsys, "checkpoint", "create", "1", "--key", "bob")
     output(capsys, "checkpoint", "create", "2", "--key", "bob")
     assert run(["checkpoint", "show"]) == 0
-    assert capsys.readouterr().out.splitlines()[-1].split() == ["2", "1", "of", "2", ALICE.public.hex()[:16]]
+    assert capsys.readouterr().out.splitlines()[-1].split() == ["2", "1", "of", "2", ALICE.public.hex()]
 
 
 def test_a_key_that_vouched_for_another_chain_is_refused(

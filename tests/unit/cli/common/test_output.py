@@ -78,7 +78,7 @@ def test_an_answer_fits_its_terminal_and_commands_stay_whole(capsys, monkeypatch
     monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
     monkeypatch.setattr(sys.stdout, "fileno", lambda: 1)
     monkeypatch.setattr(os, "get_terminal_size", lambda _: os.terminal_size((columns, 24)))
-    prose = "facechain did not write it: facechain has " + "a word " * 30
+    prose = "a word " * 30
     emit_report(None, as_json=False, lines=[prose, f"terms   {prose}"], step=Step(prose, "run ", command))
     *lines, last = capsys.readouterr().out.splitlines()
     assert width - 7 < max(map(len, lines)) <= width
