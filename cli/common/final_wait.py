@@ -15,7 +15,6 @@ if TYPE_CHECKING:
     from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
 
     from .submit_image_batch import SubmissionTarget
-    from .submit_statement import Signing
 
 _RESUME: Final = Step("run ", Command("facechain submit --resume --wait final"), kind=StepKind.RESUMES)
 
@@ -33,7 +32,7 @@ def await_final(
 
 
 def await_checkpoint(
-    target: SubmissionTarget | Signing,
+    target: SubmissionTarget,
     statements: Sequence[bytes],
     *,
     height: int = 0,
@@ -42,7 +41,6 @@ def await_checkpoint(
     resume: Step | None = None,
 ) -> None:
     """Wait as `wait_until_final` does, and report on stderr why that may take long, and when it has ended."""
-    from facechain.node.client.base.api_tokens import ask_node
     from facechain.node.client.base.node_requests import line_of
     from facechain.node.client.submitting.finality import wait_until_final
     from facechain.node.client.witnessing.overdue import explain_overdue
@@ -73,6 +71,6 @@ def await_checkpoint(
             on_delay=None if is_quiet else note_delay,
         )
 
-    final = ask_node(target.api, target.data_dir, wait)
+    final = target.ask(wait)
     if not is_quiet:
         say(f"final: proofs verify on other machines up to block {final}")

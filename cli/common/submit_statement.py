@@ -24,6 +24,7 @@ from .options import Wait, bundle_options, signing_options, usual_key_option
 from .output import emit, facts, say, say_command, say_warning
 from .progress import bars
 from .questions import can_ask, confirm_signing
+from .submit_image_batch import SubmissionTarget
 
 if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
@@ -119,7 +120,10 @@ class Signing:
         """With `--wait final`, wait until the statements with these ids are final, and the block at `height` too."""
         ids = [statement for statement in statements if statement is not None]
         if self.wait is Wait.FINAL and (ids or height):
-            await_checkpoint(self, ids, height=height)
+            target = SubmissionTarget.of(
+                data_dir=self.data_dir, api=self.api, passphrase_file=None, timeout=self.timeout
+            )
+            await_checkpoint(target, ids, height=height)
 
 
 def statement_options(command: Callable[..., object]) -> Callable[..., object]:
