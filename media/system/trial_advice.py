@@ -26,6 +26,3 @@ def own_server(options: str = "") -> Step:
         " and then ",
         Command(f"facechain node start{options}"),
     )
-
-
-OWN_SERVER: Final = own_server()

@@ -21,6 +21,7 @@ IN_CI = (
     "decompression-bomb",
     "ban-evasion",
     "headers-without-work",
+    "bad-seals-in-a-long-message",
     "mutated-body",
     "forged-statements",
     "writes-without-the-token",

@@ -82,6 +82,16 @@ def test_gradients_are_those_of_single_images_clipped_and_noised(make: Make) -> 
     assert torch.allclose(found, (expected / TINY.batch).float(), atol=1e-7)
 
 
+def test_each_step_has_its_own_sample_and_noise(make: Make) -> None:
+    trainer = make(private(epsilon=50.0))
+    for step in range(3):
+        found = torch.cat([part.flatten() for part in trainer._private_gradient(torch.empty(0, 3, 16, 16))])
+        assert torch.allclose(found, (SECRET.noise(step, len(found)) / TINY.batch).float())
+        members = SECRET.sample(step, records=len(FACES), rate=TINY.batch / len(FACES))
+        assert np.array_equal(trainer._members(), members)
+        trainer.run_step()
+
+
 def test_gradients_are_the_same_in_pieces(make: Make, monkeypatch: pytest.MonkeyPatch) -> None:
     trainer = make(private())
     real = trainer._real_batch(torch.Generator())
