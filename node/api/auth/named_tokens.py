@@ -161,7 +161,9 @@ class Tokens:
 
     def _path(self, name: str) -> Path:
         if self._folder is None or not NAME.fullmatch(name):
-            raise TokenFileError(f"{name!r} is not a valid token name; use letters, digits, '-', '_' and '.'")
+            raise TokenFileError(
+                f"{name!r} is not a valid token name", advice="use letters, digits, '-', '_' and '.'"
+            )
         return self._folder / f"{name}{SUFFIX}"
 
 
@@ -179,5 +181,6 @@ def _read(path: Path) -> NamedToken:
         return NamedToken(name=name, scope=scope, digest=digest, signer=signer)
     except (ValueError, TypeError, KeyError, RecursionError) as error:
         raise TokenFileError(
-            f"{path} is not a token file from 'facechain node token new' ({error!r}); remove the file"
+            f"{path} is not a token file from 'facechain node token new' ({error!r})",
+            advice="remove the file",
         ) from error

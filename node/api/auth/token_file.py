@@ -44,7 +44,8 @@ def load_or_create_token(path: Path) -> str:
     if len(content) > TOKEN_FILE_BYTES_MAX or len(token) < TOKEN_CHARACTERS_MIN or not token.isascii():
         raise TokenFileError(
             f"the token in {path} must have {TOKEN_CHARACTERS_MIN} or more ASCII characters, but has "
-            f"{len(token)}; remove the file, and the next start makes a new token"
+            f"{len(token)}",
+            advice="remove the file, and the next start makes a new token",
         )
     return token.decode("ascii")
 
