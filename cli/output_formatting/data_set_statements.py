@@ -153,8 +153,9 @@ def detail_lines(found: BatchAudit | LooseAudit, *, is_proven_in_part: bool) -> 
     if labels is not None and labels.checked and not labels.problems:
         others = (*labels.not_checked, *labels.not_compared)
         limit = f", as far as they were checked. That leaves out {names_text(others)}" if others else ""
-        where = f" in {names_text(labels.tables)}" if labels.tables else ""
-        yield f"The images have their registered labels{where}{limit}."
+        yield f"The images have their registered labels{limit}."
+        if labels.tables:
+            yield f"The labels in {names_text(labels.tables)} were compared."
     if is_proven_in_part:
         yield "Other programs may read more from these files than the images that are proven."
 

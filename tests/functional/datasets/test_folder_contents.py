@@ -125,7 +125,7 @@ def test_fetched_folder_is_exact(verify):
 
 def test_answer_names_uncompared_files_and_the_command_for_an_exact_folder(verify, fetched, capsys):
     add("images/00000000.cls", b"3")(FACES)
-    assert "their registered labels in metadata.jsonl" in (text := verify())
+    assert "labels in metadata.jsonl were compared" in (text := verify())
     assert "images/00000000.cls" in text.partition("Not compared:")[2]
     assert run(shlex.split(text.partition("as a whole, run `facechain")[2].partition("`")[0])) == 0
     assert run(["verify", "faces-exact", "--exact", "--network", fetched[1]]) == 0

@@ -134,7 +134,7 @@ def test_after_a_rotation_retract_does_what_it_can_and_says_who_does_the_rest(ne
     publish(net, "two", "new")
     code, text = retract(net, "two/0.png", "new")
     assert (code, fate(net, "one/0.png")) == (5, VALID)
-    assert run([*shlex.split(re.findall(r"facechain (retract .*)", text)[-1]), "--key", "alice"]) == 0
+    assert run([*shlex.split(re.findall(r"facechain (retract [^`\n]*)", text)[-1]), "--key", "alice"]) == 0
     for _ in range(2):
         code, text = retract(net, "two", "new")
         assert (code, "administrator" in text) == (5, True)

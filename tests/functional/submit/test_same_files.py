@@ -117,7 +117,7 @@ def test_all_commands_refuse_an_archive_beyond_a_limit_and_all_but_mark_a_link(t
         others = [[command, str(path)] for command in ("read", "detect", "audit")]
         for arguments in (submit(path), *more, *others):
             assert run(arguments) == 3
-            assert reason in "".join(capsys.readouterr()), arguments
+            assert reason in " ".join("".join(capsys.readouterr()).split()), arguments
 
 
 @pytest.mark.usefixtures("data_dir")
