@@ -145,6 +145,12 @@ class BatchFolder:
     crop_folders: tuple[str, ...] = ()
     """The folders from `facechain crop` that the batch has files of."""
 
+    def describe(self, name: str) -> str:
+        """Return how messages name one of the batch's images."""
+        if self.source is not None:
+            return self.source.describe(name)
+        return str(self.path if len(self.names) == 1 and self.path.is_file() else self.path / name)
+
     @property
     def omitted(self) -> tuple[str, ...]:
         """The files that are not part of the batch, because they are not images or are damaged."""

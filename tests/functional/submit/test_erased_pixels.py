@@ -73,14 +73,14 @@ def test_script_is_warned_and_goes_on_and_its_files_are_then_lost_for_every_key(
     assert (BARRED in receipt["likely_mistakes"][0], receipt["erased"]) == (True, 2)
     assert mistakes(lab, "cleaned") == "", "it is signed already"
     add_submitter(lab, "second")
-    assert "whichever key registers them: 0.png, 1.png" in mistakes(lab, "cleaned", "second")
+    assert "whichever key registers them: cleaned/0.png, cleaned/1.png" in mistakes(lab, "cleaned", "second")
     save("anew", "")
     assert mistakes(lab, "anew", "second") == ""
 
 
 def test_only_batches_whose_files_go_to_nodes_are_warned_of_also_after_a_rotation(lab):
     lab.json("erase leaky/1.png --key publisher --wait 1")
-    assert f"{BARRED}: 1.png." in mistakes(lab, "cleaned", "publisher", "--encrypt")
+    assert f"{BARRED}: cleaned/1.png." in mistakes(lab, "cleaned", "publisher", "--encrypt")
     assert mistakes(lab, "cleaned", "publisher", "--private") == ""
     add_submitter(lab, "second")
     save("theirs", "another prompt")
@@ -94,10 +94,10 @@ def test_only_batches_whose_files_go_to_nodes_are_warned_of_also_after_a_rotatio
     )
     Keystore(lab.layout.keys).add("next", keys(1, start=70)[0], None)
     lab.json("key rotate next --key second --wait 1")
-    assert f"{BARRED}: 0.png, 1.png." in mistakes(lab, "cleaned", "next"), (
+    assert f"{BARRED}: cleaned/0.png, cleaned/1.png." in mistakes(lab, "cleaned", "next"), (
         "the erased files are not the oldest"
     )
-    assert f"{BARRED}: 1.png." in mistakes(lab, "cleaned")
+    assert f"{BARRED}: cleaned/1.png." in mistakes(lab, "cleaned")
 
 
 def test_file_that_was_registered_before_the_erased_one_is_not_warned_of(lab):

@@ -43,9 +43,11 @@ async def erased_pixel_warnings(client: NodeApi, folder: BatchFolder, draft: Dra
             if file.file_state is not None:  # the node has decided about a registered file
                 del suspects[index]
             if file.file_state is FileState.ERASED:
-                erased.append(folder.names[index])
+                erased.append(folder.describe(folder.names[index]))
     barred = await _barred_pixels(client, list(suspects.values()), draft.author)
-    copies = [folder.names[index] for index, image in suspects.items() if image.hash in barred]
+    copies = [
+        folder.describe(folder.names[index]) for index, image in suspects.items() if image.hash in barred
+    ]
     warnings = []
     if erased:
         warnings.append(

@@ -27,7 +27,7 @@ from facechain.node.client.base.final_blocks import check_final_blocks
 from facechain.node.client.base.node_requests import NodeRefused
 from facechain.node.client.batch.batch_rejection import BatchRejected
 from facechain.node.client.submitting.key_rotation_lookup import NO_ROLE, is_administrator
-from facechain.node.client.submitting.upkeep.lost_batches import batches_with, note_withdrawal
+from facechain.node.client.submitting.upkeep.lost_batches import batches_with, note_withdrawals
 
 from .deciding_claims import image_claims, valid_elsewhere
 from .shared_images import DEFAULT_GUARD, LossGuard
@@ -274,16 +274,15 @@ async def send_retractions(
 ) -> list[StatementStatus]:
     """Sign and send withdrawals, and return their statuses once all have `wait` confirmations."""
     affected = await in_thread(batches_with, outbox, {payload.target for payload in payloads})
-    for _, group, slot in affected:
-        await in_thread(note_withdrawal, group, slot)
+    await in_thread(note_withdrawals, [(group, slot) for _, group, slot in affected])
     sent: list[StatementStatus] = []
     try:
         for item in payloads:
             patience_seconds = timeout_seconds if sent else 0
             sent.append(await send_patiently(client, author, Kind.RETRACT, item, patience_seconds))
-            for target, group, slot in affected if item.record is None else ():
-                if target == item.target:
-                    await in_thread(note_withdrawal, group, slot, is_whole=True)
+            if item.record is None:
+                whole = [(group, slot) for target, group, slot in affected if target == item.target]
+                await in_thread(note_withdrawals, whole, is_whole=True)
     except ClientError as error:
         if sent:
             error.advice = Step(

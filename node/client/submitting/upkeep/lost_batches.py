@@ -23,7 +23,6 @@ from typing import TYPE_CHECKING, Any, Final
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind
 from facechain.consensus.payloads import Retract
-from facechain.media.files.atomic_write import write_durably
 from facechain.media.files.synced import sync_files
 from facechain.media.system.command_lines import join_words
 from facechain.node.client.base.asyncio_bridge import in_thread
@@ -66,12 +65,7 @@ def forget_finality(outbox: Outbox) -> None:
 
 
 def _unmark_final(groups: Iterable[OutboxBatch]) -> None:
-    marked = list(filter(is_final, groups))
-    for group in marked:
-        before = group.path.stat()
-        (group.path / FINAL_FILE).unlink(missing_ok=True)
-        os.utime(group.path, ns=(before.st_atime_ns, before.st_mtime_ns))
-    sync_files(group.path / FINAL_FILE for group in marked)
+    _mark((group.path / FINAL_FILE for group in groups if is_final(group)), is_set=False)
 
 
 async def reopen_lost(client: NodeApi, outbox: Outbox) -> bool:
@@ -97,7 +91,7 @@ def _mark_from_record(outbox: Outbox, network: bytes, groups: Sequence[OutboxBat
     slots = {name: (group, slot) for group in groups for name, slot in statement_slots(group).items()}
     for item in SentDecisions(outbox.root, network).oldest_first() if slots else ():
         if isinstance(item.change, Retract) and item.change.target.hex() in slots:
-            note_withdrawal(*slots[item.change.target.hex()])
+            note_withdrawals([slots[item.change.target.hex()]])
 
 
 async def describe_lost(client: NodeApi, outbox: Outbox) -> tuple[str, str] | None:
@@ -217,14 +211,16 @@ def batches_with(outbox: Outbox, targets: Container[bytes]) -> list[tuple[bytes,
     return found
 
 
-def note_withdrawal(group: OutboxBatch, slot: str, *, is_whole: bool = False) -> None:
-    """Mark that a batch's part or stage is withdrawn. Call this before the withdrawal is sent.
+def note_withdrawals(withdrawn: Iterable[tuple[OutboxBatch, str]], *, is_whole: bool = False) -> None:
+    """Mark the parts or stages in these slots as withdrawn. Call this before their withdrawals are sent.
 
-    Repeat it with `is_whole` only once a node has accepted that, because the part's loss is then no longer reported.
+    Repeat it with `is_whole` only once a node has accepted that, because a part's loss is then no longer reported.
     """
-    name = f"{slot}{_WHOLE}" if is_whole else slot
-    with suppress(FileNotFoundError):  # a running producer has moved the batch
-        _mark(group, f"{name}.withdrawn" if slot.startswith("part") else "stages.withdrawn")
+    ending = f"{_WHOLE}.withdrawn" if is_whole else ".withdrawn"
+    _mark(
+        group.path / (slot + ending if slot.startswith("part") else "stages.withdrawn")
+        for group, slot in withdrawn
+    )
 
 
 async def note_stale_withdrawals(
@@ -250,7 +246,7 @@ async def note_stale_withdrawals(
     if not all(item.flag("erasure") for item in found) or any(
         [key in keys or await is_administrator(client, key) for key in erasers]
     ):
-        await in_thread(note_withdrawal, group, slot)
+        await in_thread(note_withdrawals, [(group, slot)])
 
 
 def statement_slots(group: OutboxBatch) -> dict[str, str]:
@@ -360,10 +356,19 @@ async def _lacks_files(client: NodeApi, group: OutboxBatch, receipt: dict[str, A
 
 def _mark_final(group: OutboxBatch) -> None:
     with suppress(OSError):  # then the batch is only checked once more
-        _mark(group, FINAL_FILE)
+        _mark([group.path / FINAL_FILE])
 
 
-def _mark(group: OutboxBatch, name: str) -> None:
-    before = group.path.stat()
-    write_durably(group.path / name, b"")
-    os.utime(group.path, ns=(before.st_atime_ns, before.st_mtime_ns))  # the outbox is ordered by this time
+def _mark(markers: Iterable[Path], *, is_set: bool = True) -> None:
+    """Create or delete empty files in the folders of batches, and sync them all at once."""
+    for marker in (files := list(markers)):
+        with suppress(FileNotFoundError):  # a running producer may have moved the batch
+            before = marker.parent.stat()
+            if is_set:
+                marker.touch(mode=0o600)
+            else:
+                marker.unlink()
+            os.utime(
+                marker.parent, ns=(before.st_atime_ns, before.st_mtime_ns)
+            )  # the outbox is ordered by it
+    sync_files(files)

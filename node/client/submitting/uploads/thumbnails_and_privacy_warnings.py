@@ -66,19 +66,13 @@ async def already_public_warnings(client: NodeApi, folder: BatchFolder, chosen: 
     for name, item in zip(folder.names, found, strict=False):
         earlier = None if item.file_state is None else shown.get(item.file_state)
         if earlier is not None and earlier.openness > chosen.openness:
-            names.setdefault(earlier, []).append(_describe(folder, name))
+            names.setdefault(earlier, []).append(folder.describe(name))
     warnings = [ALREADY_PUBLIC[earlier].format(names=join_names(some)) for earlier, some in names.items()]
     if attached := [
-        _describe(folder, name) for name, item in zip(folder.names, files, strict=False) if item.attached_by
+        folder.describe(name) for name, item in zip(folder.names, files, strict=False) if item.attached_by
     ]:
         warnings.append(f"already public as attachments of a published folder: {join_names(attached)}")
     return warnings
-
-
-def _describe(folder: BatchFolder, name: str) -> str:
-    if folder.source is not None:
-        return folder.source.describe(name)
-    return str(folder.path if len(folder.names) == 1 else folder.path / name)
 
 
 async def publication_of(client: NodeApi, batch: dict[str, Any]) -> Publication:
