@@ -4,12 +4,16 @@ Shells leave a tilde alone after `=` and in variables, so these types expand it.
 that Tab should offer files.
 """
 
+from __future__ import annotations
+
 import os
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
-from click.shell_completion import CompletionItem
+
+if TYPE_CHECKING:
+    from click.shell_completion import CompletionItem
 
 
 class PathType(click.Path):

@@ -121,7 +121,7 @@ class ResultFolder:
             )
         if _is_same_file(self.path / name, image.given / image.inside):
             return TargetExistsError(
-                f"{target} is the original image itself, because --out is where the originals are",
+                "--out is where the originals are, and a result never replaces its original",
                 advice="name another folder with --out",
             )
         # The file may be another input, or somebody's only original, so the advice never is to delete it.
