@@ -55,4 +55,4 @@ def test_the_printed_advice_leads_to_a_published_data_set(tmp_path, silent) -> N
 
         link = re.findall(r"http\S+", printed)[0]
         printed, refusals = persist(user, f"facechain retract '{link}' --reason trial")
-        assert (printed.split()[0], refusals) == ("withdrawal", 1)
+        assert (printed.split()[0], refusals) == ("SUBMITTED:", 1)
