@@ -16,7 +16,7 @@ from typing import Final
 
 import click
 
-from facechain.consensus.base.exit_codes import ReportedError
+from facechain.consensus.base.exit_codes import advice_of, cause_of
 from facechain.consensus.base.steps import Command, Step, StepKind
 from facechain.media.system.command_lines import join_words
 from facechain.media.system.gpus import GPU_OUT_OF_MEMORY, GPU_OUTAGE, OUTAGE_ADVICE
@@ -191,12 +191,6 @@ def describe(error: BaseException) -> str:
     return _one_line("; ".join(filter(None, _explain(error))))
 
 
-def advice_of(error: BaseException) -> str | None:
-    """Return the next step that one of facechain's exceptions names."""
-    advice = getattr(error, "advice", None) or None
-    return advice if isinstance(advice, str) else None
-
-
 def changed_command(options: Mapping[str, str | None], arguments: Sequence[str] | None = None) -> str:
     """Return the advice to run a command again with other `options`, of which flags have the value None.
 
@@ -229,13 +223,9 @@ def _explain(error: BaseException) -> tuple[str, str | None]:
         return _explain_os(error)
     if explained := _explain_gpu(error):
         return explained
-    text = (
-        error.without_advice()
-        if isinstance(error, ReportedError)
-        else _one_line(str(diagnostics() if callable(diagnostics) else error))
+    return "; ".join((cause_of(error) or type(error).__name__, *getattr(error, "__notes__", ()))), advice_of(
+        error
     )
-    step = error.advice if isinstance(error, ReportedError) else None
-    return "; ".join((text or type(error).__name__, *getattr(error, "__notes__", ()))), step or None
 
 
 def _explain_gpu(error: BaseException) -> tuple[str, str] | None:

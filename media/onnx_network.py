@@ -25,6 +25,8 @@ from weakref import WeakValueDictionary
 import numpy as np
 from numpy.typing import NDArray
 
+from facechain.consensus.base.steps import Step
+
 from .errors import ConfigError, MissingPackageError
 from .system.gpus import has_cuda_driver
 from .system.install_advice import ONNX_RUNTIME_GPU, installed_onnx_runtimes, onnx_runtime_repair_advice
@@ -187,7 +189,7 @@ def _runtime_without_telemetry() -> ModuleType:
         raise MissingPackageError(
             f"ONNX Runtime is not installed{' completely' if listed else ''} ({error}), and anonymising "
             "and ONNX generators need it",
-            advice=f"install the package {listed} again; {onnx_runtime_repair_advice()}"
+            advice=Step(f"install the package {listed} again; ", onnx_runtime_repair_advice())
             if listed
             else "install the package onnxruntime; that may need Python 3.14 or older (3.13 on an Intel Mac), and on "
             "systems without its wheels, a build of your own",

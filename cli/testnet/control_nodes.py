@@ -192,14 +192,12 @@ class TrialNetwork:
         self._change(name, peer=str(addresses["peer"]), api=str(addresses["api"]))
 
     def last_words(self, name: str) -> str:
-        """Return a node's final error message, or else the last lines of its output joined into one line."""
+        """Return the last lines of a node's output, which end with its error, joined into one line."""
         try:
             content = self.record.output_file(name).read_bytes()[-LOG_TAIL_BYTES:]
         except OSError:
             content = b""
         lines = [line.strip() for line in content.decode("utf-8", "replace").splitlines() if line.strip()]
-        if lines and lines[-1].startswith("error: "):
-            return lines[-1].removeprefix("error: ")
         return " | ".join(lines[-LOG_LINES:]) or "it printed nothing"
 
     def _change(self, name: str, **fields: Any) -> None:

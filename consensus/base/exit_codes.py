@@ -64,12 +64,20 @@ class ReportedError(Exception):
             self.advice = advice
 
     def __str__(self) -> str:
-        return format_error(super().__str__(), None, None, self.advice)
+        text, advice = super().__str__(), advice_of(self)
+        return text if advice is None or advice in text else f"{text}; {advice}"
 
     @property
     def steps(self) -> tuple[Step, ...]:
         """The next steps, each with its sentence, its command if it has one, and its kind."""
-        return steps_of(self.advice)
+        own: tuple[Step, ...] = vars(self).get("steps", steps_of(advice_of(self)))
+        return own
+
+    @steps.setter
+    def steps(self, steps: tuple[Step, ...]) -> None:
+        vars(self)["steps"] = (
+            steps  # a subclass from before this property may use the name for something else
+        )
 
     def diagnostics(self) -> str:
         """Return the line that is shown to the user: what went wrong, and then the advice."""
@@ -77,8 +85,7 @@ class ReportedError(Exception):
 
     def without_advice(self) -> str:
         """Return only the part of `diagnostics` that says what went wrong."""
-        line, advice = (" ".join(text.split()) for text in (self.diagnostics(), self.advice or ""))
-        return line.removesuffix(f"; {advice}")
+        return cause_of(self)
 
 
 class CodedError(ReportedError):
@@ -120,6 +127,20 @@ class ErrorWithValues(ReportedError):
         if self._is_sentence:
             return format_error(message, None, None, advice)
         return format_error(message, self.expected, self.got, advice)
+
+
+def advice_of(error: BaseException) -> str | None:
+    """Return the advice of any exception that has some, as text."""
+    advice = getattr(error, "advice", None)
+    return advice if isinstance(advice, str) and advice else None
+
+
+def cause_of(error: BaseException) -> str:
+    """Return in one line what went wrong, without the advice that ends the error's text."""
+    diagnostics = getattr(error, "diagnostics", None)
+    text = str(diagnostics() if callable(diagnostics) else error)
+    line, advice = (" ".join(each.split()) for each in (text, advice_of(error) or ""))
+    return line.removesuffix(f"; {advice}")
 
 
 def format_error(message: str, expected: object, got: object, advice: str | None) -> str:

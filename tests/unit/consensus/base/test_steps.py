@@ -56,3 +56,9 @@ def test_error_keeps_its_steps_through_pickle():
         ("facechain node start", StepKind.STARTS_NODE),
         (None, StepKind.REPEATS),
     ]
+
+
+def test_subclass_may_use_the_names_steps_and_advice_for_its_own_values():
+    error = ReportedError("too long")
+    error.steps, error.advice = 3, ["wait"]
+    assert (error.steps, str(error), error.without_advice()) == (3, "too long", "too long")
