@@ -16,7 +16,7 @@ from pathlib import Path
 
 from facechain.consensus.audit.model_terms import image_terms, model_terms
 from facechain.consensus.audit.privacy_claims import (
-    data_commitment,
+    public_data_name,
     public_details,
 )
 from facechain.consensus.base.hashing import ZERO_HASH
@@ -197,8 +197,8 @@ def without_plain_digests(stages: Sequence[StageRecord]) -> tuple[StageRecord, .
 
     The records of a run without differential privacy are returned as they are.
     """
-    commitment = data_commitment(stages)
-    return tuple(replace(record, details=public_details(record.details, commitment)) for record in stages)
+    data_name = public_data_name(stages)
+    return tuple(replace(record, details=public_details(record.details, data_name)) for record in stages)
 
 
 def terms_of(training: StageRecord | None) -> str | None:

@@ -65,7 +65,7 @@ def cluster(
     from facechain.gan.clusters.stored_images import open_stored_images
     from facechain.gan.faces.copy_details import is_framed_as_portrait
     from facechain.gan.model.latents import parse_seed
-    from facechain.gan.provenance_records import extend, read_stages, write_stages
+    from facechain.gan.provenance_records import extend, read_stages, without_plain_digests, write_stages
     from facechain.media.dataset.layout import STAGE_FILE
 
     with progress_bar(None, "decode") as advance:
@@ -73,7 +73,7 @@ def cluster(
     faces = stored.faces
     if faces.census.found:
         report_ingest_statistics(faces.source, faces.census)
-    before = read_stages(images / STAGE_FILE) if images.is_dir() else ()
+    before = without_plain_digests(read_stages(images / STAGE_FILE)) if images.is_dir() else ()
     if any(is_framed_as_portrait(dict(stage.details)) for stage in before):
         clustering = clustering.for_portraits()
     options = fit_default_clusters(replace(clustering, components=components), len(faces))

@@ -1,8 +1,9 @@
 """`facechain evaluate` measures a generator's image quality and speed, with confidence intervals."""
 
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 from click.core import ParameterSource
@@ -168,7 +169,7 @@ def evaluate(
     if out is not None:
         check_out_folder(out, loaded)
     faces = load_faces(data, loaded.width, people=loaded.people)
-    holdout_share = _held_out_share(loaded, faces, holdout_share)
+    holdout_share = _held_out_share(loaded, faces, holdout_share, earlier)
     if draws_portraits(loaded):
         views = portrait_views(data, faces, training_crop(loaded), training_digest(stages))
         faces = (views[0] if views else faces).named_by(loaded.people)
@@ -191,13 +192,19 @@ def evaluate(
     emit(result.to_json(), as_json=as_json, lines=_lines(result))
 
 
-def _held_out_share(loaded: "AnyGenerator", faces: "FaceSet", share: float) -> float:
+def _held_out_share(
+    loaded: "AnyGenerator", faces: "FaceSet", share: float, earlier: dict[str, Any] | None
+) -> float:
     """Return the share of people to compare with, and warn if it is not the one that the user typed."""
+    from facechain.gan.metrics.merge_evaluations import earlier_share
     from facechain.gan.training.training_data import TrainingData
 
     source = click.get_current_context().get_parameter_source("holdout_share")
     asked = None if source is ParameterSource.DEFAULT else share
-    chosen = TrainingData.of(loaded).share_to_hold_out(faces, asked, default=share)
+    limit = partial(TrainingData.of(loaded).share_to_hold_out, faces, default=share)
+    if asked is None and earlier is not None:
+        asked = earlier_share(earlier, limit)
+    chosen = limit(asked)
     if asked is not None and chosen != asked:
         say_warning(
             f"--holdout-share is lowered to the run's {chosen:g}, because the other people were trained on"

@@ -274,36 +274,28 @@ def _rehearse(
 ) -> None:
     """Raise what the real run would raise before its first step, by setting it up in the folder `scratch`.
 
-    The faces of a portrait generator are only read, because labelling them takes minutes.
+    For a new portrait generator, the faces are only read and counted, because labelling them takes minutes.
     """
-    from facechain.gan.device import open_device
-    from facechain.gan.model.checkpoints import state_to_resume
+    from facechain.gan.data.datasets import split_by_identity
+    from facechain.gan.metrics.record_run_quality import evaluated_count
+    from facechain.gan.model.checkpoints import copy_to_resume, state_to_resume
     from facechain.gan.model.config import Family
-    from facechain.gan.training.train_generator import TrainingRun
+    from facechain.gan.training.distributed import ALONE
 
     config = options.config
     if not resume:
         options.refuse_to_overwrite_finished_run()
-    state_to_resume(options.out, resume=resume)
-    device = open_device(options.device, bf16=config.bf16)
-    faces = load_faces(options.data, config.generator.resolution, people=config.people)
-    if config.generator.family is Family.PORTRAIT:
+    if (newest := state_to_resume(options.out, resume=resume)) is not None:
+        copy_to_resume(options.out, newest, scratch)
+    elif config.generator.family is Family.PORTRAIT:
+        with explaining_lack_of_memory():
+            faces = load_faces(options.data, config.generator.resolution, people=config.people)
+        training, held_out = split_by_identity(faces, holdout_share=options.holdout_share)
+        if evaluate:
+            evaluated_count(evaluate, training=len(training), held_out=len(held_out))
         return
-    if resume:  # it has its weights, which a new run would ask for
-        config, weights = replace(config, start_sha256="", start_parts=""), None
-    share = options.holdout_share
-    run = TrainingRun(
-        scratch,
-        config=config,
-        faces=faces,
-        device=device,
-        holdout_share=share,
-        compiled=compiled,
-        start=weights,
-    )
+    run, _ = _open_run(replace(options, out=scratch), ALONE, weights, resume=resume, compiled=compiled)
     with closing(run):
-        if resume:
-            run.check_data_of(options.out)
         _check_evaluation(run, evaluate)
 
 
@@ -555,7 +547,8 @@ def _check_evaluation(run: "TrainingRun", count: int) -> None:
     """Refuse an evaluation that could not be made after the training, and say if it will have fewer faces."""
     from facechain.gan.metrics.record_run_quality import evaluated_count
 
-    if count and (possible := evaluated_count(run, count)) < count and run.group.leads:
+    possible = count and evaluated_count(count, training=run.training_images, held_out=run.heldout_images)
+    if possible < count and run.group.leads:
         say(
             f"--evaluate is lowered to {possible:,} faces, because it needs as many held-out and training faces"
         )

@@ -6,9 +6,10 @@ and the privacy report read that field. Like ε itself, it is only the author's 
 """
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from enum import StrEnum
-from typing import Final, Protocol
+from typing import Any, Final, Protocol, Self
 
 Details = tuple[tuple[str, str], ...]
 
@@ -44,6 +45,8 @@ SALTED_COMMITMENT: Final = "salted commitment"
 """The value of the detail `ARTIFACT_KIND` in the stage of a private run's data set."""
 DATA_DIGEST: Final = "data_sha256"
 """The detail of an evaluation that names the real faces with which the model was compared."""
+WITHHELD: Final = "withheld"
+"""Stands in for the digest of a private run's data if no commitment to it is known."""
 
 PUBLIC_DATA: Final = "the public data behind the starting generator and the feature network"
 PRIVATE_CHOICES: Final = "choices made by looking at private results"
@@ -104,24 +107,53 @@ class StageLike(Protocol):
     def details(self) -> Details: ...
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DescribedStage:
+    """A `StageLike` that was read from JSON, as a stage file and a node's trail have it."""
+
+    artifact: bytes
+    details: Details
+
+    @classmethod
+    def of(cls, content: Mapping[str, Any]) -> Self:
+        """Raises KeyError, TypeError or ValueError if `content` describes no stage."""
+        details = tuple((str(key), str(text)) for key, text in dict(content["details"]).items())
+        return cls(artifact=bytes.fromhex(content["artifact"]), details=details)
+
+
 def data_commitment(stages: Iterable[StageLike]) -> bytes | None:
     """Return the salted commitment by which a private run's `stages` name its data, or None for any other run."""
     marked = (stage for stage in stages if (ARTIFACT_KIND, SALTED_COMMITMENT) in stage.details)
     return next((stage.artifact for stage in marked), None)
 
 
-def public_details(details: Details, commitment: bytes | None) -> Details:
-    """Return a stage's details with `commitment` in place of a plain digest. Without a commitment, nothing changes."""
-    if commitment is None or not reveals_digest(dict(details), commitment):
-        return details
-    return tuple((key, commitment.hex() if key == DATA_DIGEST else text) for key, text in details)
+def public_data_name(stages: Sequence[StageLike]) -> str | None:
+    """Return what stands in for the digest of the training data if `stages` are a private run's, and otherwise None.
 
-
-def reveals_digest(details: Mapping[str, str], commitment: bytes) -> bool:
-    """Return whether an evaluation of a private model has a plain digest of data, as releases up to 0.11.0 wrote it.
-
-    `commitment` is the artifact of the model's data set. Anyone who has all of its images but one could use the
-    digest to confirm a guess of the last.
+    That is the run's commitment. A checkpoint of an unfinished run has none, and its training stage is the only one
+    with steps that does not say `privacy: none`.
     """
-    digest = details.get(DATA_DIGEST, "")
-    return re.fullmatch("[0-9a-f]{64}", digest) is not None and digest != commitment.hex()
+    if (commitment := data_commitment(stages)) is not None:
+        return commitment.hex()
+    trainings = (dict(stage.details) for stage in stages)
+    is_private = any(
+        {"preset", "steps", "batch"} <= set(each) and each.get("privacy") != "none" for each in trainings
+    )
+    return WITHHELD if is_private else None
+
+
+def public_details(details: Details, data_name: str | None) -> Details:
+    """Return a stage's details with `data_name`, from `public_data_name`, in place of a plain digest.
+
+    Releases up to 0.11.0 wrote that digest into a private model's evaluation. Anyone who has all training images but
+    one could use it to confirm a guess of the last.
+    """
+    if data_name is None or not re.fullmatch("[0-9a-f]{64}", dict(details).get(DATA_DIGEST, "")):
+        return details
+    return tuple((key, data_name if key == DATA_DIGEST else text) for key, text in details)
+
+
+def reveals_digest(stages: Sequence[StageLike]) -> bool:
+    """Return whether `stages` are a private run's, and one of them has the plain digest of its data."""
+    data_name = public_data_name(stages)
+    return any(public_details(stage.details, data_name) != stage.details for stage in stages)

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.audit.model_terms import TRAINED_FROM, trained_from
+from facechain.consensus.audit.privacy_claims import WITHHELD, public_data_name, public_details
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import MAX_NAME_BYTES
 from facechain.gan.errors import CheckpointError, ProducerError
@@ -86,6 +87,12 @@ def records_of(loaded: AnyGenerator) -> tuple[StageRecord, ...]:
             stages = read_stages(run / STAGE_FILE)
     if not _names(stages, loaded.digest):
         stages = records_of_checkpoint(loaded, run, stages)
+    if (
+        loaded.config.privacy.active and public_data_name(stages) is None
+    ):  # a file that was evaluated without its run
+        stages = tuple(
+            dataclasses.replace(stage, details=public_details(stage.details, WITHHELD)) for stage in stages
+        )
     return records_naming(loaded, stages)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
 import numpy as np
@@ -55,6 +55,8 @@ RECORDED_METRICS = (
     "coverage",
 )
 """The name prefixes of the metrics that are included in an evaluation's provenance record."""
+SPLIT = "held-out people, share "
+"""In `evaluation.json`, the field `split` has this text and then the share."""
 NO_DISCRIMINATOR = "no training state beside the generator"
 
 OnProgress = Callable[[str, int, int], None]
@@ -119,6 +121,8 @@ def evaluate(
     Raises:
         DatasetError: too few faces, or the faces have another resolution than the generator.
     """
+    data, asked = TrainingData.of(loaded), options.holdout_share
+    options = replace(options, holdout_share=data.share_to_hold_out(faces, asked, default=asked))
     training, held_out = _split(faces, loaded, options)
     unseen, seen = _at_most(held_out.images, options.count), _at_most(training.images, options.count)
     seed = hashlib.sha256(SEED_LABEL + options.seed.to_bytes(8, "big")).digest()
@@ -128,7 +132,7 @@ def evaluate(
     for network in networks:
         measures += _in_space(network, (generated, unseen, seen), options, on_progress)
     measures += [*compare_statistics(generated, unseen), *compare_pairs(generated, unseen, seed=options.seed)]
-    facts = _facts(loaded, TrainingData.of(loaded).public_digest(faces), options, device)
+    facts = _facts(loaded, data.public_digest(faces), options, device)
     if renderer.facts["device"] != device.torch_device.type:
         facts["generator_device"] = renderer.facts["device"]
     return Evaluation(
@@ -266,7 +270,7 @@ def _facts(
         "generator_sha256": loaded.digest.hex(),
         **training,
         DATA_DIGEST: digest,
-        "split": f"held-out people, share {options.holdout_share}",
+        "split": f"{SPLIT}{options.holdout_share}",
         "resizer": RESIZER,
         "count": options.count,
         "seed": options.seed,

@@ -6,7 +6,7 @@ records its own sample size, so one document can hold the results of both evalua
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
@@ -18,7 +18,7 @@ from facechain.gan.faces.load_generator import SAFETENSORS_FILE, file_digest, fi
 from facechain.gan.json_files import read_document
 
 from .discriminator import DiscriminatorMetrics
-from .evaluate import REPORT_FILE, Evaluation
+from .evaluate import REPORT_FILE, SPLIT, Evaluation
 from .results_and_intervals import MetricResult
 
 MATCHING_FIELDS: Final = ("generator_sha256", DATA_DIGEST, "split", "resizer", "seed")
@@ -52,6 +52,23 @@ def join_earlier(found: Evaluation, earlier: Mapping[str, Any]) -> Evaluation:
         ).with_values(expected="what evaluate --out wrote", got=repr(error)) from error
     kept = tuple(measure for measure in measures if measure.name not in own)
     return replace(found, measures=(*kept, *found.measures), judgement=found.judgement or judgement)
+
+
+def earlier_share(earlier: Mapping[str, Any], limit: Callable[[float], float]) -> float | None:
+    """Return the share of people that an earlier evaluation held out, so that a new one can be merged with it.
+
+    Raises ReportError if `limit` lowers that share, because the earlier figures then include training faces.
+    """
+    try:
+        share = float(str(earlier.get("split")).removeprefix(SPLIT))
+    except ValueError:
+        return None
+    if limit(share) < share:
+        raise ReportError(
+            f"the earlier evaluation took a share of {share:g} of the people for held out, but the run held out only {limit(share):g}",
+            advice="measure everything again, without --beside",
+        )
+    return share
 
 
 def check_out_folder(folder: Path, loaded: AnyGenerator) -> None:

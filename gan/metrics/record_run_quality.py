@@ -25,7 +25,7 @@ FACES_MIN = 2
 """A covariance needs this many faces."""
 
 
-def evaluated_count(run: TrainingRun, count: int) -> int:
+def evaluated_count(count: int, *, training: int, held_out: int) -> int:
     """Return how many faces `assess_run` will compare: `count`, or fewer if fewer real ones are available.
 
     Call this before the training, so that no run ends with an evaluation that cannot be made.
@@ -34,11 +34,11 @@ def evaluated_count(run: TrainingRun, count: int) -> int:
         DatasetError: there are too few faces for a distance.
         MissingPackageError: the feature network is not installed.
     """
-    least = min(count, run.training_images, run.heldout_images)
+    least = min(count, training, held_out)
     if least < FACES_MIN:
         raise DatasetError(
-            f"too few faces to evaluate with: {count} generated, {run.heldout_images} held-out and "
-            f"{run.training_images} training faces; at least {FACES_MIN} of each are needed",
+            f"too few faces to evaluate with: {count} generated, {held_out} held-out and "
+            f"{training} training faces; at least {FACES_MIN} of each are needed",
             advice="raise --evaluate or --holdout-share, or leave --evaluate out",
         ).with_values(expected=f"at least {FACES_MIN}", got=str(least))
     open_extractor()
@@ -54,7 +54,7 @@ def assess_run(
     sets has as many faces as `evaluated_count` allows, whose errors this function raises too. It appends an
     `evaluation` record to the run's `stage.json`, and returns the figures.
     """
-    count = evaluated_count(run, count)
+    count = evaluated_count(count, training=run.training_images, held_out=run.heldout_images)
     loaded, _ = open_any_generator(run.folder / run.result_file)
     renderer = open_renderer(loaded, run.trainer.device, seed=EVALUATION_SEED)
     generated = np.stack([pixels for _, pixels in renderer.render(range(count))])

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import shutil
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -240,6 +241,16 @@ def state_to_resume(run: Path, *, resume: bool) -> Path | None:
             advice="check --out, or leave --resume out to start",
         )
     return newest
+
+
+def copy_to_resume(run: Path, state: Path, target: Path) -> None:
+    """Copy a run into the folder `target`, with only the checkpoint that has the training state `state`."""
+    # The data set or batches may lie in the run's folder too, so only the run's own folders are taken.
+    for path in (*run.glob("*.*"), *run.glob("secret/*"), *run.glob("operator-only/*")):
+        if path.is_file() and (path.parent != run or path.suffix in {".json", ".jsonl"}):
+            (target / path.relative_to(run)).parent.mkdir(exist_ok=True, mode=0o700)
+            shutil.copy(path, target / path.relative_to(run))
+    shutil.copytree(state.parent, target / CHECKPOINTS / state.parent.name)
 
 
 def drop_old_states(run: Path) -> None:

@@ -13,6 +13,7 @@ from .membership_attacks import nearest_images
 from .pair_sheet import FOLDER, PAIRS, write_pair_sheet
 
 SHEET_FILE = "nearest-training-faces.png"
+CHANCE_MAX = 0.05
 CAPTION = (
     "left: generated; right: nearest training face, which may be mirrored; difference in grey levels (rms)"
 )
@@ -35,6 +36,9 @@ class Neighbours:
     """
     compared: int
     """How many training faces were searched."""
+
+    is_conclusive: bool = True
+    """False if the generated faces are so alike that chance alone could make all of them nearer to training faces."""
 
     def facts(self) -> dict[str, object]:
         """Return statistics on how close the generated faces are to training faces. They identify no face.
@@ -65,7 +69,13 @@ def find_neighbours(generated: Pixels, training: FaceSet, held_out: FaceSet) -> 
         index=nearest.index,
         nearer_to_training=per_training_face / (per_training_face + per_held_out_face),
         compared=len(training),
+        is_conclusive=(1 + len(held_out) / len(training)) ** -_distinct(nearest.index) < CHANCE_MAX,
     )
+
+
+def _distinct(index: np.ndarray[tuple[int], np.dtype[np.int64]]) -> float:
+    """Return the effective number of different values in `index`. A value that dominates makes it nearly 1."""
+    return float(1 / np.square(np.bincount(index) / len(index)).sum())
 
 
 def write_sheet(run: Path, generated: Pixels, training: FaceSet, neighbours: Neighbours) -> Path:

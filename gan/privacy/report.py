@@ -70,6 +70,10 @@ NO_GUARANTEE = "no differential privacy"
 UNTESTED_PEOPLE = (
     "held-out images may show training people, and whole people are not tested where names are missing"
 )
+TOO_ALIKE = (
+    'copying: the generated faces resemble so few real ones that "nearer to training" can be anything from 0 to 1 by chance. '
+    "Look at the sheet instead"
+)
 DEFAULT_GENERATED = 2_000
 DEFAULT_PROBES = 3_000
 PLANTED = 200
@@ -120,6 +124,8 @@ class PrivacyReport:
     stage: Path
     person: PersonGuarantee = field(default_factory=PersonGuarantee)
     """The privacy loss ε of a whole person, who may be in several images, with any warnings about it."""
+    tests_copying: bool = True
+    """Whether the generated faces vary enough for the figure "nearer to training" to mean something."""
 
     @property
     def statement(self) -> str:
@@ -252,10 +258,17 @@ def report_on(
         guarantee=guarantee,
         attacks=attacks,
         measured=measured,
-        missing=(*uncalibrated, *missing, *more, *unverified),
+        missing=(
+            *uncalibrated,
+            *missing,
+            *(() if neighbours.is_conclusive else (TOO_ALIKE,)),
+            *more,
+            *unverified,
+        ),
         sheet=sheet,
         stage=write_stages(folder, [*kept, record]),
         person=person_guarantee(guarantee, faces, training),
+        tests_copying=neighbours.is_conclusive,
     )
 
 

@@ -10,6 +10,7 @@ from typing import Any
 
 import numpy as np
 
+from facechain.consensus.audit.privacy_claims import WITHHELD
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.errors import ReportError
@@ -31,7 +32,7 @@ from facechain.gan.training.train_generator import (
     SAMPLES,
     read_stats,
 )
-from facechain.gan.training.training_data import WITHHELD, TrainingData
+from facechain.gan.training.training_data import TrainingData
 from facechain.media.built_in_generators import CELEBA_32
 from facechain.media.dataset.batch_file import read_batch_file
 from facechain.media.dataset.layout import (

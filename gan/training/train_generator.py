@@ -265,7 +265,7 @@ class TrainingRun:
             facts = {**self._dataset_facts(), FILES: self._faces.census.facts()}
             write_file(self.folder / DATASET_FILE, canonical_json(facts))
             return
-        self.check_data_of(self.folder)
+        self._check_data()
         self.trainer.restore(load_state(newest))
         if not self.group.leads:
             return
@@ -279,16 +279,16 @@ class TrainingRun:
         """
         if not (self.folder / STATS_FILE).exists():
             return
-        self.has_discarded_attempt = True
+        self.has_discarded_attempt = (self.folder / STATS_FILE).stat().st_size > 0
         for path in [path for pattern in ATTEMPT_OUTPUTS for path in self.folder.glob(pattern)]:
             if path.is_dir():
                 shutil.rmtree(path)
             else:
                 path.unlink()
 
-    def check_data_of(self, folder: Path) -> None:
-        """Raise `ConfigError` if the data set differs from the one with which the run in `folder` was started."""
-        known = read_document(folder / DATASET_FILE) or {}
+    def _check_data(self) -> None:
+        """Raise `ConfigError` if the data set differs from the one with which the run was started."""
+        known = read_document(self.folder / DATASET_FILE) or {}
         expected, got = differences(known, self._dataset_facts())
         if expected:
             fault = describe_split_fault(known, self._faces)

@@ -9,9 +9,9 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, Self
+from typing import Self
 
-from facechain.consensus.audit.privacy_claims import data_commitment
+from facechain.consensus.audit.privacy_claims import WITHHELD, data_commitment
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.data.datasets import FaceSet
 from facechain.gan.data.training_files import DATASET_FILE, count_trained_on
@@ -23,9 +23,6 @@ from facechain.gan.json_files import read_document
 
 from .dp.secret_noise import SecretFolder
 
-WITHHELD: Final = "withheld"
-"""Stands in for the digest of a private run's data if no commitment to it is known."""
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TrainingData:
@@ -36,6 +33,7 @@ class TrainingData:
     digest: str | None
     commitment: str | None
     """The salted hash of `digest` that a private run publishes in its place."""
+    images: int | None
     holdout_share: float | None
 
     @classmethod
@@ -59,12 +57,15 @@ class TrainingData:
             is_private=is_private,
             digest=known.get("digest") if is_private else artifact,
             commitment=None if commitment is None else commitment.hex(),
+            images=int(images) if (images := details.get("images", "")).isdecimal() else None,
             holdout_share=None if share is None else float(share),
         )
 
     def is_other(self, faces: FaceSet) -> bool:
         """Return whether `faces` is known not to be this data set."""
-        return self.digest not in {None, faces.digest, faces.former_digest}
+        if self.digest is None:
+            return self.images not in {None, len(faces)}
+        return self.digest not in {faces.digest, faces.former_digest}
 
     def public_digest(self, faces: FaceSet) -> str:
         """Return how a published measurement of this generator names `faces`.
@@ -82,9 +83,13 @@ class TrainingData:
     def share_to_hold_out(self, faces: FaceSet, asked: float | None, *, default: float) -> float:
         """Return the share of the people in `faces` that a measurement may treat as never trained on.
 
-        That is the run's own share, or a smaller one that was `asked` for. The run's share does not limit a data set
-        without any of its training images.
+        That is the run's own share, or a smaller one that was `asked` for. Another data set is limited in the same way
+        only if it has some of the training images. If that is unknown, only `default` is limited.
         """
-        if self.holdout_share is None or (self.is_other(faces) and not count_trained_on(faces, self.run)):
-            return default if asked is None else asked
-        return self.holdout_share if asked is None else min(asked, self.holdout_share)
+        chosen = default if asked is None else asked
+        if self.holdout_share is None:
+            return chosen
+        shared = count_trained_on(faces, self.run) if self.is_other(faces) else len(faces)
+        if shared:
+            return self.holdout_share if asked is None else min(asked, self.holdout_share)
+        return min(default, self.holdout_share or default) if shared is None and asked is None else chosen

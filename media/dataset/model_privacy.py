@@ -117,7 +117,7 @@ def attacks_outcome(facts: Mapping[str, str], *, is_for_card: bool = False) -> s
     text = f"none of {len(attacks)} attacks succeeds"
     if is_for_card:
         return text
-    best = max(attacks, key=lambda attack: attack.lower_bound)
+    best = max(attacks, key=lambda attack: attack.auc)  # decimals from 0 to 1 sort like their texts
     return f"{text}{_held_out(facts, best)}; the strongest has an AUC of {best.auc} (95% interval {best.interval}, where 0.5 is guessing)"
 
 

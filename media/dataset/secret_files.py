@@ -11,6 +11,7 @@ Source: ``docs/formats.md``, section "Secret files".
 from __future__ import annotations
 
 import io
+import json
 import posixpath
 import re
 from collections.abc import Callable
@@ -18,6 +19,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from facechain.consensus.audit.privacy_claims import DescribedStage, reveals_digest
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.statement import seed_commitment
 
@@ -37,11 +39,16 @@ _TOKEN: Final = "an API token"  # noqa: S105
 _NAMES: Final = "the table of names that a private batch omits"
 _SHEET: Final = "a sheet of real faces"
 _STATE: Final = "the state of a training run without privacy, which can reveal who was trained on"
+_PLAIN_DIGEST: Final = (
+    "an older record of a private run's evaluation, with which a guess of a training image can be confirmed, "
+    "as it can with that run's evaluation.json"
+)
 
 _JSON: Final = rb"(?:\xef\xbb\xbf)?\s*+\{"
 _PICKLE: Final = rb"\x80\x02\}q\x00\(?X.\0\0\0"
 _NO_PRIVACY: Final = rb'config(?!.*"unit": "(?:image|identity)")'
 _BATCH: Final = _JSON + rb'(?=[^{]*"format": ?"facechain-batch-\d+")'
+_STAGES: Final = re.compile(_JSON + rb'\s*"format": ?"facechain-stages-\d+"')
 _BATCH_SEED: Final = re.compile(_BATCH + rb'(?![^{]*"random_seed": ?false)[^{]*"seed": ?"([0-9a-f]{64})"')
 _FORMATS: Final = (
     (re.escape(SECRET_START), _SECRET),
@@ -171,6 +178,8 @@ def may_be_sheet(name: str, width: int, height: int) -> bool:
 def _by_content(name: str, start: bytes, read_all: Callable[[], bytes]) -> str | None:
     if (found := _FORMAT.match(start)) is not None and found.lastindex:
         return _FORMATS[found.lastindex - 1][1]
+    if _STAGES.match(start):
+        return _PLAIN_DIGEST if _has_plain_digest(read_all()) else None
     if start.startswith(_PNG_START):
         width, height = _png_size(start)
         if b"tEXt" + REAL_FACES_KEYWORD.encode() in start:
@@ -180,6 +189,12 @@ def _by_content(name: str, start: bytes, read_all: Callable[[], bytes]) -> str |
     if _HEX_LINE.match(start) and seed_commitment(bytes.fromhex(start.decode())).hex() in name:
         return _SEED
     return next((what for form, place, what in _BY_PLACE if form.match(start) and place.search(name)), None)
+
+
+def _has_plain_digest(data: bytes) -> bool:
+    with suppress(KeyError, TypeError, ValueError, RecursionError):
+        return reveals_digest([DescribedStage.of(stage) for stage in json.loads(data)["stages"]])
+    return False
 
 
 def _suspicion(folder: str, base: str, start: bytes) -> tuple[str, str] | None:

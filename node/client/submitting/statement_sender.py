@@ -16,7 +16,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from facechain.consensus.audit.privacy_claims import data_commitment, public_details
+from facechain.consensus.audit.privacy_claims import public_data_name, public_details
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import AnyPayload, Cancel
 from facechain.consensus.withhold_or_erase_requests import Erasure
@@ -27,7 +27,7 @@ from facechain.node.client.base.failures import is_line_failure
 from facechain.node.client.base.final_blocks import check_final_blocks
 from facechain.node.client.base.node_requests import NodeRefused, retries_of
 from facechain.node.client.base.responses import Receipt
-from facechain.node.client.submitting.checks.private_digest import digest_warnings
+from facechain.node.client.submitting.checks.private_digest import DIGEST_IS_PUBLIC, digest_warnings
 from facechain.node.client.submitting.checks.withdrawn_models import check_models, known_stages, named_stages
 from facechain.node.client.submitting.outbox.sent_decisions import SentDecisions
 from facechain.node.client.submitting.outbox.sequence_numbers import (
@@ -155,7 +155,7 @@ class StatementSender:
         network, author = self.batch.genesis.network_id, self.batch.keys[0]
         saved = stage.payload(ids)
         payload = replace(
-            saved, details=public_details(saved.details, data_commitment(self.batch.draft.stages))
+            saved, details=public_details(saved.details, public_data_name(self.batch.draft.stages))
         )
         # The two differ if an earlier release saved a private run's plain digest. What it has signed is still reused.
         encoded, forms = payload.encode(), (saved.encode(), payload.encode())
@@ -176,8 +176,10 @@ class StatementSender:
         )
         if item.id is not None:
             ids[item.label] = item.id
+            signed = kept.payload if kept is not None and kept.id == item.id else encoded
+            if signed != encoded:
+                self.progress.warnings.append(DIGEST_IS_PUBLIC)
             if item.id not in {*known, own}:
-                signed = kept.payload if kept is not None and kept.id == item.id else encoded
                 await in_thread(self.batch.outbox.keep_stage, network, author, signed, item.id)
 
     async def _send_part(self, part: Part, item: StatementProgress, ids: dict[str, bytes]) -> None:

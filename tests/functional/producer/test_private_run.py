@@ -84,7 +84,10 @@ def test_nothing_publishable_has_the_digest_or_the_hash_of_an_image(said, image_
         said(f"{EVALUATE} --generator run --out run --json"),
         said(f"{EVALUATE} --generator {min(Path('run/checkpoints').iterdir())} --out early"),
         said("privacy-report run --data faces --generated 32 --no-verifier --false-match-rate 0.0001 --json"),
-        said("generate --generator run --count 2 --out loose"),
+        said("generate --generator run --count 4 --out loose"),
+        said("cluster --images loose --clusters 2 --out clusters"),
+        said(f"submit --batch loose --publish-folder {SIGNED}"),
+        said(f"produce --generator run --count 2 --every 1s --batches 1 --out rounds {SIGNED}"),
         said(
             f"produce --generator run --count 4 --reference faces --false-match-rate 0.0001 --holdout-share 0.5 "
             f"--publish-model --out batch {SIGNED}"
@@ -96,6 +99,7 @@ def test_nothing_publishable_has_the_digest_or_the_hash_of_an_image(said, image_
     printed += [
         said(f"audit {image} --json --proof image.proof"),
         said(f"fetch {link[0]} --include-model --out fetched"),
+        said("verify fetched --json"),
         said("report run --batch batch --out report.html"),
     ]
     assert re.search(r"ε = [\d.]+", said(f"audit {image} --verbose"))
@@ -135,8 +139,32 @@ def test_older_evaluation_is_merged_and_passed_on_with_the_commitment(said):
     said(f"{EVALUATE} --generator run --beside run --out merged")
     said("report run --out report.html")
     assert evaluation("merged")["data_sha256"] == commitment()
-    for name in ("merged/stage.json", "report.html"):
+    said("generate --generator run --count 4 --out loose")
+    shutil.copy("run/stage.json", "loose")
+    said("cluster --images loose --clusters 2 --out clusters")
+    for name in ("merged/stage.json", "report.html", "clusters/stage.json"):
         assert plain_digest() not in Path(name).read_text()
+
+
+def test_folder_with_an_older_evaluation_is_not_published(said, image_node):
+    said(f"{TRAIN} --out run --holdout-share 0.5")
+    said(f"{EVALUATE} --generator run --out run")
+    make_old("run")
+    said("generate --generator run --count 4 --out loose")
+    shutil.copy("run/stage.json", "loose")
+    assert "a guess of a training image" in said(f"submit --batch loose --publish-folder {SIGNED}", 3)
+
+
+def test_older_evaluation_without_a_commitment_has_its_digest_withheld(said):
+    said(f"{TRAIN} --out run --holdout-share 0.5")
+    Path("alone").mkdir()
+    shutil.copy("run/generator.safetensors", "alone")
+    Path("run/stage.json").unlink()  # as while the run goes on
+    for number, folder in enumerate(("alone", min(Path("run/checkpoints").iterdir()))):
+        said(f"{EVALUATE} --generator {folder} --out {folder}")
+        make_old(folder)
+        said(f"generate --generator {folder} --count 2 --out loose-{number}")
+        assert '["data_sha256","withheld"]' in Path(f"loose-{number}/stage.json").read_text()
 
 
 def old_batch(said, name, first):
@@ -174,7 +202,7 @@ def test_registered_digest_keeps_its_stage_and_is_warned_of(said, image_node, mo
         return re.findall(r'"id": "(\w+)"', text)
 
     with monkeypatch.context() as released:
-        released.setattr("facechain.node.client.submitting.statement_sender.data_commitment", lambda _: None)
+        released.setattr("facechain.node.client.submitting.statement_sender.public_data_name", lambda _: None)
         first = ids(said(f"{submit} --json"))
     again = said(f"{submit} --json")
     assert ids(again) == first
@@ -192,6 +220,13 @@ def test_evaluate_compares_only_with_people_whom_the_run_held_out(said):
     assert "warning" not in said(f"{EVALUATE} --generator run --holdout-share 0.2 --out fewer")
     assert evaluation("fewer")["split"].endswith("share 0.2")
 
+    said(f"{EVALUATE} --generator run --beside fewer --out merged")
+    assert evaluation("merged")["split"].endswith("share 0.2")
+    Path("more/evaluation.json").write_text(
+        json.dumps(evaluation("more") | {"split": "held-out people, share 0.6"})
+    )
+    assert "the run held out only 0.3" in said(f"{EVALUATE} --generator run --beside more", 3)
+
     write_folder(made_faces(people=40, per_person=2, seed=1), Path("strangers"))
     other = (
         "evaluate --data strangers --count 20 --no-distances --generator run --holdout-share 0.6 --out other"
@@ -208,6 +243,8 @@ def test_count_of_evaluate_is_lowered_or_refused_before_the_training(said):
     assert f'"evaluated_images": {held_out}' in text
     assert "too few faces to evaluate with" in said(f"{train} --out none --holdout-share 0", 3)
     assert not Path("none/checkpoints").exists()
+    said(f"{TRAIN} --out private --evaluate 1", 3)
+    assert "earlier attempt" not in said(f"{TRAIN} --out private")
 
 
 @pytest.mark.parametrize(

@@ -9,9 +9,14 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from facechain.consensus.audit.privacy_claims import data_commitment, reveals_digest
+from facechain.consensus.audit.privacy_claims import (
+    DescribedStage,
+    public_data_name,
+    reveals_digest,
+)
 from facechain.node.client.base.errors import ClientError
 from facechain.node.client.base.responses import Fields
+from facechain.node.client.batch.provenance_stages import is_statement_id, resolve
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
@@ -27,12 +32,15 @@ async def digest_warnings(
     client: NodeApi, draft: Draft, ids: Mapping[str, bytes], keys: Sequence[bytes]
 ) -> list[str]:
     """Return a warning if one of `keys` has registered the digest for the batch's model. `ids` has its stages' ids."""
-    commitment, model = data_commitment(draft.stages), ids.get(draft.model or "")
-    if commitment is None or model is None:
+    if draft.model is None or draft.is_from_marking_client:
         return []
-    with suppress(ClientError):  # a model that is in no block yet has no earlier evaluation
-        steps = Fields.of("trail", await client.get(f"/v1/stages/{model.hex()}/trail")).objects("steps")
-        own = (step.content.get("details") or {} for step in steps if step.hash("author") in keys)
-        if any(reveals_digest(details, commitment) for details in own):
+    if not is_statement_id(draft.model) and public_data_name(draft.stages) is None:
+        return []
+    with suppress(
+        ClientError, KeyError, TypeError, ValueError
+    ):  # a model in no block has no earlier evaluation
+        trail = Fields.of("trail", await client.get(f"/v1/stages/{resolve(draft.model, ids).hex()}/trail"))
+        own = (step for step in trail.objects("steps") if step.hash("author") in keys)
+        if reveals_digest([DescribedStage.of(step.content) for step in own if "details" in step.content]):
             return [DIGEST_IS_PUBLIC]
     return []

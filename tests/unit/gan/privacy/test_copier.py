@@ -45,6 +45,13 @@ def test_copier_is_nearer_to_training_and_strangers_are_not(sides, strangers):
     assert fresh.facts()["nearest_training_face_rms_least"] > 2
 
 
+def test_generator_without_variety_is_not_taken_for_a_copier(sides, strangers):
+    grey = np.random.default_rng(0).integers(126, 130, (200, 16, 16, 3), np.uint8)
+    assert not find_neighbours(grey, *sides).is_conclusive
+    assert find_neighbours(strangers, *sides).is_conclusive
+    assert find_neighbours(sides[0].images[:100], *sides).is_conclusive
+
+
 def test_release_filter_rejects_every_copy(sides):
     release = ReferenceFilter(*sides, false_match_rate=1e-4)
     assert not release.check(sides[0].images).accepted.any()
