@@ -11,7 +11,7 @@ A witness may have a data directory of its own, without a store. There, the vote
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -23,28 +23,31 @@ from .chain.final_block import LostBlock
 from .client.auditing.trust.trust_store import TrustStore
 from .client.base.api_tokens import ask_node
 from .client.base.default_node import default_address
-from .client.base.errors import UnreachableError
+from .client.base.errors import CheckFailedError, ClientError, UnreachableError
 from .client.base.low_level_client import NodeApi
+from .client.base.node_url import without_credentials
 from .client.submitting.outbox.store import Outbox
 from .client.submitting.statement_signing import check_network
 from .client.submitting.upkeep.lost_batches import forget_finality
-from .client.witnessing.lost_votes import Chain, NodeChain, ask_for_chain, lost_votes, stored_refusals
-from .client.witnessing.vote_file import FOLDER, Vote, VoteFile
+from .client.witnessing.lost_votes import (
+    KeyVotes,
+    ask_for_lost_votes,
+    describe_refusal,
+    lost_votes,
+    read_votes,
+)
+from .client.witnessing.vote_file import FOLDER
 from .maintenance.backups.backup import Backup
 from .maintenance.backups.loss_plan import backups_near, describe_loss, find_backup
 from .maintenance.errors import MaintenanceRefused
-from .maintenance.lost_blocks import (
-    empty_chain,
-    reading_store,
-    record_of,
-)
+from .maintenance.lost_blocks import empty_chain, reading_store, record_of
 from .maintenance.open_store import check_mounted, exclusive_access
-from .maintenance.stored_chain import chain_in
+from .maintenance.stored_chain import StoredChain, chain_in
 from .mining.recent_peers import RecentPeers
 from .repair_advice import DOCTOR, Notice, absent_peers, command_in, restore_store
 from .settings.data_dir import DataDir
 from .settings.genesis_file import read_genesis
-from .settings.last_start import belongs_to_node
+from .settings.last_start import belongs_to_node, running_api
 from .store.catch_up_marker import CATCH_UP_NAME
 from .store.interface import Reader
 
@@ -56,7 +59,7 @@ class Loss:
     height: int
     """The height of the chain, which stays."""
     block: LostBlock | None = None
-    votes: tuple[tuple[VoteFile, list[Vote]], ...] = ()
+    votes: tuple[KeyVotes, ...] = ()
     """Each key's votes for blocks that the chain lacks, lowest first."""
     waits_for_peers: bool = False
     node: str | None = None
@@ -93,8 +96,8 @@ def give_up(layout: DataDir, confirm: Confirm | None = None) -> Loss:
     then, and the miner still waits for its configured peers. An interrupted call is finished by the next one.
 
     Raises:
-        MaintenanceRefused: a backup has some of the blocks, the store's disk is not mounted, or the witness's node
-            may still get them.
+        MaintenanceRefused: a backup has some of the blocks, the store's disk is not mounted, the node still runs on
+            a renamed store, or the witness's node may still get the blocks.
         StoreLocked: the directory's node is running.
         UnreachableError: the directory is a witness's, and no node answers.
     """
@@ -108,7 +111,7 @@ def give_up(layout: DataDir, confirm: Confirm | None = None) -> Loss:
         loss = Loss(
             height=chain.height,
             block=record.lost_in(reader),
-            votes=tuple(lost_votes(layout, chain)),
+            votes=_lost_votes(layout, chain),
             waits_for_peers=marker.exists(),
         )
         if confirm is not None:
@@ -138,8 +141,45 @@ def _stopped_store(layout: DataDir) -> Iterator[Reader]:
             stack.enter_context(exclusive_access(layout.store))
             reader = stack.enter_context(reading_store(layout.store))
         except MaintenanceRefused:
+            _check_stopped(layout)
             reader = stack.enter_context(empty_chain(read_genesis(layout.genesis_file)))
         yield reader
+
+
+def _check_stopped(layout: DataDir) -> None:
+    """Raise MaintenanceRefused if the node still runs on a store that was renamed or deleted, together with its lock."""
+    if (api := running_api(layout)) is None:
+        return
+    with suppress(ClientError):  # the node has crashed, and another process has its id now
+        height = ask_node(api, layout, NodeApi.status).height
+        raise MaintenanceRefused(
+            f"nothing was given up, because the node still runs at {api}, and has the blocks up to {height}",
+            advice=f"if you have renamed {layout.store}, rename it back, and stop the node before any repair",
+        )
+
+
+def _lost_votes(layout: DataDir, chain: StoredChain) -> tuple[KeyVotes, ...]:
+    return tuple(lost_votes(read_votes(layout, chain.network_id), chain.final_height, chain.block_hash))
+
+
+def stored_refusals(layout: DataDir, reader: Reader) -> list[Notice]:
+    """Return what keeps each administrator's key of a stopped node from voting on the chain of its store.
+
+    While the store lacks final blocks, the list is empty, because the plan for those blocks covers their votes too.
+    """
+    if record_of(layout, reader).lost_in(reader):
+        return []
+    chain = chain_in(reader)
+    try:
+        lost = _lost_votes(layout, chain)
+    except CheckFailedError as error:
+        return [Notice(error.message, error.advice or "")]
+    describe = partial(describe_refusal, tip=chain.height, administrators=chain.administrators)
+    return [
+        Notice(*refusal)
+        for file, (*_, vote) in lost
+        for refusal in describe(file, vote, chain.block_hash(vote.height))
+    ]
 
 
 def _check_backups(layout: DataDir, lost: LostBlock | None, reader: Reader) -> None:
@@ -164,7 +204,7 @@ def _loss_of_witness(layout: DataDir) -> Loss:
         )
     api = default_address(layout)
     try:
-        chain = ask_node(api, layout, partial(_settled_chain, layout))
+        loss = ask_node(api, layout, partial(_loss_at_node, layout))
     except UnreachableError as error:
         raise UnreachableError(
             f"nothing was changed, because the witness's node could not be asked: {error.without_advice()}",
@@ -173,21 +213,23 @@ def _loss_of_witness(layout: DataDir) -> Loss:
                 kind=StepKind.REPEATS,
             ),
         ) from error
-    return Loss(height=chain.height, votes=tuple(lost_votes(layout, chain)), node=api)
+    return replace(loss, node=without_credentials(api))
 
 
-async def _settled_chain(layout: DataDir, client: NodeApi) -> NodeChain:
-    """Return the node's chain. Raises MaintenanceRefused if the blocks that it lacks may still arrive."""
+async def _loss_at_node(layout: DataDir, client: NodeApi) -> Loss:
+    """Return the votes for blocks that the node lacks. Raises MaintenanceRefused if those blocks may still arrive."""
     network_id = read_genesis(layout.genesis_file).network_id if layout.genesis_file.exists() else None
     status = await check_network(client, network_id)
-    if status.syncing:
+    awaits_peers = status.content.get("mining_waits") and status.content.get("recent_peers")
+    if status.syncing or awaits_peers:
         raise MaintenanceRefused(
             f"nothing was changed, because the node at {client.api} is behind, and may still get the blocks",
             advice=Plan(
                 Step("run ", DOCTOR, " on the node"), "once the node is up to date, repeat this command"
             ),
         )
-    return await ask_for_chain(client, layout, status.network_id)
+    votes = await ask_for_lost_votes(client, layout, status.network_id)
+    return Loss(height=status.height, votes=tuple(votes))
 
 
 def _release(loss: Loss) -> tuple[str, ...]:
@@ -200,7 +242,7 @@ def _release(loss: Loss) -> tuple[str, ...]:
     )
 
 
-def _forget_audits(layout: DataDir, chain: Chain) -> tuple[str, ...]:
+def _forget_audits(layout: DataDir, chain: StoredChain) -> tuple[str, ...]:
     """Set aside what this data directory's own audits remember of the lost blocks."""
     seen = TrustStore(layout.audits, chain.network_id).own().seen
     headers = layout.audits / f"{chain.network_id.hex()}.headers"
@@ -246,16 +288,16 @@ def _waits(layout: DataDir, *, has_old_votes: bool) -> list[Notice]:
     with _stopped_store(layout) as reader:
         if lost := describe_loss(layout, reader):
             return [lost]
-        chain = chain_in(reader)
-        if refusals := stored_refusals(layout, chain):
-            return [Notice(*refusal) for refusal in refusals]
+        if refusals := stored_refusals(layout, reader):
+            return refusals
+        height = chain_in(reader).height
     notices = []
     if RecentPeers(layout.root).keys:
         found = "this node had peers, so it mines only once they have connected again"
         notices.append(Notice(found, absent_peers(layout.root)))
     if has_old_votes:
         found = (
-            f"votes/ is as old as the backup, so this server cannot know whether its keys made blocks above {chain.height} "
+            f"votes/ is as old as the backup, so this server cannot know whether its keys made blocks above {height} "
             "final. If it mines without such blocks, other blocks become final in their place"
         )
         advice = Plan(

@@ -31,8 +31,13 @@ def command_in(data_dir: Path | None, *words: str) -> Command:
     return Command(join_words(["facechain", *words, *options]))
 
 
+def add_peer_command(data_dir: Path | None) -> Command:
+    """Return the command that connects a running node to another."""
+    return command_in(data_dir, "peers", "add", "HOST:PORT")
+
+
 DOCTOR: Final = Command("facechain doctor")
-ADD_PEER: Final = Command("facechain peers add HOST:PORT")
+ADD_PEER: Final = add_peer_command(None)
 FROM_A_PEER: Final = Step(
     "if another node has the whole chain, rename the folder store/ and start this node with --peers HOST:PORT"
 )
@@ -116,14 +121,15 @@ def lost_vote(data_dir: Path | None, *, has_node: bool = True) -> Plan:
 def absent_peers(data_dir: Path | None) -> Plan:
     """Return the plan for a miner that waits for its peers, because its store was restored or lost."""
     return Plan(
-        Step("start those peers, or add one with ", command_in(data_dir, "peers", "add", "HOST:PORT")),
+        Step("start those peers, or add one with ", add_peer_command(data_dir)),
         Step("if no other node has newer blocks, stop this one and run ", abandon_command(data_dir)),
     )
 
 
 def _from_a_node(what: str, data_dir: Path | None) -> Step:
-    command = command_in(data_dir, "peers", "add", "HOST:PORT")
-    return Step(f"if another node has {what}, connect this node to it while both run: ", command)
+    return Step(
+        f"if another node has {what}, connect this node to it while both run: ", add_peer_command(data_dir)
+    )
 
 
 def restore_uploads(backup: str = "BACKUP", data_dir: Path | None = None) -> Step:

@@ -372,15 +372,20 @@ def _give_up(data_dir: DataDir, *, is_waived: bool, as_json: bool) -> None:
     from facechain.node.recovery import give_up, steps_after
 
     def ask(loss: Loss) -> None:
-        say_warning(f"this gives up {', and '.join(loss.describe())}")
+        compared = f", which the node at {loss.node} lacks" if loss.node else ""
+        say_warning(f"this gives up {', and '.join(loss.describe())}{compared}")
         if loss.node is None and not loss.height:
             say_warning(
                 "the store has no block, so the whole chain is given up; if its disk is only unmounted, mount it instead"
             )
-        if not is_waived and not confirm("No other node has these blocks. Give them up for good?"):
+        if not is_waived and not confirm(
+            "Go on only if no other node and no backup has these blocks. Give them up for good?"
+        ):
             raise RefusedError(
                 "nothing was given up, because that needs your yes",
-                advice=Step("if no other node has these blocks, ", changed_command({"--yes": None})),
+                advice=Step(
+                    "if no other node and no backup has these blocks, ", changed_command({"--yes": None})
+                ),
             )
 
     loss = give_up(data_dir, ask)
@@ -467,11 +472,11 @@ def rollback(
 
 def _warn_of_votes(data_dir: DataDir) -> None:
     """Say how to release the keys that have voted for blocks which were just dropped."""
-    from facechain.node.client.witnessing.lost_votes import stored_refusals
-    from facechain.node.maintenance.stored_chain import stored_chain
+    from facechain.node.maintenance.lost_blocks import reading_store
+    from facechain.node.recovery import stored_refusals
 
-    with stored_chain(data_dir) as chain:
-        _warn(Notice(*refusal) for refusal in stored_refusals(data_dir, chain))
+    with reading_store(data_dir.store) as reader:
+        _warn(stored_refusals(data_dir, reader))
 
 
 def _say_what_follows_a_refusal(height: int) -> None:

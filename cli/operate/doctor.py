@@ -172,12 +172,12 @@ def _examine_stored_votes(layout: DataDir, settings: NodeConfig | None = None) -
     """Compare the recorded votes and decisions with the chain of a stopped node, and check its quorum and producers."""
     from facechain.consensus.base.errors import ConsensusError
     from facechain.node.client.administering.lost_decisions import describe_unstored_decisions
-    from facechain.node.client.witnessing.lost_votes import stored_refusals
     from facechain.node.maintenance.doctor_findings import warning
     from facechain.node.maintenance.doctor_quorum_checks import examine_quorum
     from facechain.node.maintenance.errors import MaintenanceRefused
-    from facechain.node.maintenance.lost_blocks import reading_store, record_of
+    from facechain.node.maintenance.lost_blocks import reading_store
     from facechain.node.maintenance.stored_chain import chain_in
+    from facechain.node.recovery import stored_refusals
     from facechain.node.store.errors import StoreError
 
     with (
@@ -185,9 +185,7 @@ def _examine_stored_votes(layout: DataDir, settings: NodeConfig | None = None) -
         reading_store(layout.store) as reader,
     ):
         chain = chain_in(reader)
-        # The plan for lost final blocks also covers the votes for them.
-        refusals = [] if record_of(layout, reader).lost_in(reader) else stored_refusals(layout, chain)
-        votes = [warning("votes", *refusal) for refusal in refusals]
+        votes = [warning("votes", item.found, item.advice) for item in stored_refusals(layout, reader)]
         votes += examine_quorum(chain.quorum, len(chain.administrators), chain.version)
         for number, lost in enumerate(describe_unstored_decisions(layout, chain), start=1):
             votes.append(warning(f"lost decision {number}", *lost))
@@ -253,6 +251,7 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
         bans["bans"],
         is_single_server=is_single,
         mines_alone=bool(status.get("mined_recent_blocks")),
+        data_dir=settings.data_dir,
     )
 
 

@@ -38,6 +38,7 @@ def status(*, api: str, data_dir: DataDir, as_json: bool, verbose: bool = False)
     from facechain.node.client.base.newest_blocks import newest_blocks
     from facechain.node.client.base.node_url import without_credentials
     from facechain.node.maintenance.doctor_status_checks import examine_status
+    from facechain.node.settings.last_start import is_own_api
 
     if is_default("api"):
         _check_running(data_dir)
@@ -48,7 +49,8 @@ def status(*, api: str, data_dir: DataDir, as_json: bool, verbose: bool = False)
         )
     problems = status_problems(content)
     problems_json = [{"found": problem, "cure": remedy} for problem, remedy in problems]
-    warnings = [item for item in examine_status(content) if item.cure]
+    own_directory = data_dir.root if is_own_api(data_dir, api) else None
+    warnings = [item for item in examine_status(content, own_directory) if item.cure]
     lines = [
         *facts([("node", without_credentials(api)), *_status_rows(content)]),
         *(line for found, cure in problems for line in (f"problem: {found}", *next_lines(cure))),

@@ -34,7 +34,7 @@ from facechain.node.clock_health import future_tip_advice
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.keys.keystore import SUFFIX, Keystore
 from facechain.node.open_file_limit import RESERVED_DESCRIPTORS, raise_limit
-from facechain.node.repair_advice import ADD_PEER, command_in, copy_from_backup, damaged_key
+from facechain.node.repair_advice import add_peer_command, command_in, copy_from_backup, damaged_key
 from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.exposure import open_port_warning
 from facechain.node.settings.genesis_file import missing_genesis_advice, read_genesis
@@ -183,11 +183,12 @@ def examine_peers(
     *,
     is_single_server: bool = False,
     mines_alone: bool = False,
+    data_dir: Path | None = None,
 ) -> Iterator[DoctorFinding]:
     """Check that a running node has peers, and if it has none, whether its own bans are the cause.
 
     `named` and `bans` are the lists of those names from `GET /v1/peers` and `GET /v1/bans`. A single server
-    needs no peers. Any other node that `mines_alone` had some.
+    needs no peers. Any other node that `mines_alone` had some. The advised commands name `data_dir`.
     """
     if is_single_server and not connected:
         yield good("peers", "none, and this node mines the blocks itself")
@@ -204,9 +205,9 @@ def examine_peers(
         found = f"none, and this node has banned {len(bans):,} ({reasons}), so it receives no blocks"
         cure = Step(
             "list the bans with ",
-            Command("facechain peers bans"),
+            command_in(data_dir, "peers", "bans"),
             ", and lift a wrong one with ",
-            Command("facechain peers unban PEER"),
+            command_in(data_dir, "peers", "unban", "PEER"),
         )
         if not all(ban.get("by_operator") for ban in bans):
             yield problem("peers", found, cure)
@@ -218,7 +219,7 @@ def examine_peers(
             yield warning("peer", found, "ask its operator, or add another peer")
     if not connected and not bans:
         found = "none, so the node receives no blocks from the network"
-        yield warning("peers", found, Step("add one with ", ADD_PEER))
+        yield warning("peers", found, Step("add one with ", add_peer_command(data_dir)))
 
 
 def examine_uploads(uploads: Mapping[str, Any]) -> Iterator[DoctorFinding]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cache, partial
 
@@ -31,26 +31,25 @@ class StoredChain:
     final_height: int
     """The height of the newest checkpoint, or 0 if there is none."""
     administrators: tuple[bytes, ...]
-    quorum: int = 1
-    version: int = 1
+    quorum: int
+    version: int
     """The protocol version of the next block."""
-    producers: frozenset[bytes] = frozenset()
+    producers: frozenset[bytes]
     """The keys that may mine the next block."""
     block_hash: Callable[[int], bytes | None]
-    has_statement: Callable[[bytes], bool] = lambda _: False
+    has_statement: Callable[[bytes], bool]
     """Tells whether the statement with an id is in a block or in the mempool."""
-    withdrawals_of: Callable[[bytes], Iterable[Retract]] = lambda _: ()
+    withdrawals_of: Callable[[bytes], Iterable[Retract]]
     """Lists the withdrawals that name a batch or stage, also the reinstated ones."""
 
 
 @contextmanager
-def stored_chain(layout: DataDir, *, is_exclusive: bool = True) -> Iterator[StoredChain]:
-    """Yield the chain of a data directory. If `is_exclusive`, no node can start meanwhile.
+def stored_chain(layout: DataDir) -> Iterator[StoredChain]:
+    """Yield the chain of a data directory. No node can start meanwhile.
 
     Raises MaintenanceRefused (no store), StoreLocked or StoreError.
     """
-    lock = exclusive_access(layout.store) if is_exclusive else nullcontext()
-    with lock, ReadOnlyStore.open(layout.store) as store, store.read() as reader:
+    with exclusive_access(layout.store), ReadOnlyStore.open(layout.store) as store, store.read() as reader:
         yield chain_in(reader)
 
 

@@ -6,18 +6,18 @@ node has it. Otherwise the operator must give it up (`node.recovery`), and with 
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final
 
-from facechain.consensus.base.steps import Command, Plan, Step
+from facechain.consensus.base.steps import Plan, Step
 from facechain.node.client.base.errors import CheckFailedError
 from facechain.node.repair_advice import lost_vote
 from facechain.node.settings.last_start import belongs_to_node
+from facechain.node.settings.quorum_advice import vote_command
 
 from .vote_file import VoteFile
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Mapping
+    from collections.abc import Callable, Collection, Iterable, Iterator
 
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.settings.data_dir import DataDir
@@ -26,6 +26,9 @@ if TYPE_CHECKING:
 
 HEIGHTS_PER_REQUEST: Final = 150
 """How many block hashes are asked for at once. A node limits that number."""
+
+KeyVotes = tuple[VoteFile, list["Vote"]]
+"""A key's file, with some or all of its votes."""
 
 
 def describe_lost_vote(
@@ -41,74 +44,44 @@ def describe_lost_vote(
     plan = lost_vote(data_dir.root, has_node=belongs_to_node(data_dir))
     if is_alone:
         return f"{found}: votes/ is newer than the store, as after restoring an older backup", plan
-    vote_there = Command(f"facechain checkpoint create {vote.height}")
-    return found, Plan(Step("after a partition, ask the other administrators to run ", vote_there), plan)
+    ask = Step("after a partition, ask the other administrators to run ", vote_command(vote.height))
+    return found, Plan(ask, plan)
 
 
-class Chain(Protocol):
-    """A node's chain, with which the votes are compared."""
-
-    @property
-    def network_id(self) -> bytes: ...
-
-    @property
-    def height(self) -> int: ...
-
-    @property
-    def final_height(self) -> int: ...
-
-    @property
-    def administrators(self) -> tuple[bytes, ...]: ...
-
-    def block_hash(self, height: int) -> bytes | None: ...
+def read_votes(data_dir: DataDir, network_id: bytes) -> list[KeyVotes]:
+    """Return the votes of each key in a data directory. Raises CheckFailedError if a file is damaged."""
+    return [(file, file.read()) for file in VoteFile.all_of(data_dir, network_id)]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class NodeChain:
-    """The chain of a running node, with its blocks at the heights for which a data directory has voted."""
-
-    network_id: bytes
-    height: int
-    final_height: int
-    administrators: tuple[bytes, ...]
-    hashes: Mapping[int, bytes]
-
-    def block_hash(self, height: int) -> bytes | None:
-        return self.hashes.get(height)
-
-
-async def ask_for_chain(client: NodeApi, data_dir: DataDir, network_id: bytes) -> NodeChain:
-    """Ask a node for the blocks that `lost_votes` needs."""
-    status = await client.checkpoints()
-    voted = {vote.height for file in VoteFile.all_of(data_dir, network_id) for vote in file.read()}
-    heights = sorted(height for height in voted if status.final_height < height <= status.height)
-    hashes: dict[int, bytes] = {}
-    for start in range(0, len(heights), HEIGHTS_PER_REQUEST):
-        hashes |= (await client.checkpoints(at=heights[start : start + HEIGHTS_PER_REQUEST])).chain
-    return NodeChain(
-        network_id=network_id,
-        height=status.height,
-        final_height=status.final_height,
-        administrators=tuple(status.administrators),
-        hashes=hashes,
-    )
-
-
-def lost_votes(data_dir: DataDir, chain: Chain) -> Iterator[tuple[VoteFile, list[Vote]]]:
-    """Yield each key's file with its votes above the checkpoint for blocks that the chain lacks, lowest first.
+def lost_votes(
+    recorded: Iterable[KeyVotes], final_height: int, block_hash: Callable[[int], bytes | None]
+) -> Iterator[KeyVotes]:
+    """Yield each key's votes above a chain's checkpoint for blocks that the chain lacks, lowest first.
 
     A key whose highest vote is for this chain has left the others behind by the usual rules, and is skipped.
     """
-    for file in VoteFile.all_of(data_dir, chain.network_id):
-        above = sorted(
-            (vote for vote in file.read() if vote.height > chain.final_height), key=lambda vote: vote.height
-        )
-        lost = [vote for vote in above if chain.block_hash(vote.height) != vote.hash]
+    for file, votes in recorded:
+        above = sorted((vote for vote in votes if vote.height > final_height), key=lambda vote: vote.height)
+        lost = [vote for vote in above if block_hash(vote.height) != vote.hash]
         if lost and lost[-1] == above[-1]:
             yield file, lost
 
 
-def _refusal(
+async def ask_for_lost_votes(client: NodeApi, data_dir: DataDir, network_id: bytes) -> list[KeyVotes]:
+    """Return the `lost_votes` of a data directory on a running node's chain.
+
+    The votes are read before the node is asked, because a running witness may meanwhile vote for a newer block.
+    """
+    recorded = read_votes(data_dir, network_id)
+    final_height = (await client.checkpoints()).final_height
+    heights = sorted({vote.height for _, votes in recorded for vote in votes if vote.height > final_height})
+    hashes: dict[int, bytes] = {}
+    for start in range(0, len(heights), HEIGHTS_PER_REQUEST):
+        hashes |= (await client.checkpoints(at=heights[start : start + HEIGHTS_PER_REQUEST])).chain
+    return list(lost_votes(recorded, final_height, hashes.get))
+
+
+def describe_refusal(
     file: VoteFile, vote: Vote, here: bytes | None, *, tip: int, administrators: Collection[bytes]
 ) -> Iterator[tuple[str, str]]:
     """Yield why the key of `file` does not vote, with the advice, unless it is no longer an administrator's."""
@@ -117,18 +90,6 @@ def _refusal(
             vote, here, tip=tip, is_alone=len(administrators) == 1, data_dir=file.data_dir
         )
         yield f"the witness of key {file.key_prefix} refuses to vote: it {text}", advice
-
-
-def stored_refusals(data_dir: DataDir, chain: Chain) -> list[tuple[str, str]]:
-    """Return what `find_refusals` does, for a node that is not running."""
-    found: list[tuple[str, str]] = []
-    try:
-        for file, (*_, vote) in lost_votes(data_dir, chain):
-            here = chain.block_hash(vote.height)
-            found += _refusal(file, vote, here, tip=chain.height, administrators=chain.administrators)
-    except CheckFailedError as error:
-        found.append((error.message, error.advice or ""))
-    return found
 
 
 async def find_refusals(client: NodeApi, data_dir: DataDir, network_id: bytes) -> list[tuple[str, str]]:
@@ -147,5 +108,7 @@ async def find_refusals(client: NodeApi, data_dir: DataDir, network_id: bytes) -
         status = await client.checkpoints(at=(highest.height,))
         if status.find_contradiction([highest]) is not None and not status.is_overtaken(highest.height):
             here = status.chain.get(highest.height)
-            found += _refusal(file, highest, here, tip=status.height, administrators=status.administrators)
+            found += describe_refusal(
+                file, highest, here, tip=status.height, administrators=status.administrators
+            )
     return found

@@ -18,7 +18,7 @@ from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.run_as_data_dir_owner import access_to
 from facechain.node.settings.shipped_units import SERVICE_BACKUPS
 from facechain.node.store.interface import Reader
-from facechain.node.store.meta_keys import NETWORK_KEY
+from facechain.node.store.meta_keys import CHECKPOINT_KEY, NETWORK_KEY, stored_number
 from facechain.node.store.schema import Table
 
 from .contents import is_backup_of
@@ -47,23 +47,30 @@ def backups_near(layout: DataDir) -> Iterator[Path]:
     """
     yield from (SERVICE_BACKUPS / name for name in TIMER_BACKUPS)
     for place in (layout.root.absolute().parent, Path()):
-        for folder in sorted(place.glob("*/")):
-            is_own = False
-            with suppress(*UNREADABLE), access_to(folder)():
-                is_own = folder.stat().st_uid in {0, layout.root.stat().st_uid} and is_backup_of(
-                    folder, layout
-                )
-            if is_own:
-                yield folder.absolute()
+        folders = []
+        with suppress(OSError), access_to(place)():  # a service's user may not enter the current folder
+            folders = sorted(place.absolute().iterdir())
+        yield from (folder for folder in folders if _is_own_backup(folder, layout))
+
+
+def _is_own_backup(folder: Path, layout: DataDir) -> bool:
+    with suppress(*UNREADABLE), access_to(folder)():
+        return folder.stat().st_uid in {0, layout.root.stat().st_uid} and is_backup_of(folder, layout)
+    return False
 
 
 def find_backup(lost: LostBlock, own: Reader, backups: Iterable[Path]) -> Path | None:
-    """Return the one of `backups` that has the most of the final blocks which the store `own` has lost, if any has some."""
+    """Return the one of `backups` that has the most of the final blocks which the store `own` has lost, if any has some.
+
+    A backup that contradicts the store's checkpoint has blocks that were given up earlier. It counts only if it has `lost`.
+    """
+    final = stored_number(own, CHECKPOINT_KEY)
     tops: dict[Path, int] = {}
     for folder in backups:
         with suppress(*UNREADABLE), access_to(folder)(), reading_store(DataDir(root=folder).store) as saved:
             if saved.get(Table.META, NETWORK_KEY) != own.get(Table.META, NETWORK_KEY):
                 continue
-            if (heights := heights_missing(saved, own)) and heights[0] <= lost.height:
+            heights = heights_missing(saved, own)
+            if heights and (lost.is_in(saved) or final < heights[0] <= lost.height):
                 tops[folder] = heights[-1]
     return max(tops, key=tops.__getitem__, default=None)

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.testnet.process import clean_environment
+from facechain.node.client.marking.queue import DATABASE, queue_folder
 from support.deadline import wait_until
 from support.node_processes import WarmNodeProcess
 from support.ports import free_ports
@@ -120,6 +121,7 @@ def test_a_restored_server_signs_nothing_until_it_gives_up_and_then_every_link_w
     with lab.running():
         assert (numbered(lab.log), numbered(lab.run("doctor"))) == (plan, plan)
         assert [name for name, cure in lab.findings().items() if GIVE_UP in cure] == ["final blocks"]
+        assert command(lab.run("node status"), GIVE_UP) == command(restored, GIVE_UP)
         status = lab.status()
         assert str(lab.root.parent) not in json.dumps(status)
         assert status["lost_final_blocks"]["cure"] == status["mining_waits"]["cure"]
@@ -201,6 +203,32 @@ def test_one_step_brings_back_a_server_that_has_neither_store_nor_backup(lab):
         assert link in lab.run("submit --resume --wait final")
 
 
+def test_nothing_is_given_up_while_the_node_runs_on_a_renamed_store(lab):
+    with lab.running():
+        lab.publish("a")
+        (lab.root / "store").rename("renamed")
+        assert "still runs" in lab.run(f"{GIVE_UP} --yes", code=5)
+        Path("renamed").rename(lab.root / "store")
+    assert not (lab.root / "votes/abandoned").exists()
+
+
+def test_doctors_commands_about_bans_and_the_outbox_run_as_printed(lab):
+    second = Machine("second")
+    elsewhere = Machine("elsewhere", second.api)
+    with second.running():
+        second.run("peers ban 127.0.0.9")
+        advice = second.findings()["peers"]
+        assert "127.0.0.9" in elsewhere.run(command(advice, "facechain peers bans"))
+        elsewhere.run(command(advice, "facechain peers unban").replace("PEER", "127.0.0.9"))
+        assert "unban" not in second.findings()["peers"]
+        queue = queue_folder(second.root, bytes(32)) / DATABASE
+        queue.parent.mkdir(mode=0o700, parents=True)
+        queue.write_text("no database")
+        (second.root / "outbox").chmod(0o700)
+        listing = command(second.findings()["outbox"], "facechain outbox list")
+    assert str(queue.parent) in elsewhere.run(listing, code=5)
+
+
 def test_a_witness_in_its_own_directory_is_healthy_and_is_released_by_asking_the_node(lab):
     with lab.running():
         lab.publish("a")
@@ -230,7 +258,7 @@ def test_a_witness_in_its_own_directory_is_healthy_and_is_released_by_asking_the
         vote = f"checkpoint create {lost} --key admin --wait 1"
         refusal = witness.run(vote, code=5)
         assert command(witness.findings()["votes"], GIVE_UP) == command(refusal, GIVE_UP)
-        witness.give_up(refusal)
+        assert f"the node at http://{lab.api} lacks" in witness.give_up(refusal)[0]
         assert (votes.read_bytes(), (witness.root / "store").exists()) == (kept_votes, False)
         witness.run(vote)
         assert witness.findings() == {}

@@ -4,6 +4,7 @@ import asyncio
 import os
 import shutil
 import sys
+import time
 from pathlib import Path
 
 import click
@@ -19,11 +20,17 @@ from facechain.node.client.base.final_blocks import FinalBlocksLost
 from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.client.base.node_requests import NodeBusy
 from facechain.node.client.submitting.statement_signing import Author, sign_now
+from facechain.node.client.witnessing.lost_votes import ask_for_lost_votes
 from facechain.node.client.witnessing.vote_file import Vote
 from facechain.node.keys.node_key import open_node_key
+from facechain.node.maintenance.backups.loss_plan import backups_near
 from facechain.node.maintenance.doctor_status_checks import examine_status
+from facechain.node.maintenance.errors import MaintenanceRefused
 from facechain.node.maintenance.lost_blocks import reading_store, record_of
 from facechain.node.mining import catch_up
+from facechain.node.mining.recent_peers import RecentPeers
+from facechain.node.recovery import give_up
+from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.last_start import note_start
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.schema import Table, height_key
@@ -34,6 +41,7 @@ from support.live import TOKEN, live_node
 from support.submitting import PAST_MS
 
 TIP, FINAL = 7, 6
+NOBODY = 65534
 COUNTED = "blocks: 5, final blocks: 4, data sets: 2, withdrawals: 1"
 SETTINGS = 'listen = "127.0.0.1:0"\napi = "127.0.0.1:0"\nmine = true\nmining_key = "publisher"\nwitness_key = "admin"\n'
 
@@ -167,6 +175,71 @@ def test_the_nightly_backup_is_found_and_named(lab, capsys, monkeypatch, tmp_pat
     assert (code, lab.votes.abandoned(), "nightly/latest --replace" in advice) == (5, [], True)
     repair(lab, advice, "facechain db restore")
     assert (height(lab), findings(lab)) == (TIP, {})
+
+
+def test_a_backup_of_blocks_that_were_given_up_earlier_is_never_advised(lab):
+    lab.json("db backup --out given-up")
+    lab.restore("--replace", "--abandon-final-blocks")
+    with lab.running():
+        lab.publish("dddd")
+    lab.json("db backup --out next-day")
+    with lab.running():
+        lab.publish("eeeee")
+    lab.json("db restore next-day --replace")
+    assert "db restore BACKUP --replace" in findings(lab)["final blocks"]
+    assert lab.json("db restore --abandon-final-blocks --yes")["released_votes"] == 1
+
+
+def test_backups_are_looked_for_from_a_folder_that_the_user_may_not_enter(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    user = os.geteuid()
+    tmp_path.chmod(0)
+    os.seteuid(user or NOBODY)
+    try:
+        found = list(backups_near(DataDir(root=tmp_path / "node")))
+    finally:
+        os.seteuid(user)
+        tmp_path.chmod(0o700)
+    assert [path.name for path in found] == ["latest", "previous"]
+
+
+def test_a_witness_keeps_its_votes_while_a_restored_node_waits_for_its_peers(lab):
+    witness, peers = DataDir(root=Path("witness").absolute()).create(), RecentPeers(lab.layout.root)
+    shutil.move(lab.layout.root / "votes", witness.root)
+    shutil.rmtree(lab.layout.store)  # as on a new server, nothing there tells of the final blocks
+    lab.restore()
+    peers.note([bytes(32)], day=int(time.time()) // catch_up.DAY_SECONDS)
+
+    async def give_up_beside(**options):
+        async with live_node(lab.layout.root, GENESIS, **options) as server:
+            lab.monkeypatch.setenv("FACECHAIN_API", f"http://name:secret@{server.addresses.api}")
+            lab.monkeypatch.delenv("FACECHAIN_API_TOKEN", raising=False)
+            return await asyncio.to_thread(give_up, witness, lambda _: None)
+
+    shutil.rmtree(lab.layout.root / "votes")
+    with pytest.raises(MaintenanceRefused, match="may still get the blocks"):
+        asyncio.run(give_up_beside(mining=PRODUCER))
+    assert not (witness.root / "votes/abandoned").exists()
+    loss = asyncio.run(give_up_beside())
+    assert (len(loss.votes), "secret" in loss.node) == (1, False)
+
+
+def test_a_vote_that_is_cast_while_the_node_is_asked_is_not_lost(lab):
+    class VotingMeanwhile(NodeApi):
+        async def checkpoints(self, **options):
+            answer = await super().checkpoints(**options)
+            with lab.votes.held() as votes:
+                votes.keep(Vote(height=TIP + 1, hash=bytes(32), sequence=0, time_ms=0))
+            return answer
+
+    async def ask():
+        async with (
+            live_node(lab.layout.root, GENESIS) as server,
+            VotingMeanwhile(f"http://{server.addresses.api}") as client,
+        ):
+            return await ask_for_lost_votes(client, lab.layout, GENESIS.network_id)
+
+    assert asyncio.run(ask()) == []
 
 
 def test_another_nodes_backup_is_never_advised(lab):

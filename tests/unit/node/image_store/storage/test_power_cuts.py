@@ -17,6 +17,7 @@ from facechain.node.image_store.storage.operator_hidden import hide_statement
 from facechain.node.image_store.storage.upload_list import Location
 from facechain.node.maintenance.doctor_image_checks import examine_image_files
 from facechain.node.settings.data_dir import DataDir
+from support.lab import follow
 from support.pictures import make_picture
 from support.sync_log import SyncLog
 
@@ -131,3 +132,15 @@ def test_doctor_finds_short_files_without_a_node(tmp_path, name):
         Path(files.path(digest)).write_bytes(data[:size])
     (finding,) = examine_image_files(DataDir(root=tmp_path))
     assert finding.found.startswith(f"{name}/ has empty or short files, as a power cut leaves them: 2,")
+
+
+def test_doctors_command_deletes_only_the_empty_copies(tmp_path):
+    layout = DataDir(root=tmp_path / "a node's data")
+    files = HashedFiles(layout.root / "images")
+    for digest, data in FILES[:2]:
+        files.write(digest, data)
+    emptied, intact = (Path(files.path(digest)) for digest, _ in FILES[:2])
+    emptied.write_bytes(b"")
+    (finding,) = examine_image_files(layout)
+    assert follow(finding.cure, "find") == 0
+    assert (emptied.exists(), intact.exists(), list(examine_image_files(layout))) == (False, True, [])
