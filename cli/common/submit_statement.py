@@ -21,7 +21,7 @@ from .final_wait import await_checkpoint
 from .hexadecimal import batch_id_of
 from .key_files_and_passphrases import Passphrases, ledger_key_info, open_key, usual_key
 from .options import Wait, bundle_options, signing_options, usual_key_option
-from .output import emit, facts, say, say_command, say_warning
+from .output import emit, facts, say, say_command, say_warning, show_fitted
 from .progress import bars
 from .questions import can_ask, confirm_signing
 from .submit_image_batch import SubmissionTarget
@@ -158,6 +158,13 @@ def removal_headline(word: str, noun: str, subject: str, sent: Sequence[Statemen
     if all(status.confirmations for status in sent):
         return f"{word}: {subject}"
     return f"SUBMITTED: the {noun} of {subject}, waiting for a block"
+
+
+def emit_removal(content: dict[str, Any], *, as_json: bool, lines: Iterable[str]) -> None:
+    """Print the answer to `retract` or `erase`. Its text fits a terminal's width, and stays whole for a script."""
+    emit(content, as_json=as_json, lines=())
+    for line in () if as_json else lines:
+        show_fitted(line)
 
 
 force_option = click.option(

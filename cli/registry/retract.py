@@ -15,11 +15,12 @@ import click
 
 from facechain.cli.common.key_files_and_passphrases import ledger_key_info
 from facechain.cli.common.options import LongNameOption, examples
-from facechain.cli.common.output import emit, say, say_warning
+from facechain.cli.common.output import say, say_warning
 from facechain.cli.common.path_types import PATH_OR_TEXT, PathType
 from facechain.cli.common.questions import yes_option
 from facechain.cli.common.submit_statement import (
     Signing,
+    emit_removal,
     force_option,
     loss_guard,
     read_target,
@@ -111,7 +112,7 @@ def retract(
     if plan.unfinished is not None:
         headline = f"INCOMPLETE: this key's withdrawals were sent, but they do not cover all of {subject}"
     lines = [headline, *(line for status in sent for line in receipt_lines("withdrawal", status))]
-    emit(content, as_json=signing.as_json, lines=lines)
+    emit_removal(content, as_json=signing.as_json, lines=lines)
     signing.ask(partial(plan.confirm, is_mined=signing.wait > 0))
     signing.await_final(status.id for status in sent)
 
