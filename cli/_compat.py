@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.cli.common.key_files_and_passphrases import Passphrases, open_key
-from facechain.cli.common.options import path_option
+from facechain.cli.common.options import file_option, path_option, trust_network_option
 from facechain.cli.common.submit_image_batch import (
     SubmissionReporter,
     open_author,
@@ -20,6 +20,7 @@ from facechain.cli.common.submit_image_batch import (
 )
 from facechain.cli.common.submit_statement import Signing
 from facechain.node.client.base.hash_parsing import HASH_DIGITS
+from facechain.node.client.submitting.outbox.store import Outbox
 from facechain.node.client.submitting.request import SubmitRequest
 
 if TYPE_CHECKING:
@@ -37,7 +38,7 @@ if TYPE_CHECKING:
     from facechain.node.client.batch.batch_reader import BatchFolder
     from facechain.node.client.detecting import Detected
     from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
-    from facechain.node.client.submitting.outbox.store import Outbox, OutboxBatch
+    from facechain.node.client.submitting.outbox.store import OutboxBatch
     from facechain.node.settings.data_dir import DataDir
 
 checkpoint_option = path_option(
@@ -75,7 +76,6 @@ def images_of_batch(found: Audit, *, api: str, data_dir: DataDir) -> tuple[str, 
     """
     from facechain.node.client.auditing.image.published_seed import pixel_hashes
     from facechain.node.client.base.api_tokens import ask_node
-    from facechain.node.client.submitting.outbox.store import Outbox
 
     if found.image is not None:
         return ()
@@ -85,8 +85,6 @@ def images_of_batch(found: Audit, *, api: str, data_dir: DataDir) -> tuple[str, 
 
 def trust_options(command: Command) -> Command:
     """Add `--trust` and `--trust-network`, which name the trusted certificate authorities and network."""
-    from facechain.cli.common.options import file_option, trust_network_option
-
     command = trust_network_option(command)
     return file_option(
         "--trust",

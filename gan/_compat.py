@@ -12,7 +12,10 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from numpy.typing import NDArray
 
 from facechain.consensus.payloads import Stage
-from facechain.gan.data.identities import PeopleRule
+from facechain.gan.data.identities import LABELS_NAME, PeopleRule
+from facechain.gan.data.ingest_statistics import IngestStatistics
+from facechain.gan.data.list_files import list_files
+from facechain.gan.errors import BatchFolderError
 
 if TYPE_CHECKING:
     from facechain.gan.batch.folder import (
@@ -77,7 +80,6 @@ def write_batch(
         BatchFolderError: `path` exists already, or the batch is empty.
     """
     from facechain.gan.batch.folder import building_folder, write_image_files, write_records
-    from facechain.gan.errors import BatchFolderError
 
     if not encoded.files:
         raise BatchFolderError(f"cannot write an empty batch to {path}").with_values(
@@ -97,9 +99,6 @@ def read_entries(path: Path) -> Iterator[tuple[str, bytes]]:
         DatasetError: an archive is damaged, or a file exceeds the size limit.
     """
     from facechain.gan.data.datasets import IMAGE_SUFFIXES
-    from facechain.gan.data.identities import LABELS_NAME
-    from facechain.gan.data.ingest_statistics import IngestStatistics
-    from facechain.gan.data.list_files import list_files
 
     for file in list_files(path, IngestStatistics()):
         pure = PurePosixPath(file.path)
@@ -144,7 +143,6 @@ class Submit(Protocol):
 
 def anchor(stages: Sequence[StageRecord], submit: Submit) -> dict[str, bytes]:
     """Submit provenance records in order, and return a mapping from each record's label to its statement id."""
-    from facechain.consensus.payloads import Stage
     from facechain.gan.provenance_records import extend
 
     ids: dict[str, bytes] = {}

@@ -9,15 +9,20 @@ from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Final
 
+import numpy as np
+
 from facechain.media.anonymization.face_covers import Cover
-from facechain.media.formats.identification import Format
-from facechain.media.metadata.blocks import PNG_XMP
-from facechain.media.pixels.pixel_hashing import MEDIA_TYPES
+from facechain.media.formats.identification import PNG_SIGNATURE, Format
+from facechain.media.metadata.blocks import PNG_XMP, find_packets
+from facechain.media.pixels.open_image import GREY_16, PNG_DEPTH_AT, TIFF_BITS, high_bytes, open_with_pillow
+from facechain.media.pixels.pixel_hashing import MEDIA_TYPES, decode_image
 from facechain.media.reencoding.reencode import WRITERS
 from facechain.media.watermark.interface import BUILT_IN_WATERMARKS
+from facechain.media.watermark.reading import COPY_SIDES, read
+from facechain.media.watermark.small_crop_search import PILOT_WAVES, carriers_at, places_of
+from facechain.media.watermark.wave_pattern import DATA, PILOTS, WAVES
 
 if TYPE_CHECKING:
-    import numpy as np
     from PIL.Image import Image
     from PIL.ImageFile import ImageFile
 
@@ -75,8 +80,6 @@ def replace_faces(
 
 def read_packet(data: bytes) -> bytes:
     """Return the first XMP packet of an image file, or empty bytes if it has none."""
-    from facechain.media.metadata.blocks import find_packets
-
     return next(iter(find_packets(data)), b"")
 
 
@@ -97,11 +100,6 @@ def eight_bits(picture: ImageFile, data: bytes) -> Image | None:
     A 16-bit image loses nothing if it was widened from 8 bits. Its low bytes are then all zero, or all equal
     to the high bytes.
     """
-    import numpy as np
-
-    from facechain.media.formats.identification import PNG_SIGNATURE
-    from facechain.media.pixels.open_image import GREY_16, PNG_DEPTH_AT, high_bytes
-
     if picture.mode.startswith(GREY_16):
         samples = np.asarray(picture)
         high, low = samples >> 8, samples & 0xFF
@@ -121,8 +119,6 @@ def eight_bits(picture: ImageFile, data: bytes) -> Image | None:
 
 def _tiff_bits(picture: ImageFile) -> int:
     """Return the largest bit depth of a TIFF's channels, or 8 for any other format."""
-    from facechain.media.pixels.open_image import TIFF_BITS
-
     return max(map(int, getattr(picture, "tag_v2", {}).get(TIFF_BITS, (8,))))
 
 
@@ -132,8 +128,6 @@ def _png_low_bytes(data: bytes) -> Image | None:
     Pillow keeps only the high byte of each value, so it is made to read the file with the opposite byte
     order.
     """
-    from facechain.media.pixels.open_image import open_with_pillow
-
     picture = open_with_pillow(data)
     tile = picture.tile[0]
     if tile.args not in {"RGB;16B", "RGBA;16B"}:
@@ -145,7 +139,6 @@ def _png_low_bytes(data: bytes) -> Image | None:
 
 def watermark_file(data: bytes, code: bytes, watermarks: Watermarks = BUILT_IN_WATERMARKS) -> bytes:
     """Check that `data` is a valid image file, and return a copy with a watermark that carries `code`."""
-    from facechain.media.pixels.pixel_hashing import decode_image
     from facechain.media.watermark.add_to_file import add_watermark
 
     decode_image(data)
@@ -158,8 +151,6 @@ def read_in_edit(pixels: Pixels) -> DecodedWatermark | None:
     This copes with inpainting, enlarging and outpainting. It leaves out the slow searches of `read` for small
     crops and collages. facechain itself reads all watermarks (`several_watermarks`), but other programs may call this.
     """
-    from facechain.media.watermark.reading import COPY_SIDES, read
-
     return read(pixels, sides=COPY_SIDES[:1])
 
 
@@ -171,11 +162,6 @@ def data_at(spectrum: Carriers, poses: Poses) -> Carriers:
 
     facechain itself measures a straightened image instead (`straighten_image`), but other programs may call this.
     """
-    import numpy as np
-
-    from facechain.media.watermark.small_crop_search import PILOT_WAVES, carriers_at, places_of
-    from facechain.media.watermark.wave_pattern import DATA, PILOTS, WAVES
-
     places = places_of(poses, WAVES)
     pilots = carriers_at(spectrum, places[:, DATA:]) * PILOTS.conj()
     grid = np.zeros((len(poses), FINE_MOVES, FINE_MOVES), np.complex64)

@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from facechain.consensus.state import StageEntry
 from facechain.node.chain.relayed_statements import Relayed
+from facechain.node.index.chain_index import Place
+from facechain.node.store.schema import Table
 
 if TYPE_CHECKING:
     from aiohttp import web
@@ -119,8 +121,6 @@ def newest_faces(snapshot: ChainSnapshot, objects: ImageFileStore | None) -> lis
 def _verified_faces(snapshot: ChainSnapshot, objects: ImageFileStore | None) -> Iterator[dict[str, Any]]:
     from facechain.node.explorer.image_grid import face_view, verified_indexes
     from facechain.node.explorer.revocation_status import ImageStatuses
-    from facechain.node.index.chain_index import Place
-    from facechain.node.store.schema import Table
 
     standings = ImageStatuses(snapshot)
     for key, _ in snapshot.chain.reader.scan(Table.LOOKS, reverse=True, limit=BATCHES_SEARCHED_MAX):

@@ -27,6 +27,7 @@ from facechain.cli.terminal_text import next_lines
 from facechain.media.system.signals import call_on_signals
 from facechain.media.system.systemd import notify_ready
 from facechain.node.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS
+from facechain.node.client.base.responses import Receipt
 from facechain.node.client.submitting.statement_signing import Author
 from facechain.node.settings.data_dir import known_network
 
@@ -59,7 +60,6 @@ def create(*, height: int | None, signing: Signing) -> None:
     that block, the command says so and succeeds.
     """
     from facechain.node.client.base.admin_approval_counts import votes_for_checkpoint
-    from facechain.node.client.base.responses import Receipt
     from facechain.node.client.witnessing.checkpoint_signer import create_checkpoint
 
     author, data_dir = signing.author(), signing.data_dir

@@ -23,6 +23,7 @@ from facechain.cli.common.output import emit, facts, say
 from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.submit_statement import Signing, statement_options
 from facechain.cli.errors import UsageError
+from facechain.consensus.enums_and_permissions import Kind
 from facechain.media.dataset.link import is_web_address
 from facechain.node.settings.data_dir import known_network
 
@@ -125,7 +126,6 @@ def grant(
     A grant cannot be taken back, because the viewer may keep the content key. After --until, `view open` and
     `view show` refuse the grant.
     """
-    from facechain.consensus.enums_and_permissions import Kind
     from facechain.node.client.decrypting import draft_grant
 
     batch_id = read_hash("BATCH", batch_id_of(batch, signing.api, signing.data_dir))

@@ -16,11 +16,11 @@ from facechain.cli.common.submit_statement import Signing, statement_options
 from facechain.cli.errors import ExitCode, UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind
+from facechain.consensus.reinstatement import Target, split_targets
 
 from .decisions import checked, lacking_approvals, report_decisions, submit_all
 
 if TYPE_CHECKING:
-    from facechain.consensus.reinstatement import Target
     from facechain.node.client.administering.decisions import Decision
     from facechain.node.client.administering.revoking import Revocation
     from facechain.node.client.administering.stolen_key import SuspectStatement, Theft
@@ -240,7 +240,6 @@ def reinstate(
     A quorum of administrators must agree, by running the same command or `facechain role approve`. A target
     that is withdrawn again meanwhile stays withdrawn, and an erased file stays erased. Needs protocol version 3.
     """
-    from facechain.consensus.reinstatement import split_targets
     from facechain.node.client.administering.reinstating import (
         check_can_reinstate,
         choose_targets,
@@ -288,8 +287,6 @@ def _trace(subject: str, since: int, api: str, data_dir: DataDir) -> Theft:
 
 
 def _read_target(text: str, signing: Signing) -> Target | WithdrawalTarget:
-    from facechain.consensus.reinstatement import Target
-
     found = _IMAGE_OF_BATCH.fullmatch(text)
     return (
         signing.read_target(text)

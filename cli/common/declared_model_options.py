@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -35,8 +36,6 @@ def model_options(command: Callable[..., object]) -> Callable[..., object]:
 
 def weights_hash(option: str, given: str) -> bytes:
     """Return the SHA-256 of a model's weights. `given` is either that hash in hex or the path of the weights."""
-    import hashlib
-
     digest = hash_unless_file(given)
     if digest is not None:
         return digest

@@ -3,6 +3,7 @@
 Importing this module does not import torch.
 """
 
+import secrets
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -70,8 +71,6 @@ checkpoint_images_option = click.option(
 
 def batch_seed(given: str | None) -> bytes:
     """Return the 32-byte seed from which images are generated: parsed from `--seed`, or random if that was not given."""
-    import secrets
-
     from facechain.gan.model.latents import parse_seed
 
     return secrets.token_bytes(32) if given is None else parse_seed(given)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from facechain.media.files.synced import sync_output
+
 from .output import say
 from .trusted_network import node_client
 
@@ -24,7 +26,6 @@ def write_proof(
     data_dir: DataDir,
 ) -> None:
     """Write the proof of an audit's result to `path`, or report on stderr why there is no proof."""
-    from facechain.media.files.synced import sync_output
     from facechain.node.client.auditing.image.proof_files import NoProof
 
     try:

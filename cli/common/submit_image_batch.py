@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from facechain.cli.errors import ARGUMENTS, CommandError, RefusedError, UsageError, changed_command
+from facechain.media.dataset.published_model import RISKS, PublishedModel
 from facechain.node.client.submitting.outbox.store import Outbox
 from facechain.node.settings.data_dir import known_network
 
@@ -97,7 +98,6 @@ def submit_request(
         CommandError: the submission failed. The batch stays in the outbox, the local folder of signed
             batches.
     """
-    from facechain.media.dataset.published_model import RISKS, PublishedModel
 
     def ask(folder: BatchFolder, mistakes: Sequence[LikelyMistake]) -> None:
         say_skipped(folder)

@@ -12,6 +12,7 @@ import click
 
 from facechain.cli.errors import CommandError
 from facechain.media.dataset.link import is_web_address
+from facechain.node.client.base.final_blocks import check_final_blocks
 from facechain.node.client.base.hash_parsing import hash_unless_file
 from facechain.node.client.submitting.outbox.store import Outbox
 from facechain.node.client.submitting.statement_signing import Author
@@ -74,7 +75,6 @@ class Signing:
         A node that has lost final blocks is not asked, because it may lack what the statement is about.
         """
         from facechain.node.client.base.api_tokens import ask_node
-        from facechain.node.client.base.final_blocks import check_final_blocks
 
         async def checked(client: NodeApi) -> T:
             check_final_blocks(await client.status())

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import time
 from contextlib import suppress
 from dataclasses import asdict, replace
 from functools import partial
@@ -14,7 +15,9 @@ import click
 from facechain.cli.common.options import examples, json_option, node_settings_options
 from facechain.cli.common.output import columns, emit
 from facechain.cli.errors import CommandError, ExitCode, NotFoundError
+from facechain.consensus.base.exit_codes import ReportedError
 from facechain.consensus.base.steps import Step, step_lines
+from facechain.node.client.base.node_url import API_VARIABLE
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -67,7 +70,6 @@ def _examine_client(settings: NodeConfig) -> list[DoctorFinding]:
     """Check a client's or a witness's data directory, and ask the node that its other commands ask."""
     from facechain.node.client.base.api_tokens import ask_node
     from facechain.node.client.base.default_node import default_address
-    from facechain.node.client.base.node_url import API_VARIABLE
     from facechain.node.maintenance.doctor_checks import examine_user_files
     from facechain.node.maintenance.doctor_findings import good, warning
     from facechain.node.maintenance.doctor_installation import examine_installation, uses_node
@@ -116,8 +118,6 @@ async def _examine_used_node(layout: DataDir, client: NodeApi) -> list[DoctorFin
 
 
 def _examine(settings: NodeConfig) -> list[DoctorFinding]:
-    import time
-
     from facechain.node.maintenance.doctor_checks import (
         examine_files,
         examine_onnx_runtime,
@@ -279,7 +279,6 @@ def _examine_producers(
     settings: NodeConfig, administrators: int, producers: frozenset[bytes]
 ) -> list[DoctorFinding]:
     from facechain.cli.common.key_files_and_passphrases import ledger_key_info
-    from facechain.consensus.base.exit_codes import ReportedError
     from facechain.node.maintenance.doctor_quorum_checks import examine_mining, examine_producers
 
     key = None

@@ -27,6 +27,7 @@ from facechain.cli.common.output import emit, facts, say, say_warning
 from facechain.cli.common.path_types import PATH_OR_TEXT, PathType
 from facechain.cli.errors import CheckFailedError, RefusedError, UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.steps import Command, Step
 
 from .network_upgrade import upgrade
@@ -244,7 +245,6 @@ def _draft(
     options: _GenesisOptions, data_dir: DataDir, admins: Sequence[str], producers: Sequence[str]
 ) -> GenesisDocument:
     """Return the unsigned genesis of a network with these administrators and producers."""
-    from facechain.consensus.base.errors import DecodeError
     from facechain.node.settings.genesis_file import draft_genesis
 
     reserve, version = [options.reserve] if options.reserve else [], options.version
@@ -367,7 +367,6 @@ def _params(
 
     Raises UsageError if one of those values is invalid.
     """
-    from facechain.consensus.base.errors import DecodeError
     from facechain.node.settings.genesis_file import parse_param
     from facechain.node.settings.network_presets import check_new_params, new_network_params
 

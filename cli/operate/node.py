@@ -19,6 +19,7 @@ from facechain.cli.common.questions import can_ask, confirm
 from facechain.cli.errors import RefusedError, UsageError, changed_command
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.consensus.base.steps import Command, Step
+from facechain.media.system.command_lines import join_words
 from facechain.node.interpreter_tuning import tuned_interpreter
 
 from .api_token_commands import token
@@ -191,7 +192,6 @@ def _on_free_ports(config: NodeConfig, named: Container[str]) -> NodeConfig:
 
     This lets a second node run on the same machine.
     """
-    from facechain.media.system.command_lines import join_words
     from facechain.node.settings.free_ports import avoid_taken_ports
 
     chosen = avoid_taken_ports(config, named)

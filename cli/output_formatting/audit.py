@@ -28,6 +28,8 @@ from facechain.consensus.audit.privacy_claims import epsilon_warning
 from facechain.consensus.audit.revocation import Reason
 from facechain.consensus.base.display import SHORT_ID_DIGITS, time_text
 from facechain.consensus.base.steps import Step
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.model_privacy import privacy_rows
 from facechain.media.verdict.sentence_formatting import sentence
 from facechain.node.client.auditing.image.audit import Audit, AuditedRegistration, Result
@@ -469,8 +471,6 @@ def _claim_text(claim: AuditedRegistration) -> str:
 
 
 def _file_row(audit: Audit, provenance: Provenance) -> Iterator[Row]:
-    from facechain.consensus.withhold_or_erase_requests import Publication
-
     if (key := audit.erased_by) is not None:
         yield (
             "file",
@@ -550,8 +550,6 @@ def _provenance_rows(provenance: Provenance, *, trust: str) -> Iterator[Row]:
 
 def _model_rows(provenance: Provenance) -> Iterator[Row]:
     """Yield the rows on the image's model: its name, training data, privacy and release filter."""
-    from facechain.consensus.enums_and_permissions import StageType
-
     yield (
         "edited with" if provenance.has_covered_faces else "model",
         _stage_line(provenance.model, provenance.author),
@@ -578,7 +576,6 @@ def _model_rows(provenance: Provenance) -> Iterator[Row]:
 def _may_lack_reports(provenance: Provenance) -> bool:
     """Return whether the measurements in a proof fill one of the quotas with which a node chooses them."""
     from facechain.consensus.audit import extract_provenance as quotas
-    from facechain.consensus.enums_and_permissions import StageType
 
     reports = Counter(fact.author for fact in provenance.of_type(StageType.PRIVACY))
     if max(reports.values(), default=0) >= quotas.MEASUREMENTS_EACH:
@@ -612,7 +609,6 @@ def _stage_line(fact: StageFact | None, author: bytes) -> str:
 
 
 def _stage_summary(stage: Stage) -> str:
-    from facechain.consensus.enums_and_permissions import StageType
     from facechain.media.marks.generator_model import VERSION_DETAIL, model_label, name_in, version_in
 
     if stage.stage_type is StageType.PRIVACY:

@@ -1,5 +1,6 @@
 """Defines `facechain privacy-report`, and the differential privacy options of `facechain train`."""
 
+import dataclasses
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -71,8 +72,6 @@ def with_privacy(
     `unit` says what is protected: one image, or all images of one person. Raises UsageError if `delta` or
     `unit` is given without `epsilon`.
     """
-    import dataclasses
-
     from facechain.gan.model.config import PrivacyConfig, PrivacyUnit
 
     if epsilon is None:

@@ -50,6 +50,7 @@ from facechain.cli.help_pages import USUAL
 from facechain.cli.output_formatting.short_texts import images_text
 from facechain.cli.output_formatting.submission import brief_receipt_lines, receipt_lines
 from facechain.media.built_in_generators import built_in_generator
+from facechain.media.dataset.published_model import RISKS
 from facechain.node.client.submitting.outbox.store import Outbox
 from facechain.node.client.submitting.request import SubmitRequest
 from facechain.node.interpreter_tuning import tuned_interpreter
@@ -602,8 +603,6 @@ def _warn(producer: "BatchProducer") -> list[str]:
 
     The warnings concern the seed, the model and the release filter.
     """
-    from facechain.media.dataset.published_model import RISKS
-
     options, reference = producer.description.options, producer.description.reference
     warnings = (
         [GUESSABLE_SEED] if producer.has_seed and not (options.public or options.is_seed_random) else []

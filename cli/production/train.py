@@ -1,6 +1,7 @@
 """`facechain train` trains a generator on a data set of real faces."""
 
 import dataclasses
+import json
 import os
 import sys
 import time
@@ -457,8 +458,6 @@ def _check_weights(
 
 
 def _print_plan(config: "TrainingConfig") -> None:
-    import json
-
     from facechain.gan.model.config import to_json
     from facechain.gan.model.training_cost_estimate import training_cost
 

@@ -19,6 +19,7 @@ from facechain.cli.common.regeneration import (
 from facechain.cli.common.submit_statement import Signing, statement_options
 from facechain.cli.errors import CheckFailedError
 from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.consensus.enums_and_permissions import Kind
 
 if TYPE_CHECKING:
     from facechain.cli.common.regeneration import RegenerationOptions
@@ -61,7 +62,6 @@ def attest(*, image: Path, claim: int, note: str, means: RegenerationOptions, si
     model for that, unless it is built in. Only an exact match is attested. An attestation with the key that
     registered the batch proves nothing new, and audits say so.
     """
-    from facechain.consensus.enums_and_permissions import Kind
     from facechain.node.client.auditing.image.attest_reproduction import draft_attestation
 
     audit = run_audit(str(image), trust_network=None, api=signing.api, data_dir=signing.data_dir)

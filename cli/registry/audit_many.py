@@ -20,6 +20,7 @@ from facechain.cli.common.trusted_network import is_api_named, trusted_network
 from facechain.cli.errors import ExitCode, UsageError
 from facechain.cli.output_formatting.audit import audit_answer, audit_json
 from facechain.consensus.base.steps import Step, joined
+from facechain.media.files.image_finder import is_folder_or_archive
 from facechain.node.client.auditing.data_set.audit_options import AuditListener
 from facechain.node.client.auditing.data_set.subjects import (
     BatchSubject,
@@ -30,6 +31,7 @@ from facechain.node.client.auditing.data_set.subjects import (
     listed_subject,
     lone_hash,
 )
+from facechain.node.client.auditing.image.audit import with_cut_off
 from facechain.node.client.base.errors import UnreachableError
 from facechain.node.client.base.hash_parsing import parse_hash, parse_short_id
 
@@ -157,7 +159,6 @@ class AuditRun:
 
         Return None if `argument` turns out to be the id of a batch instead of an image's hash.
         """
-        from facechain.node.client.auditing.image.audit import with_cut_off
         from facechain.node.client.auditing.image.regenerator import regenerate_one
 
         found = run_audit(argument, trust_network=self.trust_network, api=self.api, data_dir=self.data_dir)
@@ -302,7 +303,6 @@ class AuditRun:
 
     def _audit_data_set(self, path: Path, output: AuditOutput, *, is_only: bool) -> DataSetAudit | None:
         """Audit a folder, archive or table. One that cannot be read gets a line, so that the other subjects go on."""
-        from facechain.media.files.image_finder import is_folder_or_archive
         from facechain.node.client.auditing.image.bulk_audit import Audited
         from facechain.node.client.batch.batch_rejection import BatchRejected
 

@@ -24,6 +24,7 @@ from facechain.cli.common.trusted_certificate_options import trust_lists_option
 from facechain.cli.common.trusted_network import node_client, trusted_network
 from facechain.cli.common.watermark_options import trustmark_models_option
 from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.media.system.install_advice import install_advice
 from facechain.media.watermark.trustmark_reader import TrustMarkReader
 
 if TYPE_CHECKING:
@@ -100,7 +101,6 @@ def detect(
         without_details,
     )
     from facechain.media.files.image_finder import is_folder_or_archive
-    from facechain.media.system.install_advice import install_advice
     from facechain.media.verdict.combine_signals import SIGNATURE_NOT_CHECKED
 
     is_one = len(pictures) == 1 and not is_folder_or_archive(pictures[0])

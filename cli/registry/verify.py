@@ -37,7 +37,9 @@ from facechain.cli.output_formatting.absence_proof import absence_answer, absenc
 from facechain.cli.output_formatting.audit import audit_answer, claim_json, judgement_json, other_image_answer
 from facechain.consensus.base.steps import Command, Step
 from facechain.node.client.auditing.image.audit import Audit, Result
+from facechain.node.client.auditing.image.image_reading import open_image
 from facechain.node.client.auditing.trust.trust_store import trust_store
+from facechain.node.client.base.asyncio_bridge import run_offline
 from facechain.node.client.base.hash_parsing import hash_unless_file
 
 from .audit_output import AuditOutput
@@ -222,8 +224,6 @@ def _check_single_proof(*, regenerate: bool, exact: bool, has_more: bool, batch:
 
 def _refuse_half_a_pair(file: Path, commands: NextCommands) -> None:
     """Raise UsageError if the only argument is an image, which needs its proof file."""
-    from facechain.node.client.auditing.image.image_reading import open_image
-
     try:
         open_image(file)
     except UsageError:
@@ -252,8 +252,6 @@ def _verify_role(
 
 
 def _verify_data_set(path: Path, make_auditor: Callable[..., Auditor], output: AuditOutput) -> int:
-    from facechain.node.client.base.asyncio_bridge import run_offline
-
     output.prints_loose_files = output.is_list = False
     with bars(quiet=output.has_lines and output.is_on_terminal) as output.on_progress:
         auditor, digest = make_auditor(listener=output), hash_unless_file(str(path))

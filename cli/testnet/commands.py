@@ -17,6 +17,7 @@ from facechain.cli.common.options import LongNameOption, examples, file_option, 
 from facechain.cli.common.output import columns, emit, say
 from facechain.cli.errors import CheckFailedError, CommandError, NotFoundError, UsageError
 from facechain.media.system.processes import ProcessId
+from facechain.node.settings.data_dir import default_data_dir
 
 from . import face_producer, status_tables
 from .control_nodes import ANY_PORT, TrialNetwork
@@ -38,8 +39,6 @@ REDRAW_SECONDS: Final = 1.0
 def _root(_context: click.Context, _parameter: click.Parameter, value: Path | None) -> Path:
     if value is not None:
         return value.absolute()
-    from facechain.node.settings.data_dir import default_data_dir
-
     return default_data_dir().with_name(FOLDER)
 
 

@@ -17,8 +17,14 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.base.steps import Command, Step
+from facechain.consensus.payloads import ImageBatch, ViewGrant
+from facechain.consensus.statement import Statement
 from facechain.media.files.synced import make_folders
+from facechain.media.formats.identification import format_of
 from facechain.media.system.role_advice import grant_advice
 
 from .base.asyncio_bridge import in_thread
@@ -31,10 +37,9 @@ from .submitting.uploads.file_upload import removed_files
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
-    from facechain.consensus.base.signing import LedgerKey
     from facechain.consensus.image_records import Record
-    from facechain.consensus.payloads import AnyPayload, ImageBatch, ViewGrant
-    from facechain.consensus.statement import BatchHeader, Statement
+    from facechain.consensus.payloads import AnyPayload
+    from facechain.consensus.statement import BatchHeader
 
     from .base.low_level_client import NodeApi
 
@@ -113,10 +118,6 @@ class SavedImages:
 
 def checked_statement(data: bytes, wanted: bytes, network_id: bytes) -> tuple[Statement, AnyPayload]:
     """Decode a statement and its payload. Raise CheckFailedError unless it has the id `wanted` and a valid signature."""
-    from facechain.consensus.base.errors import DecodeError
-    from facechain.consensus.base.hashing import sha256
-    from facechain.consensus.statement import Statement
-
     try:
         statement = Statement.decode(data)
         payload = statement.decode_payload()
@@ -140,8 +141,6 @@ async def find_grant(client: NodeApi, grant_id: bytes, network_id: bytes, height
         UsageError: the statement is not a view grant.
         RefusedError: the grant has expired.
     """
-    from facechain.consensus.payloads import ViewGrant
-
     statement, payload = checked_statement(await client.statement_bytes(grant_id), grant_id, network_id)
     if not isinstance(payload, ViewGrant):
         raise UsageError(
@@ -160,8 +159,6 @@ async def find_grant(client: NodeApi, grant_id: bytes, network_id: bytes, height
 
 async def find_batch(client: NodeApi, batch_id: bytes, network_id: bytes) -> PrivateBatch:
     """Fetch a private batch by its id. Raise UsageError if the statement is anything else."""
-    from facechain.consensus.payloads import ImageBatch
-
     statement, payload = checked_statement(await client.statement_bytes(batch_id), batch_id, network_id)
     header = statement.header.batch
     if header is None or header.public or not isinstance(payload, ImageBatch):
@@ -252,8 +249,6 @@ def _decrypt_and_check(number: int, record: Record, sealed: bytes, key: bytes) -
 
     A failure is reported in the result's `fault` instead of being raised.
     """
-    from facechain.consensus.base.hashing import sha256
-    from facechain.media.formats.identification import format_of
     from facechain.media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
     from facechain.node.keys.image_encryption import EncryptedFileInvalid, decrypt_image
 
@@ -423,8 +418,6 @@ async def _resolve_subject(
 async def _content_key(
     client: NodeApi, batch: PrivateBatch, opener: DecryptionKey, network_id: bytes
 ) -> bytes:
-    from facechain.consensus.base.signing import LedgerKey
-
     if isinstance(opener, bytes):
         return opener
     if isinstance(opener, LedgerKey):
@@ -473,7 +466,6 @@ async def draft_grant(
     the author's signing key from which it is derived. The viewer's public encryption key is taken from the
     node, unverified. The grant for a batch of several parts names the first part, and opens all.
     """
-    from facechain.consensus.payloads import ViewGrant
     from facechain.node.keys import view_keys
 
     encryption_key = await client.encryption_key(viewer)

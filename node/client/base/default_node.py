@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import os
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from facechain.node.settings.data_dir import DataDir, default_data_dir
 from facechain.node.settings.last_start import own_api, running_api
@@ -37,8 +38,6 @@ def address_and_data_dir(address: str | None, data_dir: Path | None) -> tuple[st
 
 def is_read_only_default(data_dir: DataDir) -> bool:
     """Return whether this is the platform's default data directory, and nothing can be written there."""
-    from tempfile import TemporaryDirectory
-
     if data_dir.root != default_data_dir() or not data_dir.root.exists():
         return False
     try:

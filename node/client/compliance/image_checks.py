@@ -12,7 +12,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from facechain.consensus.base.hashing import sha256
+from facechain.media.errors import MarkError
 from facechain.media.marks.facts.trust_lists import NO_TRUST, TrustLists
+from facechain.media.pixels.pixel_hashing import decode_image
 from facechain.media.verdict.registry_search import VisualSearch, look_up
 from facechain.node.client.auditing.image.remote_registry import RemoteRegistry
 from facechain.node.client.base.asyncio_bridge import in_thread
@@ -85,8 +88,6 @@ async def check_image_marks(
     is given, that object searches for the JPEG and must find its registration. Otherwise the JPEG is
     uploaded, and the node must find the image's manifest.
     """
-    from facechain.consensus.base.hashing import sha256
-
     trust = replace(trust, signers=b"\n".join(filter(None, (trust.signers, roots))))
     own = {} if folder is None else await in_thread(_files, folder, records, is_public=header.public)
     earlier = (
@@ -157,7 +158,6 @@ def _read_manifests(
     `expected` holds the ids of the manifests that the file had before it was marked as AI-generated, which
     must all still be there. It is None if they are unknown.
     """
-    from facechain.media.errors import MarkError
     from facechain.media.marks.facts.unverified_manifest import read_signer_chain
     from facechain.media.marks.mark_summary import read_marks
 
@@ -193,7 +193,6 @@ def _read_pixels(
     from PIL import Image
 
     from facechain.media.marks.source_images import read_newest_watermark
-    from facechain.media.pixels.pixel_hashing import decode_image
     from facechain.media.watermark.reading import read_in_file
     from facechain.media.watermark.registration_code import split_code
 
@@ -232,7 +231,6 @@ def _files(folder: Path, records: Sequence[Record], *, is_public: bool) -> dict[
     encrypted copy, so the files are also matched by their pixel hash. If several files have the same pixels,
     the registered file or one with a C2PA manifest is preferred.
     """
-    from facechain.consensus.base.hashing import sha256
     from facechain.media.marks.manifest_parser import find_store
     from facechain.media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
     from facechain.node.client.batch.open_folder_or_archive import open_source

@@ -13,7 +13,10 @@ from dataclasses import dataclass, replace
 from itertools import groupby
 from typing import TYPE_CHECKING, Any
 
+from PIL import Image
+
 from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.base.hashing import sha256
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.watermark.trustmark_reader import TrustMarkReader
 from facechain.node.client.auditing.data_set.batch_download import read_registered_batch
@@ -152,9 +155,6 @@ async def check_compliance(
 
 async def _signs_results(client: NodeApi) -> bool:
     """Send a blank image to the node's detector of AI images, and return whether its answer is validly signed."""
-    from PIL import Image
-
-    from facechain.consensus.base.hashing import sha256
     from facechain.media.verdict.signed_result import InvalidResultError, verify_result
 
     Image.new("RGB", (8, 8)).save(blank := io.BytesIO(), "PNG")

@@ -25,6 +25,10 @@ from contextlib import suppress
 from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Final, Self
 
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.payloads import Checkpoint
+from facechain.consensus.statement import Statement, sign_statement
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.checkpoint_status import MARGIN_BLOCKS
 from facechain.node.client.base.errors import CheckFailedError, RefusedError, UsageError
@@ -49,7 +53,6 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from facechain.consensus.base.signing import LedgerKey
-    from facechain.consensus.statement import Statement
     from facechain.node.client.base.checkpoint_status import Checkpoints
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.base.responses import StatementStatus
@@ -143,9 +146,6 @@ class CheckpointSigner:
 
     def _votes_elsewhere(self, checkpoint_status: Checkpoints, votes: VoteLog) -> Iterator[Vote]:
         """Yield the key's validly signed votes for other branches that are neither recorded nor abandoned."""
-        from facechain.consensus.base.errors import ConsensusError
-        from facechain.consensus.payloads import Checkpoint
-        from facechain.consensus.statement import Statement
         from facechain.consensus.validation import check_payload_hash
 
         for text in checkpoint_status.other_votes:
@@ -207,10 +207,6 @@ class CheckpointSigner:
         )
 
     def _sign(self, vote: Vote) -> Statement:
-        from facechain.consensus.enums_and_permissions import Kind
-        from facechain.consensus.payloads import Checkpoint
-        from facechain.consensus.statement import sign_statement
-
         return sign_statement(
             self._key,
             self._network_id,
@@ -271,8 +267,6 @@ async def create_checkpoint(
 
 async def _mined_vote(client: NodeApi, key: bytes, height: int, seconds: float) -> StatementStatus | None:
     """Search the chain for a key's vote for the block at `height`, until it is found or `seconds` have passed."""
-    from facechain.consensus.enums_and_permissions import Kind
-
     deadline = time.monotonic() + seconds
     while True:
         async for page in signed_pages(client, key, height + 1):

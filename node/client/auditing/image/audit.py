@@ -11,7 +11,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.audit.combine_registrations import Result, result_of
+from facechain.consensus.audit.revocation import reasons_of
 from facechain.node.client.base.asyncio_bridge import in_thread
 
 from .registration_evidence import (
@@ -182,9 +183,7 @@ async def portable_proof(client: NodeApi, found: Audit) -> bytes | None:
     That is possible once a checkpoint includes the registration and whatever decides its result. Until then,
     return the proof that the audit itself used. Return None if the audit found no valid proof.
     """
-    from facechain.consensus.audit.combine_registrations import result_of
     from facechain.consensus.audit.evidence_verification import Subject
-    from facechain.consensus.audit.revocation import reasons_of
 
     claim = found.primary
     if claim is None or claim.story is None:

@@ -20,6 +20,7 @@ from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.matching.best_match import NOMINATED_MAX
 from facechain.media.matching.comparison import Comparison, compare, compare_file, open_reference
 from facechain.media.pixels import pixel_hashing
+from facechain.media.pixels.perceptual_hashing import hamming, perceptual_hash
 from facechain.media.portraits.recipe import CannotRegenerate, checked_seed, names_portraits, portrait_recipe
 from facechain.media.verdict.cutout_search import search_cutouts
 from facechain.media.verdict.registry_search import Candidate, VisualSearch, compare_nominated
@@ -141,8 +142,6 @@ async def _examine(
     `data` is the registered file, if it was already downloaded. Return None if that file does not have the
     registered hashes, or if the two images' perceptual hashes are too far apart.
     """
-    from facechain.media.pixels.perceptual_hashing import hamming, perceptual_hash
-
     hashes = {"file_hash": item.file_hash, "pixel_hash": item.pixel_hash}
     data = data or await client.image_object(item.file_hash)
     regenerated = await regenerate_original(client, **hashes) if data is None else None

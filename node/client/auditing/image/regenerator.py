@@ -36,6 +36,7 @@ from facechain.media.portraits.recipe import (
     portrait_recipe,
 )
 from facechain.media.system.resources import usable_cores
+from facechain.media.verdict.examine_image import examine_image
 from facechain.node.client.base.errors import (
     CheckFailedError,
     ClientError,
@@ -448,7 +449,6 @@ def _portrait_file(recipe: PortraitRecipe, record: Record) -> bytes:
 
 def _examined(data: bytes) -> AuditedImage | None:
     from facechain.media.pixels.pixel_hashing import ImageRejected
-    from facechain.media.verdict.examine_image import examine_image
     from facechain.node.keys.image_encryption import is_encrypted_image
 
     if is_encrypted_image(data):

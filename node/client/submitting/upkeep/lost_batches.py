@@ -32,7 +32,11 @@ from facechain.node.client.submitting.key_rotation_lookup import is_administrato
 from facechain.node.client.submitting.outbox.archive import OutboxArchive, with_archived
 from facechain.node.client.submitting.outbox.store import RESUME_COMMAND, drop_command
 from facechain.node.client.submitting.statement_signing import status_if_held
-from facechain.node.client.submitting.uploads.attachment_upload import PublishedFiles, lacks_attachments
+from facechain.node.client.submitting.uploads.attachment_upload import (
+    PublishedFiles,
+    attachment_at_node,
+    lacks_attachments,
+)
 from facechain.node.client.submitting.uploads.file_upload import files_at_node
 from facechain.node.client.submitting.uploads.label_upload import labels_at_node
 from facechain.node.client.submitting.uploads.upload_result import ATTACHMENTS_HELD, UploadResult, UploadState
@@ -335,8 +339,6 @@ async def batch_height(client: NodeApi, parts: Iterable[bytes]) -> int | None:
 
 async def _lacks_files(client: NodeApi, group: OutboxBatch, receipt: dict[str, Any]) -> bool:
     """Return whether the node has lost files of a complete upload, or lacks labels that it would now accept."""
-    from facechain.node.client.submitting.uploads.attachment_upload import attachment_at_node
-
     upload = UploadResult.from_json(receipt["objects"])
     if upload.files_state is UploadState.HELD:
         files = await files_at_node(client, group.records().file_hashes())
