@@ -16,7 +16,8 @@ from enum import StrEnum
 from functools import cached_property
 from typing import Final, NamedTuple, TypeVar, cast
 
-from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.audit.combine_registrations import Result, result_of
+from facechain.consensus.audit.revocation import Cause
 from facechain.consensus.image_records import Records
 from facechain.consensus.state import StateView
 from facechain.consensus.statement import BatchHeader
@@ -26,6 +27,7 @@ from facechain.node.sized_cache import SizedCache
 
 from .batch_cache import BatchCache
 from .file_serving_status import CLAIMS_MAX, FileStates
+from .key_successors import with_successors
 from .related_statements import RelatedStatements
 from .revocation_status import RevocationReader
 
@@ -55,8 +57,12 @@ class _Status:
     """
 
     result: Result
+    is_disputed: bool
+    """The `result` of a withdrawn part does not show a dispute, which lets a later registration decide."""
     withdrawn: frozenset[int | None]
     erased: frozenset[int | None]
+    barred_keys: Sequence[bytes]
+    """The keys that cannot publish the erased pixels again."""
     is_published: bool
     is_hidden: bool
 
@@ -152,12 +158,11 @@ class LeftOutReader:
 
     def _examined(self, place: Place) -> _Examined:
         known = self._cache.get((self._chain.block_hash(place.height), place))
-        if known and known.sharing.block_hash != self._chain.tip_hash() and _is_unsettled(known.images):
-            known = None
-        sharing = (known and self._if_valid(known.sharing, place)) or self._look_up(place)
+        known = known and self._if_valid(known, place)
+        sharing = known.sharing if known else self._look_up(place)
         statuses = [self._status(place), *map(self._status, sharing.others)]
-        if known is not None and known.statuses == statuses:
-            return replace(known, sharing=sharing)
+        if known and known.statuses == statuses:
+            return known
         return _Examined(sharing=sharing, statuses=statuses, images=self._examine(place, sharing))
 
     def _keep(self, place: Place, found: _Examined) -> _Examined:
@@ -195,24 +200,31 @@ class LeftOutReader:
 
     def _status(self, place: Place) -> _Status:
         if place not in self._statuses:
-            part, header = self._header(place)
-            is_published = self._files.publication_at(self._chain, place) is Publication.PUBLISHED
+            chain, (part, header) = self._chain, self._header(place)
+            reasons = self._revocations.of_batch(part, header, measurements=False)
+            erased = frozenset(chain.erasures_of(part))
             self._statuses[place] = _Status(
-                result=self._revocations.result_of_batch(part, header),
-                withdrawn=frozenset(RelatedStatements(self._chain).placed_withdrawals(part)),
-                erased=frozenset(self._chain.erasures_of(part)),
-                is_published=is_published,
+                result=result_of(reasons),
+                is_disputed=any(reason.cause is Cause.KEY_DISPUTED for reason in reasons),
+                withdrawn=frozenset(RelatedStatements(chain).placed_withdrawals(part)),
+                erased=erased,
+                barred_keys=with_successors(chain, chain.header_at(place)[1].author) if erased else (),
+                is_published=self._files.publication_at(chain, place) is Publication.PUBLISHED,
                 is_hidden=part in self._hidden_ids,
             )
         return self._statuses[place]
 
-    def _if_valid(self, known: _Sharing, place: Place) -> _Sharing | None:
-        """Return the cached lookup `known` if it is still valid, and otherwise None.
+    def _if_valid(self, found: _Examined, place: Place) -> _Examined | None:
+        """Return a cached result if its lookup of other batches is still valid, and otherwise None.
 
-        A batch that was mined after the lookup invalidates it only if that batch is erased or hidden.
+        A newer batch matters only if it is erased or hidden, or if the part is unsettled: a newer batch can publish
+        images that are unpublished, and can become the deciding registration of images whose key is disputed.
         """
-        chain = self._chain
+        chain, known = self._chain, found.sharing
         if chain.block_hash(known.height) != known.block_hash:
+            return None
+        is_unsettled = LeftOut.UNPUBLISHED in found.images.left_out or found.images.result is Result.DISPUTED
+        if is_unsettled and known.block_hash != chain.tip_hash():
             return None
         erased = [item.erasure.batch for item in chain.erasures_since(known.erasures_read)]
         places = filter(None, map(chain.place_of, erased))
@@ -220,7 +232,7 @@ class LeftOutReader:
             return None
         if self._newest_hidden_height > known.height:
             return None
-        return replace(known, erasures_read=known.erasures_read + len(erased))
+        return replace(found, sharing=replace(known, erasures_read=known.erasures_read + len(erased)))
 
     @cached_property
     def _newest_hidden_height(self) -> int:
@@ -302,15 +314,6 @@ class LeftOutReader:
             return LeftOut.UNPUBLISHED
         deciding = self._files.deciding_batches(self._chain, record.file_hash) if self._hidden_ids else ()
         return None if self._hidden_ids.isdisjoint(deciding) else LeftOut.HIDDEN
-
-
-def _is_unsettled(images: PartImages) -> bool:
-    """Return whether a newer batch could change the status of a part's images.
-
-    A newer batch can publish images that are unpublished. It can also become the deciding registration of
-    images whose key is disputed.
-    """
-    return LeftOut.UNPUBLISHED in images.left_out or images.result is Result.DISPUTED
 
 
 def spread(items: Sequence[T], count: int) -> list[T]:

@@ -74,8 +74,7 @@ class Refusal(StrEnum):
 class BatchContents:
     """What a download holds, as of one snapshot of the chain."""
 
-    batch: RegisteredBatch
-    proof: bytes
+    proof: BatchProof
     objects: ImageFileStore
     left_out: frozenset[bytes]
     """The hashes of the files that this node does not hand out."""
@@ -84,6 +83,10 @@ class BatchContents:
     labels_file: bytes | None
     folder: FolderArchive | None = None
     """The author's paths and attachments, if this node serves the batch's file list."""
+
+    @property
+    def batch(self) -> RegisteredBatch:
+        return self.proof.batch
 
     def table(self) -> Iterator[bytes]:
         """Return the lines of the table. Taking them blocks."""
@@ -108,7 +111,7 @@ class BatchContents:
         yield from self.folder.entries(
             archive,
             lambda image: self._stored(image) if self._is_sent(image) else None,
-            proof=self.proof,
+            proof=self.proof.data,
             link=link,
         )
         yield END_OF_IMAGES
@@ -126,7 +129,7 @@ class BatchContents:
         yield archive.add_deflated(METADATA_FILE, table)
         if labels is not None and self.labels_file is not None:
             yield archive.add(PUBLISHED_LABELS_FILE, self.labels_file)
-        yield archive.add(PROOF_FILE, self.proof)
+        yield archive.add(PROOF_FILE, self.proof.data)
         for name, data in writer.descriptions().items():
             yield archive.add(name, data)
         yield from archive.finish()
@@ -250,7 +253,8 @@ async def batch_table(context: ApiContext, batch_id: bytes) -> tuple[BatchConten
     is_unchanged = key == await context.reader.view(rows_key)
 
     def made() -> Iterator[bytes]:
-        lines, pieces, size_bytes = contents.table(), [], 2 * len(contents.proof)
+        lines, pieces = contents.table(), []
+        size_bytes = contents.proof.byte_count + len(contents.labels_file or b"")
         while piece := b"".join(islice(lines, ROWS_PER_PIECE)):
             size_bytes += len(piece)
             if size_bytes <= TABLES_KEPT_BYTES:
@@ -346,8 +350,7 @@ def _find_files(
         raise _unavailable(text) from error
     recorded: RecordedFile | None = ChainLabels(batch).published if has_labels else None
     return BatchContents(
-        batch=batch,
-        proof=proof.data,
+        proof=proof,
         objects=objects,
         left_out=frozenset(left_out),
         lacking=frozenset(lacking),

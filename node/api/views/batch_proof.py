@@ -50,6 +50,11 @@ class BatchProof:
     tip: tuple[int, bytes]
     """The height and hash of the newest block at which this proof was known to be up to date."""
 
+    @property
+    def byte_count(self) -> int:
+        """The approximate memory that the file and its decoded batch take."""
+        return 2 * len(self.data) + _DECODED_PART_BYTES * len(self.batch.parts)
+
 
 class BatchProofs:
     """A thread-safe cache of the proofs of recently downloaded batches.
@@ -86,7 +91,7 @@ class BatchProofs:
                 made_ms=snapshot.tip.header.time_ms,
                 tip=tip,
             )
-        self._kept.put(parts, replace(found, tip=tip), 2 * len(found.data) + _DECODED_PART_BYTES * len(parts))
+        self._kept.put(parts, replace(found, tip=tip), found.byte_count)
         return found
 
 

@@ -152,9 +152,10 @@ class SummaryReader:
     def download_bytes(self, summary: BatchSummary) -> int | None:
         """Return the size that `files` gives, from a cache, because a list shows it for a hundred batches.
 
-        A file's size never changes, so an estimate for which no file was lacking stays right.
+        A file's size never changes, so an estimate stays right for its sample, if no file of that was lacking.
         """
-        key, objects = tuple((part.id, part.available) for part in summary.parts), self._objects
+        key = tuple((part.id, part.available, hash(part.images.sample)) for part in summary.parts)
+        objects = self._objects
         if (size_bytes := None if objects is None else objects.estimated_sizes.get(key)) is None:
             images = self._image_files(summary)
             size_bytes = images.size_bytes

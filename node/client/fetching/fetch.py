@@ -20,7 +20,7 @@ from facechain.consensus.base.steps import Command, Plan, Step, StepKind, joined
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.chain_labels import ChainLabels
 from facechain.media.dataset.fetched_texts import FetchedTexts, fetched_texts, registration_of
-from facechain.media.dataset.layout import IMAGES, PROOF_FILE, PUBLISHED_LABELS_FILE
+from facechain.media.dataset.layout import IMAGES, METADATA_FILE, PROOF_FILE, PUBLISHED_LABELS_FILE
 from facechain.media.dataset.link import BatchLink
 from facechain.media.dataset.people import PERSON, PERSON_ID
 from facechain.media.dataset.published_model import PublishedModel
@@ -347,14 +347,22 @@ async def _fill(
             wanted = [image for image in wanted if image.stem in chosen or image.stem in files.earlier]
         await _remove_gone(nodes, gone, files)
         saved = await _save_proof(folder / PROOF_FILE, batch, nodes)
-        with closing(files):
-            obstacles = await gather_images(nodes, wanted, files)
-        await in_thread(files.sync)
-        rows = await in_thread(lambda: list(read_metadata(folder)))
-        texts = await in_thread(
-            lambda: fetched_texts(saved, files.present, link, published=authors.labels, earlier_rows=rows)
-        )
-        kept = await in_thread(save_texts, folder, texts)
+
+        def describe() -> tuple[FetchedTexts, list[str]]:
+            files.sync()
+            rows = list(read_metadata(folder))
+            texts = fetched_texts(saved, files.present, link, published=authors.labels, earlier_rows=rows)
+            return texts, save_texts(folder, texts)
+
+        try:
+            with closing(files):
+                obstacles = await gather_images(nodes, wanted, files)
+        except BaseException:
+            with suppress(OSError, FileRejected):
+                if (folder / METADATA_FILE).exists():  # an audit calls a file without its row altered
+                    await in_thread(describe)
+            raise
+        texts, kept = await in_thread(describe)
     found = _result(folder, batch, files, wanted=wanted, gone=gone, texts=texts, obstacles=obstacles)
     found = replace(found, warnings=(*found.warnings, *kept), awaits_checkpoint=not saved.evidence.is_final)
     return _with_outcome(found, authors)
@@ -492,15 +500,14 @@ async def _remove_gone(nodes: FetchNodes | None, gone: Mapping[str, BatchMember]
     """Delete the files of withdrawn and erased images, but only where a node proves that status."""
     present = [gone[stem] for stem in sorted(gone.keys() & files.earlier.keys())]
     if nodes is None:
-        for image in present:
-            files.leave(image)
+        files.undeleted += (name for image in present for name in files.earlier[image.stem])
         return
     # All are confirmed first. After a failure, no proof would record why a file went, and it could come back.
     for image, is_proven in [answer async for answer in nodes.confirm_each_gone(present)]:
         if is_proven:
             await in_thread(files.remove, image)
         else:
-            files.leave(image)
+            files.undeleted += files.earlier[image.stem]
 
 
 def _warnings(batch: RegisteredBatch, files: ImageFiles, obstacles: Sequence[str]) -> Iterator[str]:

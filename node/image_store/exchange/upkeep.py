@@ -23,7 +23,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iter
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
-from facechain.consensus.enums_and_permissions import Kind
 from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.chain.tip_change_types import ChainUpdate
 from facechain.node.image_store.due.catalogue import SetCatalogue
@@ -32,7 +31,7 @@ from facechain.node.image_store.due.operator_deletion import delete_marked
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.rehashing import BYTES_PER_SECOND, STEP_BYTES, rehash
 from facechain.node.index.lazy_block import blocks_in_memory
-from facechain.node.index.removals import is_removal
+from facechain.node.index.removals import DECISIONS, is_removal
 from facechain.node.mempool import Drop
 
 from .fetching import ImageFetcher
@@ -50,8 +49,6 @@ IDLE_FACTOR: Final = 10
 EXAMPLES_MAX: Final = 3
 NEWEST_SETS: Final = 16
 """So many of the newest sets stay with the task for new sets, because their files may still be arriving."""
-_DECISIONS: Final = frozenset({Kind.ROLE_PROPOSAL, Kind.ROLE_APPROVAL})
-"""The statements that can dispute a key, or reinstate what was withdrawn."""
 SURVEY_STEP_SECONDS: Final = 0.05
 """The survey of the uploads works for so long at a time. A stopping node waits for that."""
 SURVEY_IDLE_FACTOR: Final = 100
@@ -107,6 +104,8 @@ class ImageUpkeep:
         self._catalogue, self._tally = SetCatalogue(runner.chain), SetTally()
         self._reading, self._counting = asyncio.Lock(), asyncio.Lock()
         self._rounds = itertools.count()
+        self._new: set[bytes] = set()
+        """The sets of the blocks that were read since the last count of new sets, even if they were mined before."""
         self._filled_blocks = self._full_passes = 0
         self._chain_losses = 0
         """How many reorganisations, removals and decisions there have been."""
@@ -125,7 +124,7 @@ class ImageUpkeep:
         statements = [item for block in blocks for item in block.body.statements]
         self._filled_blocks += bool(statements)
         self._chain_losses += len(update.disconnected) + len(update.connected) - len(blocks)
-        self._chain_losses += sum(item.kind in _DECISIONS or is_removal(item) for item in statements)
+        self._chain_losses += sum(item.kind in DECISIONS or is_removal(item) for item in statements)
         found = (item for block in blocks for item in self._catalogue.public_sets_in(block))
         if new := {item.id: item.author for item in found if item.id not in self._tally.counts}:
             self._tally.expected |= new
@@ -166,7 +165,7 @@ class ImageUpkeep:
         folders, uploaded = self._folders, self._folders.uploaded
         files = uploaded.listed.lost_count, len(uploaded.damaged.digests), uploaded.attached.losses
         policy = folders.hidden.changed_ns(), self._fetcher.has_peers
-        return self._chain_losses, files, folders.fetched.evictions, policy
+        return self._chain_losses, files, folders.fetched.losses, policy
 
     async def survey(self) -> None:
         """Compare the list of uploads with the files."""
@@ -221,10 +220,9 @@ class ImageUpkeep:
         if self.missing_files is None:
             return
         await self._read_new_blocks()
-        tally, newest = self._tally, self._newest()
-        new = itertools.takewhile(lambda set_id: set_id not in tally.rounds, reversed(self._catalogue.sets))
-        back = filter(self._catalogue.sets.__contains__, tally.expected)  # after a reorganisation
-        await self._count({*new, *back, *filter(tally.not_whole.__contains__, newest)}, earlier=tally)
+        ids = self._new | (self._tally.not_whole.keys() & self._newest())
+        await self._count(ids, earlier=self._tally)
+        self._new -= ids
         await self._publish()
 
     async def count_lacking(self) -> None:
@@ -243,10 +241,13 @@ class ImageUpkeep:
         """Bring the catalogue up to date. No thread changes it until the caller's next `await`."""
         async with self._reading:
             expected = list(self._tally.expected)
-            async for _ in _with_rests(self._catalogue.refresh()):
-                pass
+            async for found in _with_rests(self._catalogue.refresh()):
+                if self.missing_files is not None:  # otherwise the first full pass takes them
+                    self._new.update(item.id for item in found)
         for set_id in expected:
-            if set_id not in self._catalogue.sets:
+            if set_id in self._catalogue.sets:  # the catalogue reads no block twice, even if it comes back
+                self._new.add(set_id)
+            else:
                 self._tally.expected.pop(set_id, None)
 
     async def _count(self, ids: Collection[bytes], *, earlier: SetTally) -> None:

@@ -41,7 +41,7 @@ class FetchedImages:
         self, root: Path, *, quota_bytes: int, free_disk_bytes: int = FREE_DISK_BYTES, evicts: bool = True
     ) -> None:
         """Cache image files in the folder `root`, using at most `quota_bytes`. A quota of 0 disables the cache."""
-        self._files = HashedFiles(root, on_damaged=lambda digest: self.remove((digest,)))
+        self._files = HashedFiles(root, on_damaged=self._drop_damaged)
         self._quota_bytes = quota_bytes
         self._free_disk_bytes = free_disk_bytes
         self._evicts = evicts
@@ -51,8 +51,8 @@ class FetchedImages:
         self._is_counted = False
         self.size_bytes = 0
         self.count = 0
-        self.evictions = 0
-        """How often files were deleted to make room."""
+        self.losses = 0
+        """How often files were deleted to make room, or because they were damaged."""
 
     @property
     def is_wanted(self) -> bool:
@@ -131,6 +131,9 @@ class FetchedImages:
                 return 0
             return sum(self._unlink(self._files.path(digest)) for digest in digests)
 
+    def _drop_damaged(self, digest: bytes) -> None:
+        self.losses += self.remove((digest,))
+
     def room_for(self, time_s: int) -> bool:
         """Return whether the cache could take an image from a block with the Unix time `time_s`.
 
@@ -198,7 +201,7 @@ class FetchedImages:
             else:
                 stay.add(date)
         self._oldest_s = min(stay, default=0)
-        self.evictions += last >= 0
+        self.losses += last >= 0
 
     def _scan(self) -> None:
         self.size_bytes = self.count = self._oldest_s = 0

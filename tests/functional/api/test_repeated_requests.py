@@ -3,17 +3,21 @@
 import json
 import threading
 from collections import Counter
+from dataclasses import replace
 
 import pytest
 
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.payloads import Retract
 from facechain.node.api.base.image_file_storage import ImageFileStore
-from facechain.node.image_store.storage.operator_hidden import hide
+from facechain.node.image_store.storage.operator_hidden import hide, show_again
 from facechain.node.index.chain_index import ChainReader
 from support import mirrors
-from support.chain import SUBMITTER
+from support.chain import ADMIN, STRANGER, SUBMITTER
 from support.file_requests import ask, offer
 from support.mirrors import PICTURES, TABLE, publish
+from support.statements import revoke
 
 authors, lab = mirrors.authors, mirrors.lab
 
@@ -109,14 +113,46 @@ async def test_cached_answers_follow_removals_in_this_and_other_batches(lab, aut
     assert await answers() == ([0, 5], [0, 1], 4)
 
 
-async def test_size_in_the_list_follows_a_late_upload_and_a_withdrawal(lab, authors):
-    async def size():
-        return json.loads((await ask(lab, "/v1/datasets"))[1])["data_sets"][0]["download_bytes"]
+async def test_cached_withdrawals_follow_a_dispute_of_a_withdrawn_batch_and_a_reorganisation(lab, authors):
+    thiefs = authors.batch(STRANGER, PICTURES[:1])
+    await authors.mine(lab, thiefs)
+    batch = await uploaded(lab, authors, PICTURES[:2])
 
+    async def removed():
+        found = json.loads((await ask(lab, f"/v1/batches/{batch.id.hex()}/withdrawals"))[1])
+        return found["withdrawn"], found["withdrawn_before"]
+
+    fork, statement = authors.builder.tip, authors.builder.statement
+    await authors.mine(lab, statement(STRANGER, Retract(target=thiefs.id, record=None, reason="")))
+    assert await removed() == ([0], [])
+    await authors.mine(lab, statement(ADMIN, revoke(Role.SUBMITTER, STRANGER, suspect_since=1)))
+    assert await removed() == ([], [0])
+    for block in authors.builder.mine_many(3, parent=fork):
+        await lab.node.submit_block(block)
+    assert await removed() == ([], [])
+
+
+async def listed_size(lab):
+    return json.loads((await ask(lab, "/v1/datasets"))[1])["data_sets"][0]["download_bytes"]
+
+
+async def test_size_in_the_list_follows_which_image_is_hidden(lab, authors):
+    small, data = PICTURES[0], PICTURES[1].data + bytes(1_000)
+    large = replace(PICTURES[1], data=data, file_hash=sha256(data))
+    await authors.mine(lab, authors.batch(SUBMITTER, [small, large]))
+    for picture in (small, large):
+        lab.node.peering.images.uploaded.write(picture.file_hash, picture.data)
+    for hidden, left in ((small, large), (large, small)):
+        hide(lab.node.config.layout.hidden_pictures, hidden.file_hash)
+        assert await listed_size(lab) == len(left.data)
+        show_again(lab.node.config.layout.hidden_pictures, hidden.file_hash)
+
+
+async def test_size_in_the_list_follows_a_late_upload_and_a_withdrawal(lab, authors):
     batch = authors.batch(SUBMITTER, PICTURES[:2])
     await authors.mine(lab, batch)
-    assert await size() is None
+    assert await listed_size(lab) is None
     assert [await offer(lab, picture) for picture in PICTURES[:2]] == [200, 200]
-    assert await size() == len(PICTURES[0].data) + len(PICTURES[1].data)
+    assert await listed_size(lab) == len(PICTURES[0].data) + len(PICTURES[1].data)
     await authors.mine(lab, withdrawal(authors, batch, 0))
-    assert await size() == len(PICTURES[1].data)
+    assert await listed_size(lab) == len(PICTURES[1].data)

@@ -194,6 +194,24 @@ def test_stopped_fetch_continues(register, capsys):
     assert files("faces") == files("batch")
 
 
+@pytest.mark.parametrize("earlier, stop_at", [(0, 2), (1, 3), (3, 1)])
+def test_stopped_fetch_leaves_no_altered_folder(register, capsys, earlier, stop_at):
+    def stop(step, done, _total):
+        if (step, done) == ("fetch", stop_at):
+            raise InterruptedError
+
+    batch = register()
+    with NodeClient() as node:
+        if earlier:
+            node.fetch(batch, Path("faces"), count=earlier)
+        with pytest.raises(InterruptedError):
+            node.fetch(batch, Path("faces"), on_progress=stop)
+    code = run(["audit", "faces"])
+    assert (code == 2, "ALTERED" in capsys.readouterr().out) == (False, False)
+    if earlier:
+        assert len(table("faces")) == len(files("faces"))
+
+
 def test_withdrawn_and_erased_images_are_left_out_and_deleted(register, capsys):
     batch = register()
     fetch(capsys, batch)

@@ -1,5 +1,6 @@
 """The count of sets reads only what has changed, and is never ahead of what it has read."""
 
+import threading
 from dataclasses import replace
 
 import pytest
@@ -111,6 +112,43 @@ async def test_a_whole_set_is_counted_again_after(lab, authors, monkeypatch, cha
         others = [(batch, "lost")]
     await counted(lab, 0, *others)
     assert numbers(lab)[1] == len(others)
+
+
+async def test_a_set_that_is_mined_again_during_a_full_pass_stays_in_the_count(lab, authors, monkeypatch):
+    monkeypatch.setattr(upkeep, "REPEAT_SECONDS", 3_600)
+    fork, batch = authors.builder.tip, authors.batch(SUBMITTER, PICTURES[:1])
+    await authors.mine(lab, batch)
+    assert await offer(lab, PICTURES[0]) == 200
+    await counted(lab, 1)
+    facts, was_missed, is_back = SetContents.facts, threading.Event(), threading.Event()
+
+    def pausing(self, set_id):
+        if (found := facts(self, set_id)) is None:
+            was_missed.set()
+            is_back.wait(60)
+        return found
+
+    monkeypatch.setattr(SetContents, "facts", pausing)
+    for block in (branch := authors.builder.mine_many(2, parent=fork)):
+        await lab.node.submit_block(block)
+    await lab.until(was_missed.is_set)
+    await lab.node.submit_block(authors.builder.mine([batch], parent=branch[-1]))
+    is_back.set()
+    async with lab.node.hub.images.upkeep._counting:  # the pass has ended
+        await counted(lab, 1)
+
+
+async def test_a_set_is_counted_again_when_a_cached_file_is_damaged(authors, start, monkeypatch):
+    monkeypatch.setattr(upkeep, "REPEAT_SECONDS", 3_600)
+    batch = authors.batch(SUBMITTER, PICTURES[:1])
+    async with start(mirror=False) as node:
+        cache = node.node.peering.images.fetched
+        assert cache.keep({PICTURES[0].file_hash: PICTURES[0].data}, 1)
+        await authors.mine(node, batch)
+        await counted(node, 1)
+        next(folder_of(node).rglob(PICTURES[0].file_hash.hex())).write_bytes(b"damaged")
+        assert cache.get(PICTURES[0].file_hash) is None
+        await counted(node, 0, (batch, "not-mirrored"))
 
 
 async def test_a_stored_set_whose_pixels_were_erased_is_not_whole(lab, authors):
