@@ -23,7 +23,7 @@ from facechain.media.dataset.registration_file import read_registration
 from facechain.media.dataset.table import read_metadata, write_metadata
 from facechain.media.portraits.recipe import CannotRegenerate
 from facechain.node.client import AsyncNodeClient, CheckFailedError, NodeClient
-from facechain.node.client.batch import batch_reader
+from facechain.node.client.submitting import planning
 from facechain.node.maintenance.prune import KEEP_MIN, prune_store
 from support.chain import SUBMITTER
 from support.commands import failure, output
@@ -110,7 +110,7 @@ def encoded(data, **options):
 
 def forge_record(monkeypatch, **fields):
     """Make the next submission register other hashes for image 1, as a dishonest author would."""
-    read = batch_reader.read_batch
+    read = planning.read_batch
 
     def forged(*given, **options):
         folder = read(*given, **options)
@@ -118,7 +118,7 @@ def forge_record(monkeypatch, **fields):
         records[1] = replace(records[1], **fields)
         return replace(folder, records=Records.of(records))
 
-    monkeypatch.setattr(batch_reader, "read_batch", forged)
+    monkeypatch.setattr(planning, "read_batch", forged)
 
 
 @pytest.mark.parametrize("upload, source", [(True, "downloaded"), (False, "generated")])
