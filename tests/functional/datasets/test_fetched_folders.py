@@ -210,10 +210,10 @@ def test_folder_with_only_litter_is_accepted(image_node, client):
 def test_first_images_are_whole_people_and_pass_as_a_subset(image_node, client, capsys):
     batch = register(image_node, BATCH, 6)
     assert run(["fetch", batch.group.hex(), "--out", "faces", "--count", "3"]) == 0
-    out, err = capsys.readouterr()
+    out = capsys.readouterr().out
     assert "FETCHED: 4 of 6" in out
-    assert "audit faces --regenerate --subset" in err
-    assert "No checkpoint covers this batch yet" in err
+    assert "audit faces --regenerate --subset" in out
+    assert "No checkpoint covers this batch yet" in out
     assert [
         run([command, "faces", *flag]) for command in ("audit", "verify") for flag in ([], ["--subset"])
     ] == [1, 0, 1, 0]
@@ -247,9 +247,9 @@ def test_stranger_restores_a_batch_from_its_proof_without_a_node(
         restore_batch(FACES / "batch.fcproof", Path("restored"), network=network, on_progress=stop)
     capsys.readouterr()
     assert run([*restore, "--trust-network", network, "--verbose"]) == 0
-    out, err = capsys.readouterr()
+    out = capsys.readouterr().out
     assert "2 from an earlier run" in out
-    assert "nothing is known of withdrawals after" in err
+    assert "nothing is known of withdrawals after" in out
     assert contents(Path("restored")) == contents(FACES)
     assert run(["verify", "restored", "--regenerate", "--trust-network", network]) == 0
     out = capsys.readouterr().out
