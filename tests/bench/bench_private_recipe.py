@@ -3,6 +3,7 @@
 The copy has the preset's loss, optimiser and initialisation, but narrow networks and faces of 16 pixels, so that a run
 takes about a minute. It ignores the privacy budget. The distance is the Fréchet distance between 1,000 generated faces
 and real ones, in the pixels of both at 8x8. A run is named PRESET:CLIP:NOISE, or PRESET alone for no clipping and no noise.
+Assignments as for `train --set` may follow, each after a comma.
 
 Run: make bench BENCH=private_recipe ARGS="celeba64.zip WORK ppsa-plus ppsa-plus:1:0.01 ppsa-plus:10:0.01"
 """
@@ -22,7 +23,7 @@ from facechain.gan.data.datasets import FaceSet, Pixels, open_dataset
 from facechain.gan.device import open_device
 from facechain.gan.faces.generation import quantize
 from facechain.gan.metrics.frechet import frechet_distance
-from facechain.gan.model.config import PrivacyConfig, PrivacyUnit
+from facechain.gan.model.config import PrivacyConfig, PrivacyUnit, override
 from facechain.gan.model.presets import find_preset
 from facechain.gan.training.dp.adjust_config import private_recipe
 from facechain.gan.training.dp.secret_noise import KEY_BYTES, Secret
@@ -42,9 +43,10 @@ def features(images: Pixels) -> np.ndarray:
 
 
 def open_trainer(run: str, faces: FaceSet) -> Trainer:
+    run, *assignments = run.split(",")
     name, *numbers = run.split(":")
     clip, noise = map(float, numbers or (1, 1))
-    preset, device = find_preset(name), open_device("cpu", bf16=False)
+    preset, device = override(find_preset(name), assignments), open_device("cpu", bf16=False)
     small = replace(
         preset,
         total_images=IMAGES,
