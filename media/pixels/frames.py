@@ -18,7 +18,7 @@ from facechain.media.formats.identification import GIF, JPEG, PNG, TIFF, WEBP, F
 from facechain.media.metadata.tiff import Tiff
 
 from .full_depth_frame import Frame, frame_of, shallow_frame, turned
-from .limits import ImageRejected, check_animation, check_container, check_size
+from .limits import COMPLETE_IMAGE, ImageRejected, check_animation, check_container, check_size
 from .open_image import ImageUnreadable, exif_orientation, find_orientation, open_with_pillow
 from .plain_jpeg import decode_plain_jpeg
 from .png_batch_decoder import is_plain
@@ -59,7 +59,7 @@ def decoding() -> Iterator[None]:
         ) from None
     except Exception as error:  # noqa: BLE001 - a decoder may raise anything on hostile bytes
         raise ImageRejected(
-            "image-damaged", expected="a complete image", got=str(error) or type(error).__name__
+            "image-damaged", expected=COMPLETE_IMAGE, got=str(error) or type(error).__name__
         ) from None
 
 

@@ -48,6 +48,8 @@ _GIF_EXTENSION, _GIF_IMAGE, _GIF_TRAILER = 0x21, 0x2C, 0x3B
 
 PNG_OTHER_PIXEL_CHUNKS: Final = frozenset({b"fdAT", b"DDAT"})
 """The chunks besides IDAT from which Pillow takes pixels. Before an IDAT chunk, they would give it another image."""
+COMPLETE_IMAGE: Final = "a complete image"
+"""The `expected` value of an error about an image that cannot be decoded to its end."""
 
 
 class ImageRejected(ConsensusError):
@@ -64,7 +66,7 @@ class ImageRejected(ConsensusError):
 
 def describe_rejection(code: str, expected: str, got: str) -> str:
     """Return the sentence that explains to a user why an image was rejected."""
-    if expected.startswith("a complete"):
+    if expected == COMPLETE_IMAGE:
         return f"the image is damaged or incomplete ({got})"
     return {
         "image-size": f"the image's size is not supported: it must have {expected}, but has {got}",

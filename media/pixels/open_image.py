@@ -17,7 +17,7 @@ from facechain.consensus.base.errors import ConsensusError
 from facechain.media.formats.identification import AVIF, HEIC, Format, describe_bytes, format_of
 from facechain.media.system.install_advice import install_advice
 
-from .limits import describe_rejection
+from .limits import COMPLETE_IMAGE, describe_rejection
 
 if TYPE_CHECKING:
     from PIL.Image import Image, Transpose
@@ -92,7 +92,7 @@ def open_with_pillow(data: bytes, *, any_size: bool = False) -> ImageFile:
     except Exception as error:  # noqa: BLE001 - a decoder may raise anything on hostile bytes
         raise ImageUnreadable(
             "image-damaged",
-            expected="a complete image",
+            expected=COMPLETE_IMAGE,
             got=f"a damaged {found.name} file ({type(error).__name__})",
         ) from None
 

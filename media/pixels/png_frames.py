@@ -21,7 +21,14 @@ from facechain.media.formats.chunks import png_chunk, png_chunks
 from facechain.media.formats.identification import PNG_SIGNATURE
 
 from .full_depth_frame import Box, Frame, Samples, frame_of, with_alpha
-from .limits import PNG_HEADER_BYTES, PNG_OTHER_PIXEL_CHUNKS, ImageRejected, check_animation, misplaced_pixels
+from .limits import (
+    COMPLETE_IMAGE,
+    PNG_HEADER_BYTES,
+    PNG_OTHER_PIXEL_CHUNKS,
+    ImageRejected,
+    check_animation,
+    misplaced_pixels,
+)
 from .open_image import PNG_DEPTH_AT, open_with_pillow
 
 if TYPE_CHECKING:
@@ -119,7 +126,7 @@ def _split(data: bytes, width: int, height: int) -> tuple[list[_FrameData], dict
         if name in {b"PLTE", b"tRNS", b"acTL"} and not has_pixels:
             tables[name] = bytes(content)
             if png_chunk(name, tables[name]) != data[start:end]:
-                raise ImageRejected("image-damaged", expected="a complete image", got="a wrong checksum")
+                raise ImageRejected("image-damaged", expected=COMPLETE_IMAGE, got="a wrong checksum")
         elif name == b"fcTL" and (b"acTL" in tables or not has_pixels):
             parts.append(_control(bytes(content), width, height))
             check_animation(len(parts), len(parts) * width * height)
@@ -138,7 +145,7 @@ def _split(data: bytes, width: int, height: int) -> tuple[list[_FrameData], dict
                 parts[-1].pieces.append(content[4:])
     announced = int.from_bytes(tables.get(b"acTL", b"")[:4], "big")
     if not has_pixels or announced > sum(part.duration_ms is not None for part in parts):
-        raise ImageRejected("image-damaged", expected="a complete image", got="a PNG with missing pixels")
+        raise ImageRejected("image-damaged", expected=COMPLETE_IMAGE, got="a PNG with missing pixels")
     return parts, tables
 
 
