@@ -41,32 +41,36 @@ def wrapped(line: str, width: int | None = None) -> list[str]:
     if len(line) <= width:
         return [line]
     column = re.match(rf".{{0,{width // 3}}}  (?=\S)", line)
-    indent = " " * (column.end() if column else 2)
+    start = column.end() if column else len(line) - len(line.lstrip())
     line = _COMMAND.sub(lambda command: command[0].replace(" ", "\0"), line)
     parts = textwrap.wrap(
-        line,
+        line[start:],
         width,
-        subsequent_indent=indent,
+        initial_indent=line[:start],  # so that a label stays beside a value that is too long for any line
+        subsequent_indent=" " * (start or 2),
         break_long_words=False,
         break_on_hyphens=False,
     )
     return [part.replace("\0", " ") for part in parts]
 
 
-def terminal_width(stream: TextIO | None) -> int | None:
-    """Return the column at which to wrap text for `stream`, or None if that is no terminal."""
+def terminal_width(stream: TextIO | None, *, is_limited: bool = True) -> int | None:
+    """Return the column at which to wrap text for `stream`, or None if that is no terminal.
+
+    If `is_limited`, it is at most `WIDTH`, because longer lines of prose are hard to read.
+    """
     if stream is None or not stream.isatty():
         return None
     try:
-        columns = os.get_terminal_size(stream.fileno()).columns
+        columns = os.get_terminal_size(stream.fileno()).columns or WIDTH
     except (OSError, ValueError):
         return WIDTH
-    return max(min(columns or WIDTH, WIDTH), _WIDTH_MIN)
+    return max(min(columns, WIDTH) if is_limited else columns, _WIDTH_MIN)
 
 
-def fitted(line: str, stream: TextIO | None) -> str:
+def fitted(line: str, stream: TextIO | None, *, is_limited: bool = True) -> str:
     """Escape a line for `stream`. Wrap it on a terminal, but keep one line for logs and scripts."""
-    width = terminal_width(stream)
+    width = terminal_width(stream, is_limited=is_limited)
     return escaped(line) if width is None else "\n".join(wrapped(line, width))
 
 

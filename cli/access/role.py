@@ -190,7 +190,7 @@ def approve(*, proposal_id: str, signing: Signing, more: tuple[str, ...] = (), f
     warn_of(signing.ask(partial(role_checks.check_quorum, approved=proposals)))
     if more:
         return submit_all(
-            signing, [(f"approve {item.hex()[:16]}", RoleApproval(proposal=item)) for item in proposals]
+            signing, [(f"approve {item.hex()}", RoleApproval(proposal=item)) for item in proposals]
         )
     signing.submit("approval", Kind.ROLE_APPROVAL, RoleApproval(proposal=proposals[0]))
     return ExitCode.OK

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from facechain.cli.terminal_text import next_lines
 
-from .output import say_command, say_warning
+from .output import say, say_warning
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -22,6 +22,6 @@ def warn_of(concerns: Iterable[Concern]) -> None:
 
 
 def advise(advice: str) -> None:
-    """Print the next steps. They are not wrapped, so that their commands can be copied."""
+    """Print the next steps."""
     for line in next_lines(advice):
-        say_command(line)
+        say(line)

@@ -27,12 +27,15 @@ _GAP: Final = "  "
 
 
 def emit(content: Any, *, as_json: bool, lines: Iterable[str]) -> None:
-    """Print `content` as JSON if `as_json` is set, otherwise print `lines`."""
+    """Print `content` as JSON if `as_json` is set, otherwise print `lines`.
+
+    On a terminal, the lines are wrapped only at its edge, so that a table can use its whole width.
+    """
     if as_json:
         show_json(content, indent=2)
         return
     for line in lines:
-        show(line)
+        click.echo(fitted(line, sys.stdout, is_limited=False))
 
 
 def emit_report(content: Any, *, as_json: bool, lines: Iterable[str], step: str | None = None) -> None:
@@ -85,11 +88,6 @@ def say_detail(line: str) -> None:
     context = click.get_current_context(silent=True)
     if context is None or context.params.get("verbose", True):
         say(line)
-
-
-def say_command(line: str) -> None:
-    """Print a message on stderr that ends with a command. It is never wrapped, so that the command can be copied."""
-    click.echo(escaped(line), file=sys.stderr, err=True)
 
 
 def notes_at_end() -> Callable[[str], None]:

@@ -26,7 +26,9 @@ def confirm(question: str) -> bool:
 
     An empty answer means no. Without a terminal, nothing is asked or read, and the result is false.
     """
-    return can_ask() and click.confirm(for_stderr(question), default=False, err=True)
+    return can_ask() and click.confirm(
+        for_stderr(f"{question} [y/N]:"), show_default=False, prompt_suffix=" ", err=True
+    )
 
 
 yes_option = click.option("--yes", "-y", is_flag=True, help="Ask no question, and go on after the warnings.")

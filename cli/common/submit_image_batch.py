@@ -20,7 +20,7 @@ from facechain.node.settings.data_dir import known_network
 
 from .key_files_and_passphrases import Passphrases, ledger_key_info, open_key
 from .options import bundle_options
-from .output import facts, say, say_command, say_left_out, say_warning
+from .output import facts, say, say_left_out, say_warning
 from .progress import Progress
 from .progress import bars as bars  # noqa: PLC0414 - exported
 from .questions import can_ask, confirm_signing, is_script
@@ -161,7 +161,7 @@ def say_meant_command(mistakes: Sequence[LikelyMistake], folder: BatchFolder | N
         options |= {f"{name}={value}": None} if name == "--attach" else {name: value}  # that one is repeated
     if options:
         ask = {"--ask": None} if folder is not None and folder.file_list is not None else {}
-        say_command(f"If that is not what you mean, {changed_command({**ask, **options})}")
+        say(f"If that is not what you mean, {changed_command({**ask, **options})}")
 
 
 def warn_and_ask(

@@ -22,7 +22,7 @@ from .final_wait import await_checkpoint
 from .hexadecimal import batch_id_of
 from .key_files_and_passphrases import Passphrases, ledger_key_info, open_key, usual_key
 from .options import Wait, bundle_options, signing_options, usual_key_option
-from .output import emit, facts, say, say_command, say_warning, show_fitted
+from .output import emit, facts, say, say_warning, show_fitted
 from .progress import bars
 from .questions import can_ask, confirm_signing
 from .submit_image_batch import SubmissionTarget
@@ -184,7 +184,7 @@ def loss_guard(question: str, *, instead: Sequence[str], force: bool, is_waived:
 
     def before_loss(is_image: bool) -> None:  # noqa: FBT001 - a callback
         for line in () if is_image or force else instead:
-            say_command(line)
+            say(line)
         confirm_signing(question, is_waived=is_waived or force)
 
     return LossGuard(force=force, on_warning=cache(say_warning), before_loss=before_loss)

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from facechain.cli.common.output import say, say_left_out, show
+from facechain.cli.common.output import say, say_left_out, show, show_fitted
 from facechain.cli.errors import ExitCode
 from facechain.media.errors import ExplainedError
 
@@ -34,7 +34,8 @@ def read_many(path: Path, answer: Callable[[bytes], ReadResult], *, as_json: boo
 
     `answer` computes the result for one image file's bytes. This function prints the results.
     """
-    from facechain.cli.output_formatting.bulk_audit_lines import ResultRow, summary
+    from facechain.cli.output_formatting.answer import first_word
+    from facechain.cli.output_formatting.bulk_audit_lines import ResultRow, counts_text, summary
     from facechain.media.files.image_finder import each_image
 
     rows = []
@@ -58,9 +59,9 @@ def read_many(path: Path, answer: Callable[[bytes], ReadResult], *, as_json: boo
                 )
             )
             continue
-        show(f"{row.result.upper().replace('-', ' ')}  {row.subject}")
+        show_fitted(f"{first_word(row.result)}  {row.subject}")
         for line in result.lines:
-            show(f"  {line}")
+            show_fitted(f"  {line}")
     total = summary(rows)
-    say(f"{len(rows)} read: " + ", ".join(f"{count} {result}" for result, count in total["results"].items()))
+    say(f"{len(rows)} read: {counts_text(total['results'])}")
     return int(total["exit_code"])

@@ -13,7 +13,7 @@ import click
 
 from facechain.cli.common.key_files_and_passphrases import Passphrases, ledger_key_info, open_key
 from facechain.cli.common.options import examples, list_option, node_settings_options, passphrase_file_option
-from facechain.cli.common.output import say, say_command
+from facechain.cli.common.output import say
 from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.questions import can_ask, confirm
 from facechain.cli.errors import RefusedError, UsageError, changed_command
@@ -202,9 +202,7 @@ def _on_free_ports(config: NodeConfig, named: Container[str]) -> NodeConfig:
                 f"later starts use it too (saved in {config.layout.ports_file})"
             )
     if chosen.api != config.api:
-        say_command(
-            f"to send a command to this node, add: {join_words(['--data-dir', str(config.data_dir)])}"
-        )
+        say(f"to send a command to this node, add `{join_words(['--data-dir', str(config.data_dir)])}`")
     return chosen
 
 

@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
 STOP_SECONDS = 60.0
 NEWEST_BLOCKS = 10
-_DIGITS_SHOWN = 16
 
 
 @click.command(
@@ -109,16 +108,16 @@ def _block_lines(blocks: list[dict[str, Any]]) -> list[str]:
     rows = [
         (
             item["height"],
-            item["hash"][:_DIGITS_SHOWN],
             item["nonce"],
-            item["producer"][:_DIGITS_SHOWN] if item["height"] else "genesis",
             "pruned" if item["pruned"] else item["images"],
+            item["hash"],
+            item["producer"] if item["height"] else "genesis",
         )
         for item in blocks
     ]
     return [
         "",
-        *columns(("HEIGHT", "HASH", "NONCE", "MINER", "IMAGES"), [tuple(map(str, row)) for row in rows]),
+        *columns(("HEIGHT", "NONCE", "IMAGES", "HASH", "MINER"), [tuple(map(str, row)) for row in rows]),
     ]
 
 

@@ -5,7 +5,7 @@ The commands call the node's HTTP API. Those that change something need the node
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -19,8 +19,6 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from facechain.node.settings.data_dir import DataDir
-
-_KEY_DIGITS_SHOWN: Final = 16
 
 
 @click.group()
@@ -46,12 +44,12 @@ def _peer_lines(answer: Mapping[str, Any]) -> list[str]:
             str(peer["height"]),
             "" if peer["ping_ms"] is None else f"{peer['ping_ms']:.0f} ms",
             f"{peer['connected_seconds']:.0f} s",
-            peer["node_key"][:_KEY_DIGITS_SHOWN],
             peer["user_agent"],
+            peer["node_key"],
         )
         for peer in answer["peers"]
     ]
-    lines = columns(("ADDRESS", "DIRECTION", "HEIGHT", "PING", "SINCE", "NODE KEY", "SOFTWARE"), rows)
+    lines = columns(("ADDRESS", "DIRECTION", "HEIGHT", "PING", "SINCE", "SOFTWARE", "NODE KEY"), rows)
     lines += [
         f"not connected: {peer['peer']} ({peer['failures']} attempts failed)"
         for peer in answer["named"]
@@ -169,8 +167,8 @@ def equivocations(*, api: str, data_dir: DataDir, as_json: bool) -> None:
         (
             entry["key"],
             f"block {item['height']}" if item["kind"] == "block" else f"statement {item['sequence']}",
-            item["first"][:_KEY_DIGITS_SHOWN],
-            item["second"][:_KEY_DIGITS_SHOWN],
+            item["first"],
+            item["second"],
             time_text(item["at_ms"]),
         )
         for entry in answer["keys"]

@@ -2,7 +2,7 @@
 
     WITHDRAWN: registered as AI-generated, but the image was withdrawn by its author: shows a person
     The proof is as of 2026-05-03. It does not cover later withdrawals.
-    author  Example Lab (key e4db73bd…)
+    author  Example Lab (key e4db73bd97290c5a41f8e6d2b37a90c4185fe2d6037b9ac1d84e5f60a2c7b913)
     date    2026-05-03
     model   faces-v2
     batch   9c1e04b7d2a3 "Test people"

@@ -27,7 +27,7 @@ from facechain.consensus.audit.model_terms import (
 from facechain.consensus.audit.privacy_claims import epsilon_warning
 from facechain.consensus.audit.revocation import Reason
 from facechain.consensus.base.display import SHORT_ID_DIGITS, time_text
-from facechain.consensus.base.steps import Step
+from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.model_privacy import privacy_rows
@@ -84,10 +84,9 @@ HEADLINES: Final = {
 }
 """The default one-line summary for each result of an audit, used when the audit has no more detailed one."""
 
-_DETECT: Final = Step("to look for marks in the file as well, use the command detect")
+_DETECT: Final = Command("facechain detect FILE")
 _AUDIT_THE_FILE: Final = Step("if you have the image's file, audit that, which also finds edited copies")
 _OTHER_IMAGE: Final = "Its pixels differ: it is another image, or a changed copy, such as one in JPEG or the preview on a web page."
-_USE_THE_ORIGINAL: Final = Step("verify the original file. The command detect looks for changed copies")
 _NOT_ITS_MODEL: Final = Step("do not treat this image as synthetic, and tell the network's operator")
 
 
@@ -104,15 +103,18 @@ def terminal_headline(audit: Audit) -> str:
     if judgement is None:
         return headline(audit)
     if claim is None and judgement.search is not None:
-        where = f"on network {judgement.search.network_name}"
         if audit.result is Result.NOT_FOUND:
-            return f"not registered {where}"
-        return f"cannot tell whether it is registered {where}: {judgement.reasons[0].text}"
+            return f"not registered on network {judgement.search.network_name}"
+        return f"it may be registered or not, because {judgement.reasons[0].text}"
     if claim is None or claim.story is None:
         return headline(audit)
     if audit.result is not Result.VERIFIED:
         original = claim.story.record.pixel_hash.hex()
-        return headline(audit).replace(original, original[:SHORT_ID_DIGITS])
+        text = headline(audit).replace(original, original[:SHORT_ID_DIGITS])
+        match = None if audit.lookup is None else audit.lookup.match
+        if audit.result is Result.ALTERED and match is not None:
+            return f"not registered itself, but {'an ' if match.is_confirmed and match.part is None else ''}{text}"
+        return text
     attested = " and attested by another key" if claim.story.attestations else ""
     clauses = (
         f"registered as {claim.story.claimed_as}{attested}",
@@ -326,8 +328,17 @@ def audit_lines(audit: Audit, *, trust_option: str = "--trust-network") -> list[
     return [*answer.lines(verbose=True), *next_lines(answer.step)]
 
 
-def audit_answer(audit: Audit, *, trust_option: str = "--trust-network", is_offline: bool = False) -> Answer:
-    """Return the answer about one image. `trust_option` is the command's option for naming the network to trust."""
+def audit_answer(
+    audit: Audit,
+    *,
+    trust_option: str = "--trust-network",
+    is_offline: bool = False,
+    detect: Command = _DETECT,
+) -> Answer:
+    """Return the answer about one image.
+
+    `trust_option` is the command's option for naming the network to trust. `detect` looks for marks in the image's file.
+    """
     claim, first = audit.primary, terminal_headline(audit)
     reasons = () if audit.judgement is None else audit.judgement.reasons
     provenance = None if claim is None else claim.story
@@ -349,21 +360,24 @@ def audit_answer(audit: Audit, *, trust_option: str = "--trust-network", is_offl
         ],
         rows=[*rows, *(("also by", _claim_text(item)) for item in audit.claims if item is not claim)],
         step=remedy(reasons, is_trusted=audit.network_trusted, trust_option=trust_option)
-        or _usual_step(audit),
+        or _usual_step(audit, detect),
         detail_rows=detail_rows,
         details=[*_distance_lines(audit), *(() if claim is None else verdict_lines(claim.verdict))],
     )
 
 
-def other_image_answer(verdict: Verdict) -> Answer | None:
-    """Return the answer for a proof file that is about other pixels than the user's image, and else None."""
+def other_image_answer(verdict: Verdict, detect: Command) -> Answer | None:
+    """Return the answer for a proof file that is about other pixels than the user's image, and else None.
+
+    `detect` is the command that looks that image up.
+    """
     if verdict.failure is None or verdict.failure.name != "pixels":
         return None
     return Answer(
         result=Result.FAILED,
         headline="This is not the image that the proof is about.",
         notes=[_OTHER_IMAGE],
-        step=_USE_THE_ORIGINAL,
+        step=Step("verify the original file. To find out whether this is a changed copy, run ", detect),
         details=verdict_lines(verdict),
     )
 
@@ -381,9 +395,9 @@ def search_rows(search: Search | None) -> list[Row]:
     ]
 
 
-def _usual_step(audit: Audit) -> Step | None:
+def _usual_step(audit: Audit, detect: Command) -> Step | None:
     if audit.result is Result.NOT_FOUND:
-        return _AUDIT_THE_FILE if audit.image is None else _DETECT
+        return _AUDIT_THE_FILE if audit.image is None else Step("to look for marks in the file, run ", detect)
     return _NOT_ITS_MODEL if audit.regenerated is False else USUAL_STEPS.get(audit.result)
 
 

@@ -6,6 +6,7 @@ only for the bytes that it was about, so it is matched by the file's hash as wel
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -94,12 +95,15 @@ class AuditFile:
         return row.file_hash is not None and row.file_hash == _hash_of(read or partial(_read_file, name))
 
     def settle(self, prefix: str) -> None:
-        """Cancel the faults of the files below `prefix` that this run has not met, once it has met all that are there."""
+        """Cancel the stale lines of the files below `prefix`. Call it when this run has met all images that are there.
+
+        A file that has passed keeps its line after it was removed, but not after something else has taken its name.
+        """
         starts = (cell(prefix), printable_name(prefix))
         for subject, row in list(self._rows.items()):
             is_below = f"{subject}/".startswith(starts)
             is_stale = is_below and subject not in self._met and row.result != GONE
-            if is_stale and row.exit_code:
+            if is_stale and (row.exit_code or _is_replaced(row)):
                 columns = (self._earlier.columns or COLUMNS) if self._is_csv else None
                 self._write_line(gone_line(subject, columns=columns, delimiter=self._earlier.delimiter))
                 self._rows[subject] = ResultRow(subject=subject, result=GONE, exit_code=0)
@@ -144,6 +148,10 @@ class AuditFile:
 
     def _encoded(self, text: str) -> bytes:
         return text.encode(self._earlier.encoding, "backslashreplace")
+
+
+def _is_replaced(row: ResultRow) -> bool:
+    return os.path.lexists(row.subject) and row.file_hash != _hash_of(partial(_read_file, row.subject))
 
 
 def _read_file(name: str) -> bytes:

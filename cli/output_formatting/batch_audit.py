@@ -40,6 +40,7 @@ from .data_set_statements import (
     file_detail_rows,
     files_json,
     found_images_proven,
+    images_here,
     missing_list_lines,
     names_text,
     not_exact_line,
@@ -109,9 +110,11 @@ def batch_answer(found: BatchAudit, images: ImageFindings, *, is_offline: bool) 
     first, batch = _headline(found), found.batch
     provenances = [part.provenance for part in batch.parts]
     names = {str(problem): files for problem, files in found.problems.items() if _needs_names(found, problem)}
+    is_incomplete = found.result is Result.NOT_FOUND
+    here = images_here(_images_here(found), found.registered)
     return Answer(
-        result="incomplete" if found.result is Result.NOT_FOUND else found.result,
-        headline=first,
+        result="incomplete" if is_incomplete else found.result,
+        headline=f"{first} ({here})" if is_incomplete else first,
         notes=[
             *(sentence(reason.text) for reason in batch.reasons if reason.text not in first),
             *_statements(found),
@@ -169,7 +172,7 @@ def _statements(found: BatchAudit) -> Iterator[str]:
 
 def _presence_lines(found: BatchAudit) -> Iterator[str]:
     """Yield whether a folder has all images, and in their places."""
-    if found.folder is not None:
+    if found.folder is not None and found.result is not Result.NOT_FOUND:  # otherwise the headline says it
         yield _completeness(found)
     if found.moved:
         yield f"Moved: {images_text(found.moved)} {'has' if found.moved == 1 else 'have'} another name or folder."
@@ -222,13 +225,17 @@ def _list_lines(found: BatchAudit) -> Iterator[str]:
         yield f"Compared by hash, and not looked into: {names_text(found.not_looked_into)}."
 
 
+def _images_here(found: BatchAudit) -> int:
+    return found.registered - found.excused - found.missing
+
+
 def _completeness(found: BatchAudit) -> str:
     if found.attachments is not None and not found.missing and ImageProblem.MISSING in found.problems:
         return "Incomplete: attachments are missing."
     if not found.missing and (found.lacks_file_list or found.lacks_published_labels):
         return "No image is missing."
     return completeness(
-        present=found.registered - found.excused - found.missing,
+        present=_images_here(found),
         registered=found.registered,
         excused=found.excused,
         is_signed=found.withdrawals_proven,

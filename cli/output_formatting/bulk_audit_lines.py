@@ -9,7 +9,7 @@ import csv
 import io
 import json
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
@@ -219,9 +219,13 @@ class RegenerationCounts:
 
 
 def summary_line(content: dict[str, Any]) -> str:
-    """Format the counts of audit results as one line, such as "3 audited: 2 verified, 1 not-found"."""
-    counts = ", ".join(f"{count} {result}" for result, count in content["results"].items())
-    return f"{content['audited']} audited: {counts or 'none'}"
+    """Format the counts of audit results as one line, such as "3 audited: 2 verified, 1 not found"."""
+    return f"{content['audited']} audited: {counts_text(content['results'])}"
+
+
+def counts_text(results: Mapping[str, int]) -> str:
+    """Format the number of images with each result, such as "2 verified, 1 not found"."""
+    return ", ".join(f"{count} {result.replace('-', ' ')}" for result, count in results.items()) or "none"
 
 
 def _headline(item: Audited) -> str:

@@ -160,9 +160,14 @@ def detail_lines(found: BatchAudit | LooseAudit, *, is_proven_in_part: bool) -> 
         yield "Other programs may read more from these files than the images that are proven."
 
 
+def images_here(present: int, registered: int) -> str:
+    """Say how many of a batch's images a data set has."""
+    return f"{present:,} of the {registered:,} registered images {'is' if present == 1 else 'are'} here"
+
+
 def completeness(*, present: int, registered: int, excused: int, is_signed: bool) -> str:
     """Say whether a batch is complete. `is_signed` means that signed statements excuse the `excused` images."""
-    here = f"{present:,} of the {registered:,} registered images {'is' if present == 1 else 'are'} here"
+    here = images_here(present, registered)
     if present + excused < registered:
         return f"Incomplete: {here}."
     if not excused:
@@ -188,7 +193,14 @@ def set_step(
         return Step(f"stop using the {result} images, and ask their author for replacements")
     if result == Result.CANNOT_TELL:
         return Step("do not treat these images as proven until they can be generated again")
-    return Step("ask the author for the original files, or fetch them into a new folder, and check those")
+    originals = Step(
+        "ask the author for the original files, or fetch them into a new folder, and check those"
+    )
+    if ImageProblem.FOREIGN in problems or Result.NOT_FOUND in problems:
+        return Step(
+            "move any preview or chart out of the data set. In place of scaled or edited copies, ", originals
+        )
+    return originals
 
 
 def fault_rows(labels: LabelCheck | None, card: CardCheck | None) -> Iterator[Row]:

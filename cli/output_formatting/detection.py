@@ -5,23 +5,24 @@ from __future__ import annotations
 import json
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.cli.common.output import columns
 from facechain.cli.terminal_text import next_lines
+from facechain.consensus.audit.combine_registrations import Result, author_label
 from facechain.consensus.audit.model_terms import registered_terms
 from facechain.consensus.audit.revocation import Cause, Reason
 from facechain.consensus.base.exit_codes import ExitCode
 from facechain.consensus.base.steps import Step, StepKind
-from facechain.media.files.image_finder import SHOWN_MAX
 from facechain.media.verdict.results import Detection, Finding
 from facechain.media.verdict.sentence_formatting import sentence
+from facechain.node.client.auditing.data_set.results import most_severe_code
 
 from .answer import (
     USUAL_STEPS,
     Answer,
     Registered,
+    Row,
     cut_off_lines,
     first_word,
     privacy_cautions,
@@ -37,10 +38,11 @@ from .audit import (
     reproduction_note,
     search_rows,
 )
-from .bulk_audit_lines import UNREADABLE, ResultRow, printable_name, summary
-from .short_texts import images_text
+from .bulk_audit_lines import UNREADABLE, counts_text, printable_name
+from .short_texts import images_text, remark_lines
 
 if TYPE_CHECKING:
+    from facechain.consensus.audit.extract_provenance import Provenance
     from facechain.node.client.detecting import Detected
 
 _ASK_FOR_ORIGINAL: Final = Step(
@@ -56,11 +58,12 @@ def detection_json(item: Detected) -> dict[str, Any]:
     content = {"picture": printable_name(item.name), "exit_code": int(item.exit_code)}
     if item.found is None:
         return {**content, "result": UNREADABLE, "headline": item.error, "layers": []}
+    provenance = _provenance(item)
     return {
         **content,
         **item.found.as_json(),
         **reproduction_json(item.reproduction),
-        "terms": _terms(item),
+        "terms": None if provenance is None else registered_terms(provenance),
         "cut_off": item.cut_off,
         "cautions": reasons_json(_cautions(item)),
     }
@@ -76,9 +79,8 @@ def _cautions(item: Detected) -> list[Reason]:
     )
 
 
-def _terms(item: Detected) -> str | None:
-    lookup = None if item.found is None else item.found.lookup
-    return None if lookup is None or lookup.provenance is None else registered_terms(lookup.provenance)
+def _provenance(item: Detected) -> Provenance | None:
+    return None if item.found is None or item.found.lookup is None else item.found.lookup.provenance
 
 
 def detection_lines(item: Detected) -> list[str]:
@@ -96,19 +98,16 @@ def detection_answer(item: Detected, *, is_trusted: bool = True) -> Answer:
             headline=item.error,
             step=Step("check the path, and that the file is a whole image"),
         )
-    lookup = verdict.lookup
-    rows = search_rows(None if lookup is None else lookup.judgement.search)
-    if lookup is not None and lookup.provenance is not None:
-        rows = registration_rows([Registered.of(lookup.provenance)])
-        rows += unconfirmed_network([lookup.provenance], is_trusted=is_trusted)
+    provenances = list(filter(None, [_provenance(item)]))
+    search = None if verdict.lookup is None else verdict.lookup.judgement.search
     signals = [
         (signal.layer.label, signal.sure or "", printable_name(signal.text)) for signal in verdict.layers
     ]
     return Answer(
-        result=verdict.finding,
-        headline=verdict.headline,
-        notes=list(_notes(item, verdict)),
-        rows=rows,
+        result=_result(item),
+        headline=_without_key(verdict.headline, provenances),
+        notes=[*_notes(item, verdict), *privacy_cautions(provenances)],
+        rows=_rows(provenances, is_trusted=is_trusted) or search_rows(search),
         step=_step(item, is_trusted=is_trusted),
         details=columns(("SIGNAL", "CONFIDENCE", "RESULT"), signals),
     )
@@ -139,48 +138,68 @@ def _notes(item: Detected, verdict: Detection) -> Iterator[str]:
     elif comparison is not None and (comparison.regions or comparison.outcome == "same"):
         yield from map(sentence, comparison_lines(comparison))
     yield from (sentence(reason.text) for reason in _cautions(item) if reason.text not in verdict.headline)
-    if verdict.lookup is not None and verdict.lookup.provenance is not None:
-        yield from privacy_cautions([verdict.lookup.provenance])
     yield from cut_off_lines(item.cut_off)
     yield from verdict.not_checked
 
 
 class DetectedSet:
-    """Collects the verdicts on the images of a folder or archive, and gives one answer about them."""
+    """Collects the verdicts on many images, and gives one answer about them."""
 
-    def __init__(self, *, is_trusted: bool) -> None:
+    def __init__(self, *, is_trusted: bool = True) -> None:
         self._is_trusted = is_trusted
         self._names: dict[tuple[str, str], list[str]] = {}
-        self._registered: dict[bytes, Registered] = {}
-        self._not_checked: Counter[str] = Counter()
+        self._results: Counter[str] = Counter()
+        self._provenances: dict[bytes, Provenance] = {}
+        """The provenance of one image of each batch."""
+        self._remarks: Counter[str] = Counter()
         self._steps: dict[int, tuple[str, Step | None]] = {}
         """For each exit code, the result and the next step of the first image that has it."""
 
     def add(self, item: Detected) -> None:
         """Take the verdict on one image."""
-        self._names.setdefault((_result(item), _text(item)), []).append(printable_name(item.name))
-        self._steps.setdefault(item.exit_code, (_result(item), _step(item, is_trusted=self._is_trusted)))
+        result = _result(item)
+        self._results[result] += 1
+        self._names.setdefault((result, _text(item)), []).append(printable_name(item.name))
+        self._steps.setdefault(item.exit_code, (result, _step(item, is_trusted=self._is_trusted)))
         if item.found is not None:
-            self._not_checked.update(item.found.not_checked)
-            provenance = None if item.found.lookup is None else item.found.lookup.provenance
-            if provenance is not None and provenance.batch not in self._registered:
-                self._registered[provenance.batch] = Registered.of(provenance)
+            self._remarks.update((*item.found.notes, *item.found.not_checked))
+        if (provenance := _provenance(item)) is not None:
+            self._provenances.setdefault(provenance.batch, provenance)
 
-    def answer(self, items: Sequence[Detected], notes: Sequence[str]) -> Answer:
-        """Return the answer, which begins with the most serious result of `items`."""
-        headline, exit_code = detection_summary(items)
-        result, step = self._steps.get(exit_code, (Finding.NOT_FOUND, None))
-        omitted = (
-            f"For {images_text(count)}: {text}" for text, count in self._not_checked.most_common(SHOWN_MAX)
-        )
+    @property
+    def headline(self) -> str:
+        """The number of images with each result."""
+        return f"{images_text(self._results.total())}: {counts_text(dict(self._results.most_common()))}"
+
+    @property
+    def exit_code(self) -> int:
+        """The most severe exit code of all images."""
+        return int(most_severe_code(set(self._steps)))
+
+    def answer(self, notes: Sequence[str]) -> Answer:
+        """Return the answer, which begins with the most serious result."""
+        result, step = self._steps.get(self.exit_code, (Finding.NOT_FOUND, None))
+        provenances = list(self._provenances.values())
+        groups = sorted(self._names.items(), key=lambda group: group[0][0] != result)
         return Answer(
             result=result,
-            headline=headline,
-            notes=[*notes, *omitted],
-            problems=dict(sorted(self._names.items(), key=lambda group: group[0][0] != result)),
-            rows=registration_rows(list(self._registered.values())),
+            headline=self.headline,
+            notes=[*notes, *privacy_cautions(provenances), *remark_lines(self._remarks)],
+            problems={(label, _without_key(text, provenances)): names for (label, text), names in groups},
+            rows=_rows(provenances, is_trusted=self._is_trusted),
             step=step,
         )
+
+
+def _rows(provenances: Sequence[Provenance], *, is_trusted: bool) -> list[Row]:
+    rows = registration_rows([Registered.of(provenance) for provenance in provenances])
+    return [*rows, *unconfirmed_network(provenances, is_trusted=is_trusted)]
+
+
+def _without_key(text: str, provenances: Sequence[Provenance]) -> str:
+    """Refer to the row `author` in place of a key's 64 digits, if the answer has only one such row."""
+    authors = {provenance.author for provenance in provenances}
+    return text.replace(author_label(authors.pop(), None), "the author below") if len(authors) == 1 else text
 
 
 def detection_row(item: Detected, *, as_json: bool) -> str:
@@ -188,19 +207,12 @@ def detection_row(item: Detected, *, as_json: bool) -> str:
     return json.dumps(detection_json(item)) if as_json else _line(item)
 
 
-def without_details(item: Detected) -> Detected:
-    """Return as much of a result as `detection_summary` needs, so that many take little memory."""
-    found = item.found and Detection(finding=item.found.finding, sure=None, headline="", layers=())
-    return replace(item, found=found, reproduction=None)
-
-
 def detection_summary(items: Sequence[Detected]) -> tuple[str, int]:
     """Return a line with the number of images for each result, and the most severe exit code."""
-    content = summary(
-        ResultRow(subject=item.name, result=_result(item), exit_code=int(item.exit_code)) for item in items
-    )
-    counts = ", ".join(f"{count} {result}" for result, count in content["results"].items())
-    return f"{images_text(len(items))}: {counts}", int(content["exit_code"])
+    found = DetectedSet()
+    for item in items:
+        found.add(item)
+    return found.headline, found.exit_code
 
 
 def _line(item: Detected) -> str:
@@ -214,4 +226,9 @@ def _text(item: Detected) -> str:
 
 
 def _result(item: Detected) -> str:
-    return UNREADABLE if item.found is None else item.found.finding.value
+    """Return the result for people. It tells a disputed key from a withdrawal, which the JSON output does not."""
+    if item.found is None:
+        return UNREADABLE
+    lookup = item.found.lookup
+    is_disputed = lookup is not None and lookup.judgement.result is Result.DISPUTED
+    return Result.DISPUTED if is_disputed and item.found.finding is Finding.WITHDRAWN else item.found.finding

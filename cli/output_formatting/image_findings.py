@@ -7,11 +7,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from facechain.consensus.audit.revocation import Cause, Reason
-from facechain.media.files.image_finder import SHOWN_MAX
 
 from .answer import remedy
 from .audit import terminal_headline
-from .short_texts import images_text
+from .short_texts import remark_lines
 
 if TYPE_CHECKING:
     from facechain.consensus.audit.extract_provenance import Provenance
@@ -56,13 +55,11 @@ class ImageFindings:
         )
 
     def notes(self, said: Sequence[Reason] = ()) -> Iterator[str]:
-        """Yield the remarks on images that passed, apart from those that were `said` about their whole batch."""
+        """Return the remarks on images that passed, apart from those that were `said` about their whole batch."""
         texts = {reason.text for reason in said}
-        remarks = [(text, count) for text, count in self._remarks.most_common() if text not in texts]
-        for text, count in remarks[:SHOWN_MAX]:
-            yield f"For {images_text(count)}: {text}."
-        if len(remarks) > SHOWN_MAX:
-            yield f"There are {len(remarks) - SHOWN_MAX:,} more remarks on single images, which --json shows."
+        return remark_lines(
+            Counter({text: count for text, count in self._remarks.items() if text not in texts})
+        )
 
     def problems(
         self, names: Mapping[str, Sequence[str]], causes: Mapping[str, str], said: Sequence[Reason] = ()

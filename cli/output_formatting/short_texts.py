@@ -1,5 +1,9 @@
 """Words the authors and counts that the short answers of several commands have."""
 
+from collections import Counter
+from collections.abc import Iterator
+
+from facechain.media.files.image_finder import SHOWN_MAX
 from facechain.node.client.base.versions import NewerVersion
 
 
@@ -11,6 +15,14 @@ def author_text(key: bytes, name: str | None) -> str:
 def images_text(count: int) -> str:
     """Return a number of images in words, such as "1 image"."""
     return f"{count:,} image{'' if count == 1 else 's'}"
+
+
+def remark_lines(remarks: Counter[str]) -> Iterator[str]:
+    """Yield the most frequent remarks on the images of a set, each with the number of images that it is about."""
+    for text, count in remarks.most_common(SHOWN_MAX):
+        yield f"For {images_text(count)}: {text.removesuffix('.')}."
+    if len(remarks) > SHOWN_MAX:
+        yield f"There are {len(remarks) - SHOWN_MAX:,} more remarks on single images, which --json shows."
 
 
 def newer_version_lines(newer: NewerVersion | None) -> list[str]:

@@ -15,7 +15,7 @@ from facechain.cli.output_formatting.short_texts import images_text
 from facechain.media.pixels.copies import MAX_SIZE, CopyOptions
 
 _NOT_REGISTERED: Final = (
-    "They are neither filtered nor registered. For images to publish, use the command produce."
+    "They are neither filtered nor registered. For images to publish, use `facechain produce`."
 )
 
 

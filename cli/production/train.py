@@ -32,7 +32,7 @@ from facechain.cli.common.options import (
     json_option,
     path_option,
 )
-from facechain.cli.common.output import say, say_command, say_warning
+from facechain.cli.common.output import say, say_warning
 from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.progress import progress_bar
 from facechain.cli.common.stop_signals import exit_code_of, stop_on_signals
@@ -407,7 +407,7 @@ def _say_verdict(verdict: "RunVerdict", advice: TrainingAdvice) -> None:
     (say if verdict.is_varied else say_warning)(verdict.describe_variety())
     say(verdict.describe_losses())
     for step in filter(None, (advice.generate(), advice.train_further())):
-        say_command(step)
+        say(step)
 
 
 def _report_ignored_options(

@@ -172,7 +172,8 @@ class AuditRun:
         if (audit := self._ask(complete)) is None:
             return None
         self._write_proof(audit, proof)
-        audit_answer(audit).emit(audit_json(audit), as_json=self.as_json, verbose=self.verbose)
+        answer = audit_answer(audit, detect=self._commands().detect(argument))
+        answer.emit(audit_json(audit), as_json=self.as_json, verbose=self.verbose)
         return audit.result.exit_code
 
     def _audit_list(self, subjects: Sequence[Subject], output: AuditOutput, proof: Path | None) -> None:

@@ -97,8 +97,6 @@ def detect(
         detection_answer,
         detection_json,
         detection_row,
-        detection_summary,
-        without_details,
     )
     from facechain.media.files.image_finder import is_folder_or_archive
     from facechain.media.verdict.combine_signals import SIGNATURE_NOT_CHECKED
@@ -106,11 +104,11 @@ def detect(
     is_one = len(pictures) == 1 and not is_folder_or_archive(pictures[0])
     is_trusted = trusted_network(trust_network, data_dir) is not None
     is_list = len(pictures) > 1 or as_json or verbose
-    as_set = None if is_one or is_list else DetectedSet(is_trusted=is_trusted)
-    results, counts, lacks_extra = [], RegenerationCounts(), False
+    found, counts = DetectedSet(is_trusted=is_trusted), RegenerationCounts()
+    done, cut_off, lacks_extra = 0, None, False
     with (
         node_client(api, data_dir, trust_network) as node,
-        bars(quiet=is_one or (as_set is None and sys.stdout.isatty())) as progress,
+        bars(quiet=is_one or (is_list and sys.stdout.isatty())) as progress,
     ):
         for item in node.detect_many(
             pictures,
@@ -121,27 +119,24 @@ def detect(
             regenerate=regenerate_choice(regenerate=regenerate, no_regenerate=no_regenerate),
             on_left_out=say_left_out,
         ):
-            results.append(item if is_one else without_details(item))
-            progress("detect", len(results), None)
+            found.add(item)
+            done, cut_off = done + 1, cut_off or item.cut_off
+            progress("detect", done, None)
             if item.found is not None and item.found.lookup is not None:
                 counts.add(item.reproduction, item.found.lookup.provenance)
             lacks_extra |= item.found is not None and SIGNATURE_NOT_CHECKED in item.found.not_checked
-            if as_set is not None:
-                as_set.add(item)
-            elif not is_one:
+            if is_one:
+                answer = detection_answer(item, is_trusted=is_trusted)
+                answer.emit(detection_json(item), as_json=as_json, verbose=verbose)
+            elif is_list:
                 (show if as_json else show_fitted)(detection_row(item, as_json=as_json))
     if lacks_extra:
         notes_at_end()(f"to check the signatures of Content Credentials, {install_advice('c2pa')}")
-    if is_one:
-        answer = detection_answer(results[0], is_trusted=is_trusted)
-        answer.emit(detection_json(results[0]), as_json=as_json, verbose=verbose)
-        return results[0].exit_code
-    line, exit_code = detection_summary(results)
-    cut_off = next((item.cut_off for item in results if item.cut_off), None)
-    notes = (*cut_off_lines(cut_off), *counts.lines())
-    if as_set is not None:
-        as_set.answer(results, notes).emit(verbose=False)
-        return exit_code
-    for text in (*notes, line):
-        say(text)
-    return exit_code
+    if not is_one:
+        notes = (*cut_off_lines(cut_off), *counts.lines())
+        if is_list:
+            for text in (*notes, found.headline):
+                say(text)
+        else:
+            found.answer(notes).emit(verbose=False)
+    return found.exit_code

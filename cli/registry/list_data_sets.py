@@ -8,7 +8,7 @@ import click
 from click.core import ParameterSource
 
 from facechain.cli.common.options import api_option, data_dir_option, examples, is_typed, json_option
-from facechain.cli.common.output import emit, say, say_command
+from facechain.cli.common.output import emit, say
 from facechain.cli.common.trusted_network import node_client, trusted_network
 from facechain.cli.output_formatting.data_set_list import data_set_lines, data_set_paragraphs, fetch_argument
 from facechain.media.dataset.link import is_web_address
@@ -53,7 +53,7 @@ def list_command(
     may use any title. The list is the node's word, and `facechain fetch` checks a data set against the chain.
     """
     if len(words) == 1 and is_web_address(words[0]) and not is_typed("api"):
-        say_command(f"note: this searches for the address. To list its node, run: {_list_node(words[0])}")
+        say(f"note: this searches for the address. To list its node, run: {_list_node(words[0])}")
     with node_client(api, data_dir) as node:
         page = node.data_sets(" ".join(words), before=before, limit=limit)
     trusted = trusted_network(None, data_dir)
@@ -72,12 +72,12 @@ def list_command(
     say("This list is the node's word, and is not checked.")
     same_node = [*_if_typed("api", without_credentials(api)), *_if_typed("data-dir", str(data_dir.root))]
     if (example := fetch_argument(page.data_sets, with_links=with_links)) is not None:
-        say_command(f"To download and check one: {join_words(['facechain', 'fetch', example, *same_node])}")
+        say(f"To download and check one: {join_words(['facechain', 'fetch', example, *same_node])}")
     if page.next_before is not None:
         options = ["--before", str(page.next_before), *_if_typed("limit", str(limit)), *same_node]
         options += ["--verbose"] if verbose else []
         end = ["--"] * any(word.startswith("-") for word in words)
-        say_command(
+        say(
             f"{len(page.data_sets):,} of {page.total:,} shown. Next page: {join_words(['facechain', 'list', *options, *end, *words])}"
         )
 

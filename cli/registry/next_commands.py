@@ -14,6 +14,7 @@ from facechain.cli.common.unused_names import unused_name
 from facechain.consensus.base.steps import Command, Step
 from facechain.media.dataset.link import BatchLink
 from facechain.media.system.command_lines import in_turn, join_words
+from facechain.node.client.base.hash_parsing import hash_unless_file
 from facechain.node.client.base.node_url import base_url, without_credentials
 
 if TYPE_CHECKING:
@@ -113,15 +114,25 @@ class NextCommands:
             flags = [*flags, "--subset"]
         return _command("verify", *map(_argument, (path, *proofs)), *flags, *self._options())
 
+    def verify_with(self, image: Path, proof: Path) -> Step:
+        """Return the step that checks an image with its proof file."""
+        return Step("run ", _command("verify", _argument(image), _argument(proof), *self._options()))
+
     def find_proof(self, image: Path) -> Step:
         """Return what to do about an image that `verify` got without its proof file."""
         beside = (image.with_suffix(PROOF_SUFFIX), image.with_name(image.name + PROOF_SUFFIX))
         if proof := next((path for path in beside if path.is_file()), None):
-            return Step("run ", _command("verify", _argument(image), _argument(proof), *self._options()))
+            return self.verify_with(image, proof)
         if fetched := self.verify(str(image), (), is_node_gone=True):
             return Step("run ", fetched)
         audit = _command("audit", _argument(image), *self._options())
         return Step("name the proof file after the image or, to ask a node instead, run ", audit)
+
+    def detect(self, image: str) -> Command:
+        """Return the command that looks for the marks of an image's file. For a hash, it has a placeholder."""
+        file = _argument(Path(image)) if hash_unless_file(image) is None else "FILE"
+        api = ["--api", without_credentials(self.api)] if self.api is not None and is_typed("api") else []
+        return _command("detect", file, *api, *self._options())
 
     def _options(self, source: BatchSource | None = None) -> list[str]:
         network = self.trust_network

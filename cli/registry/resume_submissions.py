@@ -12,7 +12,7 @@ from typing import Any
 from facechain.cli.common.final_wait import await_final
 from facechain.cli.common.key_files_and_passphrases import ledger_key_info
 from facechain.cli.common.options import Wait, is_default
-from facechain.cli.common.output import emit, say_command, say_detail, say_error, say_warning
+from facechain.cli.common.output import emit, say, say_detail, say_error, say_warning
 from facechain.cli.common.progress import bars
 from facechain.cli.common.submit_image_batch import SubmissionReporter, SubmissionTarget, open_author
 from facechain.cli.errors import CommandError, UnreachableError, UsageError, describe
@@ -103,7 +103,7 @@ def _report(
     emit(content, as_json=as_json, lines=lines or ([] if failures or lost else ["nothing to resume"]))
     for found, advice in (item.describe() for item in lost):
         say_warning(f"{found}")
-        say_command(advice)
+        say(advice)
 
 
 async def _lost_decisions(client: NodeApi, target: SubmissionTarget) -> list[LostDecision]:

@@ -44,7 +44,7 @@ from facechain.node.client.base.hash_parsing import hash_unless_file
 
 from .audit_output import AuditOutput
 from .data_set_options import exact_choice, exact_option, expected_batch, subset_option
-from .next_commands import NextCommands
+from .next_commands import PROOF_SUFFIX, NextCommands
 
 if TYPE_CHECKING:
     from facechain.node.client.auditing.data_set.auditor import Auditor
@@ -188,10 +188,10 @@ def verify(
         output = AuditOutput(None, None, commands, as_json=as_json, exact=exact, verbose=verbose)
         return _verify_data_set(image, auditor, output)
     _check_single_proof(regenerate=bool(choice), exact=exact, has_more=bool(more), batch=batch)
+    _refuse_near_miss(image, proof, commands)
     if proof is None:
-        _refuse_half_a_pair(image, commands)
         return _verify_role(image, height, trusted, headers, data_dir, as_json=as_json)
-    return _verify_image(image, proof, named, headers, data_dir, verbose=verbose, as_json=as_json)
+    return _verify_image(image, proof, named, headers, commands, verbose=verbose, as_json=as_json)
 
 
 def _is_data_set(image: Path, proof: Path | None) -> bool:
@@ -222,13 +222,25 @@ def _check_single_proof(*, regenerate: bool, exact: bool, has_more: bool, batch:
         raise UsageError("several proofs need a data set with the proof of its batch", advice=advice)
 
 
-def _refuse_half_a_pair(file: Path, commands: NextCommands) -> None:
-    """Raise UsageError if the only argument is an image, which needs its proof file."""
+def _refuse_near_miss(first: Path, second: Path | None, commands: NextCommands) -> None:
+    """Raise UsageError for an image without its proof file, and for an image that is named after it."""
+    if second is None and _is_image(first):
+        raise UsageError(
+            f"{first} is an image, and its proof file is missing", advice=commands.find_proof(first)
+        )
+    if second is not None and first.suffix == PROOF_SUFFIX and _is_image(second):
+        raise UsageError(
+            "the image must be named before its proof file", advice=commands.verify_with(second, first)
+        )
+
+
+def _is_image(file: Path) -> bool:
+
     try:
         open_image(file)
     except UsageError:
-        return
-    raise UsageError(f"{file} is an image, and its proof file is missing", advice=commands.find_proof(file))
+        return False
+    return True
 
 
 def _verify_role(
@@ -271,7 +283,7 @@ def _verify_image(
     proof: Path,
     named: str | None,
     headers: Path | None,
-    data_dir: DataDir,
+    commands: NextCommands,
     *,
     verbose: bool,
     as_json: bool,
@@ -279,7 +291,7 @@ def _verify_image(
     from facechain.node.client.auditing.image.proof_files import verify_proof
 
     subject = image if hash_unless_file(str(image)) is None else str(image)
-    result = verify_proof(subject, proof, network=named, headers=headers, data_dir=data_dir.root)
+    result = verify_proof(subject, proof, network=named, headers=headers, data_dir=commands.data_dir.root)
     if isinstance(result, Audit):
         (claim,) = result.claims
         content = {**judgement_json(result), "network_trusted": result.network_trusted, **claim_json(claim)}
@@ -287,7 +299,8 @@ def _verify_image(
     else:
         content = {**absence_json(result), "network_trusted": named is not None}
         answer, verdict = absence_answer(result, is_trusted=named is not None), result.verdict
-    (other_image_answer(verdict) or answer).emit(content, as_json=as_json, verbose=verbose)
+    answer = other_image_answer(verdict, commands.detect(str(image))) or answer
+    answer.emit(content, as_json=as_json, verbose=verbose)
     return Result(result.result.value).exit_code
 
 

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 from facechain.consensus.audit.anonymization_review_claims import describe_review
 from facechain.consensus.audit.model_terms import image_terms, model_terms
 from facechain.consensus.audit.privacy_claims import compared_with
+from facechain.consensus.base.display import time_text
 from facechain.media.dataset.download_size import rounded_size
 from facechain.media.marks.generator_model import VERSION_DETAIL, distinct_name, model_label
 from facechain.media.verdict.sentence_formatting import on_date, sentence, short, short_hashes
@@ -75,9 +76,7 @@ def is_named(stage: object) -> bool:
 
 def when(time_ms: int) -> str:
     """Format Unix milliseconds as a date and time in UTC."""
-    if not 0 <= time_ms <= YEAR_9999_MS:
-        return f"{time_ms} ms"
-    return datetime.fromtimestamp(time_ms / MILLISECONDS, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
+    return time_text(time_ms) if time_ms >= 0 else f"{time_ms} ms"
 
 
 def iso(time_ms: int) -> str:

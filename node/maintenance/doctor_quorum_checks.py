@@ -107,7 +107,7 @@ def examine_splits(peers: Iterable[Mapping[str, Any]]) -> Iterator[DoctorFinding
     for peer in peers:
         if not (split := peer.get("split")):
             continue
-        name, fork = f"peer {peer['address']} ({peer['node_key'][:16]})", split["fork_height"]
+        name, fork = f"peer {peer['address']} ({peer['node_key']})", split["fork_height"]
         branch = "another branch" if fork is None else f"a branch that forks off after block {fork}"
         rollback = f"facechain db rollback --to {'HEIGHT' if fork is None else fork} --refuse"
         command = Command(rollback if split["final_height"] is None else f"{rollback} --force")

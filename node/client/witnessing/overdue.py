@@ -8,11 +8,10 @@ from facechain.consensus.base.steps import Command, Step
 from facechain.node.repair_advice import ADD_PEER
 
 from .lost_votes import find_refusals
-from .vote_file import NAME_BYTES
 from .witness import may_be_cut_off
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Mapping
 
     from facechain.node.client.base.checkpoint_status import Checkpoints, Overdue
     from facechain.node.client.base.low_level_client import NodeApi
@@ -86,12 +85,8 @@ def _missing_votes(checkpoints: Checkpoints, height: int) -> tuple[str, str]:
                 " lists their votes",
             ),
         )
-    missing = _names(checkpoints.administrators - voters)
+    missing = ", ".join(sorted(key.hex() for key in checkpoints.administrators - voters))
     return (
         f"too few witnesses vote: {len(voters)} of the {checkpoints.quorum} needed, and none for {missing}",
-        Step(f"ask the administrators {missing} to check their witnesses: ", _CHECK_WITNESS),
+        Step("ask those administrators to check their witnesses: ", _CHECK_WITNESS),
     )
-
-
-def _names(keys: Iterable[bytes]) -> str:
-    return ", ".join(sorted(key[:NAME_BYTES].hex() for key in keys))

@@ -86,6 +86,12 @@ def test_verified(net, expect):
     expect("marked", "detect faces/a.png", "detect faces")
 
 
+def test_a_proof_that_is_named_before_its_image_gets_the_right_command(net):
+    net.run("audit faces/a.png --proof a.fcproof")
+    code, text = net.run("verify a.fcproof faces/a.png")
+    assert (code, "run `facechain verify faces/a.png a.fcproof`" in text) == (3, True)
+
+
 def test_not_found(net, expect):
     shutil.copy("other.png", "faces")
     net.run("audit other.png --proof other.fcproof")

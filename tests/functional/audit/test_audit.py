@@ -114,7 +114,7 @@ def test_altered_copies_are_recognised_and_strangers_are_not(
     assert run(["audit", str(tmp_path / "one.png")]) == 2
     page = report(capsys)
     assert page.startswith(
-        f"ALTERED: altered copy of registered image {original.pixel_hash.hex()[:12]}, distance "
+        f"ALTERED: not registered itself, but an altered copy of registered image {original.pixel_hash.hex()[:12]}, distance "
     )
     assert run(["audit", str(tmp_path / "one.png"), "--verbose"]) == 2
     assert "the perceptual hash alone matches an unrelated face in about" in report(capsys)

@@ -255,6 +255,18 @@ def test_the_summary_counts_earlier_answers_and_lines_without_a_hash_are_audited
     assert output(capsys, *command, code=1)["results"] == {"verified": 3, "not-found": 1}
 
 
+def test_a_saved_answer_ends_when_its_name_is_that_of_something_else(
+    faces: Path, tmp_path: Path, capsys: Capture
+) -> None:
+    command = ("audit", str(faces), "--out", str(tmp_path / "answers.csv"))
+    output(capsys, *command)
+    removed, replaced, *_ = sorted(faces.glob("*.png"))
+    removed.unlink()
+    replaced.unlink()
+    replaced.mkdir()
+    assert output(capsys, *command)["results"] == {"verified": 3}
+
+
 def test_an_answer_without_a_trust_anchor_is_not_kept(faces: Path, tmp_path: Path, capsys: Capture) -> None:
     command = ("audit", str(faces), "--out", str(tmp_path / "answers.csv"))
     output(capsys, *command, "--data-dir", str(tmp_path / "stranger"), code=8)

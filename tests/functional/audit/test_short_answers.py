@@ -100,7 +100,7 @@ def test_a_claim_is_not_called_proven_and_bad_files_are_still_listed(answer, cap
     assert run(["audit", "faces", "--verbose"]) == 1
     out, err = capsys.readouterr()
     assert "NOT FOUND  faces/other.png" in out
-    assert "13 audited: 12 verified, 1 not-found" in err
+    assert "13 audited: 12 verified, 1 not found" in err
 
 
 def test_list_has_a_dated_line_for_each_data_set(capsys):

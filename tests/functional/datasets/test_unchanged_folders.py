@@ -55,6 +55,7 @@ def test_another_batch_than_the_links_is_named_first_or_fails(link, capsys, data
         text = said(capsys, command, "copy", "--trust-network", link)
         assert text.startswith(f"Caution: {caution}")
         assert ("as version 2" in text) == is_version
+        assert is_version or f"registered by key {PRODUCER.public.hex()}" in text
         assert "Caution" not in said(capsys, command, "set", "--trust-network", link)
     assert caution in said(capsys, "verify", "copy", "--batch", link, code=2)
     said(capsys, "verify", "copy/ann", "copy/facechain.fcproof", "--batch", link, code=2)

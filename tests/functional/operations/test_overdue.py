@@ -57,7 +57,7 @@ def test_only_a_waiting_registration_is_overdue(net):
     assert f"block {2 * OVERDUE_BLOCKS + 1} is still not final" in complaint(net)
     assert "because no witness votes" in complaint(net)
     net.checkpoint(ALICE)
-    missing = ", ".join(sorted(key.public.hex()[:16] for key in (BOB, CAROL)))
+    missing = ", ".join(sorted(key.public.hex() for key in (BOB, CAROL)))
     assert f"1 of the 2 needed, and none for {missing}" in complaint(net)
     net.checkpoint(BOB)
     assert "vote for different blocks" in complaint(net)

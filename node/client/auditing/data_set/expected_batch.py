@@ -57,7 +57,7 @@ class ExpectedBatch:
         """
         if any(part.id == self.link.batch for part in batch.parts):
             return None
-        author = _short(batch.provenance.author)
+        author = batch.provenance.author.hex()
         return f"this link names the images, but not their author; compare key {author} with the one on the link's page"
 
     def compare(self, path: Path, batch: RegisteredBatch, *, subset: bool = False) -> str | None:
@@ -71,23 +71,19 @@ class ExpectedBatch:
             is_part = len(batch.parts) < batch.provenance.header.part_count
             if is_part and self.is_required and not subset:
                 raise CheckFailedError(
-                    f"{path} has only a part of the link's batch {_short(self.link.batch)}",
+                    f"{path} has only a part of the link's batch {short_batch_id(self.link.batch)}",
                     advice=Step("get all of it with ", _FETCH, ", or add --subset"),
                 )
             return None
-        found = f"batch {_short(batch.id)}, registered by key {_short(batch.provenance.author)}"
+        found = f"batch {short_batch_id(batch.id)}, registered by key {batch.provenance.author.hex()}"
         if predecessor_in(batch.details) is not None:
             found += f" as version {version_number(batch.details)} of a data set"
         if self.link.network not in {None, batch.provenance.network_id}:
             found += ", on another network"
-        text = f"{path} is not the link's batch {_short(self.link.batch)}, but {found}"
+        text = f"{path} is not the link's batch {short_batch_id(self.link.batch)}, but {found}"
         header = batch.provenance.header
         if len(batch.parts) < header.part_count and header.group == self.link.batch:
             text = f"{path} has one part that names the link's batch, which cannot be checked without the other parts"
         if self.is_required:
             raise CheckFailedError(text, advice=Step("get the link's batch with ", _FETCH))
         return text
-
-
-def _short(digest: bytes) -> str:
-    return short_batch_id(digest)

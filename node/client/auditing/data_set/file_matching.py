@@ -38,12 +38,9 @@ if TYPE_CHECKING:
 NOT_IN_BATCH = "these pixels are not in the batch"
 _LOSSY = (
     "its pixels are not registered, and its format is lossy. A copy in JPEG or a preview image from a web page has "
-    "other pixels than the original; use the files that `facechain fetch` downloads"
+    "other pixels than the original"
 )
-_OTHER_PIXELS = (
-    "its pixels are not registered in this data set's batches. If it is a preview image or a chart, move it out of "
-    "the data set; if it is a scaled or edited copy, use the file that `facechain fetch` downloads"
-)
+_OTHER_PIXELS = "its pixels are not registered in this data set's batches"
 OTHER_FORMAT = "this is an image in a format that cannot be registered"
 
 
@@ -259,7 +256,7 @@ class BatchMatcher:
 
 
 def why_foreign(image: AuditedImage) -> str:
-    """Say why an image that looks right to a user may not be a registered one, and what to do."""
+    """Say why an image that looks right to a user may not be a registered one."""
     return _LOSSY if image.is_lossy else _OTHER_PIXELS
 
 

@@ -64,12 +64,31 @@ def test_a_word_that_may_be_copied_is_never_split():
     assert wrapped(f"wrote {path}") == ["wrote", f"  {path}"]
 
 
+def test_a_value_that_fits_no_line_keeps_its_label_and_its_indent():
+    key = "ab" * 32
+    assert wrapped(f"seed  {key}", 60) == [f"seed  {key}"]
+    lines = wrapped(f"author  Example Lab (key {key})", 60)
+    assert lines == ["author  Example Lab (key", f"        {key})"]
+    assert [part for line in lines for part in wrapped(line, 60)] == lines
+
+
 def test_a_message_is_wrapped_only_on_a_terminal(capsys, monkeypatch):
     say(LONG)
     assert capsys.readouterr().err == f"{LONG}\n"
     monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
     say(LONG)
     assert capsys.readouterr().err.splitlines() == wrapped(LONG)
+
+
+@pytest.mark.parametrize("columns, count", [(60, 3), (200, 1)])
+def test_any_result_is_wrapped_at_the_edge_of_its_terminal(capsys, monkeypatch, columns, count):
+    monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
+    monkeypatch.setattr(sys.stdout, "fileno", lambda: 1)
+    monkeypatch.setattr(os, "get_terminal_size", lambda _: os.terminal_size((columns, 24)))
+    emit(None, as_json=False, lines=[f"disk  {'a word ' * 20}"])
+    lines = capsys.readouterr().out.splitlines()
+    assert len(lines) == count
+    assert max(map(len, lines)) <= columns
 
 
 @pytest.mark.parametrize("columns, width", [(60, 60), (80, 80), (200, WIDTH), (0, WIDTH)])
