@@ -117,6 +117,7 @@ def test_withdrawn(net, expect):
         "detect faces/a.png",
         "audit faces",
         "audit fetched",
+        "detect faces",
     )
     expect("withdrawn", *commands)
     text = net.run("audit faces --verbose")[1]
@@ -129,7 +130,7 @@ def test_withdrawn(net, expect):
 
 def test_disputed(net, expect):
     net.decide("role revoke-stolen lab --suspect-since 1")
-    expect("disputed", "audit faces/a.png", "detect faces/a.png", "audit faces")
+    expect("disputed", "audit faces/a.png", "detect faces/a.png", "audit faces", "detect faces")
 
 
 def test_unvouched(net, expect):

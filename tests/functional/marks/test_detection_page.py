@@ -72,7 +72,8 @@ async def test_a_changed_region_is_highlighted_in_both_images(tmp_path: Path) ->
         write_objects(tmp_path, [original])
         _, page = await ask(served, copy.getvalue())
         assert f'src="./thumbnail/{original.file_hash.hex()}"' in page
-        assert not re.search("[0-9a-f]{64}", re.sub("<.*?>", "", answer_of(page).partition("<details")[0]))
+        shown = re.sub("<.*?>", "", answer_of(page).partition("<details")[0])
+        assert set(re.findall("[0-9a-f]{64}", shown)) == {SUBMITTER.public.hex()}
         assert "style=" not in page  # the content security policy would ignore it
         for side, size, middle in (("image", 768, 280), ("reference", 384, 140)):
             box = r'<rect x="(\d+)" y="(\d+)" width="(\d+)" height="(\d+)"'

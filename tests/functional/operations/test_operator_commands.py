@@ -24,7 +24,7 @@ def test_a_node_is_asked_examined_stopped_and_restored(tmp_path: Path) -> None:
         assert status.returncode == 0, status.stderr
         assert "0, but without a peer it cannot know" in status.stdout
         *_, heading, row = map(str.split, status.stdout.splitlines())
-        assert heading == ["HEIGHT", "HASH", "NONCE", "MINER", "IMAGES"]
+        assert heading == ["HEIGHT", "NONCE", "IMAGES", "HASH", "MINER"]
         assert (row[0], row[2:]) == ("0", ["0", node.block_hash(0).hex(), "genesis"])
         found = findings(folder)
         assert f"process {node.pid} is running, at height 0" in found["node"]["found"]
