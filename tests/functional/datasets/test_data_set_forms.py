@@ -113,8 +113,10 @@ def test_suggested_command_writes_an_exact_folder(check, form):
 def test_subset_is_proven_but_reported_as_incomplete(check, form):
     drop_first_person()
     path = FORMS[form](FACES, OUT)
-    for text in (*check(path, code=int(form in NAMED_FORMS)), *check(path, "--subset")):
-        assert ("Proven:" in text, "Incomplete: 2 of the 4" in text) == (True, True)
+    for options, code in (((), int(form in NAMED_FORMS)), (("--subset",), 0)):
+        counted = "INCOMPLETE: 2 images are missing (2 of the 4" if code else "Incomplete: 2 of the 4"
+        for text in check(path, *options, code=code):
+            assert ("Proven:" in text, counted in text) == (True, True), text
 
 
 @pytest.mark.parametrize("form", FORMS)
