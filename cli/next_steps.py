@@ -27,7 +27,7 @@ from facechain.node.client.base.errors import ClientError, UnreachableError
 from facechain.node.client.base.links import is_local_link, read_link
 from facechain.node.client.base.node_requests import TOKEN_CODE, NodeRefused
 from facechain.node.client.base.node_url import DEFAULT_API, base_url, without_credentials
-from facechain.node.client.submitting.delivery import RESUME_ADVICE, is_batch_kept
+from facechain.node.client.submitting.delivery import RESUME_ADVICE
 from facechain.node.client.submitting.key_rotation_lookup import NO_ROLE
 from facechain.node.keys.keystore import KeyNotFound, Keystore
 from facechain.node.settings.data_dir import DataDir, default_data_dir
@@ -48,7 +48,7 @@ def fitted_step(error: BaseException, arguments: Sequence[str]) -> str | None:
     situation, step = _Situation(arguments), None
     with suppress(OSError, ReportedError):  # a damaged file must not hide the first error
         step = situation.step_after(error)
-    if is_batch_kept(error):
+    if isinstance(error, ClientError) and error.is_batch_kept:
         return situation.with_resuming(step or advice_of(error) or RESUME_ADVICE)
     return step
 

@@ -560,8 +560,8 @@ class AsyncNodeClient:
         """Check images as `submit` does, and return what it would register, without registering anything.
 
         The plan has a warning if the daily quota would delay the batch. Pass the public key that will sign as
-        `author` to include what that key has used today. If neither `author` nor `replaces` is given, the
-        node is only asked for the genesis file, and about a produced batch's seed commitment.
+        `author` to include what that key has used today. If the files would be uploaded, the node is also
+        sent the images' hashes, to find out whether an erasure bars them.
         """
         from .submitting.likely_mistakes import likely_mistakes, with_warnings
         from .submitting.planning import plan_batch, read_request

@@ -30,6 +30,7 @@ def test_subclasses_of_the_submitter_and_the_delivery_are_called(tmp_path, capsy
         async def run(self, *, wait):
             receipt = await super().run(wait=wait)
             calls.append(self.receipt.level)
+            assert (self.draft.network, len(self.parts)) == (self.genesis.network_id, 1)
             return receipt
 
     async def register(client):

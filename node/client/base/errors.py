@@ -16,6 +16,8 @@ class ClientError(ErrorWithValues):
     exit_code = ExitCode.FAILED
     code: str | None = None
     """A machine-readable reason, such as `object-quota` or `no-connection`. Every failed request has one."""
+    is_batch_kept = False
+    """Whether the batch whose submission failed still waits in the outbox."""
 
     def __init__(
         self, message: str, *, expected: object = None, got: object = None, advice: str | None = None

@@ -37,7 +37,7 @@ from facechain.node.client.submitting.uploads.thumbnails_and_privacy_warnings im
 )
 
 from .batch_parts import registered_parts
-from .batch_splitting_and_receipts import SubmissionReceipt
+from .batch_splitting_and_receipts import Part, SubmissionReceipt
 from .batch_upload import BatchUpload
 from .folder_registration import note_registration
 from .key_rotation_lookup import NO_ROLE, advice_without_role
@@ -48,9 +48,10 @@ from .statement_sender import StatementSender
 
 if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
+    from facechain.consensus.params import Genesis
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.batch.batch_reader import BatchFolder
-    from facechain.node.client.submitting.outbox.store import Outbox, OutboxBatch
+    from facechain.node.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
 
 POLL_SECONDS: Final = 0.25
 
@@ -68,6 +69,11 @@ Progress = Callable[[str, int, int], None]
 
 class BatchDelivery:
     """Sends one batch of images to a node and tracks its progress. The batch is already saved on disk (the outbox)."""
+
+    # `run` sets these for subclasses, once the node has answered.
+    draft: Draft
+    genesis: Genesis
+    parts: tuple[Part, ...]
 
     def __init__(
         self,
@@ -115,6 +121,7 @@ class BatchDelivery:
         batch, warnings = await self._check(
             await prepare_batch(self._client, self._outbox, self._group, self._lineage)
         )
+        self.draft, self.genesis, self.parts = batch.draft, batch.genesis, batch.parts
         sender = StatementSender(self._client, batch, self._open_key, self._timeout_seconds, pause)
         sender.progress.warnings += warnings
         upload = BatchUpload(
@@ -303,13 +310,9 @@ def _receipt_of(upload: BatchUpload) -> SubmissionReceipt:
 def add_resume_advice(error: ClientError) -> ClientError:
     """Note on an error that the batch is still saved on disk. If no other step must come first, advise resuming."""
     if not isinstance(error, BatchWithdrawn | TitleFixedError | UnknownPredecessorError):
+        error.is_batch_kept = True
         error.add_note(KEPT_NOTE)
         error.advice = error.advice or RESUME_ADVICE
     if isinstance(error, FinalBlocksLost):  # only resuming sends the lost batches before this one
         error.advice = Plan(*(step for step in error.steps if StepKind.REPEATS not in step.kind))
     return error
-
-
-def is_batch_kept(error: BaseException) -> bool:
-    """Return whether `add_resume_advice` has noted on an error that its batch waits in the outbox."""
-    return KEPT_NOTE in getattr(error, "__notes__", ())

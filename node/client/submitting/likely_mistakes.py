@@ -113,7 +113,7 @@ async def likely_mistakes(
     folder, draft = await in_thread(draft_batch, folder, request)
     erased: list[str] = []
     with suppress(ClientError):
-        erased = await erased_pixel_warnings(client, folder, draft)
+        erased = await erased_pixel_warnings(client, outbox, folder, draft)
     if not (erased or folder.image_groups or draft.replaces):
         return []
     saved = await in_thread(_signed_batches, outbox, draft)

@@ -100,6 +100,9 @@ class Submitter:
         6. Upload the files.
         7. Wait for confirmations, while the upload goes on.
         8. Save the receipt.
+
+        A resumed batch and a marking client's batch begin at step 5, so `deliver` takes the last four steps for all
+        three. `BatchDelivery.run` has a line for each.
         """
         folder = await self.run_blocking(read_request, request, self.on_progress)  # 1
         mistakes = await likely_mistakes(self.client, self.outbox, folder, request)  # 2
@@ -109,7 +112,7 @@ class Submitter:
         if not self.lineage and (lineage := await keys_back_to_author(self.client, folder, draft)):
             submitter, draft = replace(self, lineage=lineage), replace(draft, author=lineage[-1])
         group = await self._save(folder, draft, request)
-        # 5 to 8, in `BatchDelivery.run`
+        # 5 to 8
         receipt = await submitter.deliver(group, wait=request.wait, folder=folder, upload=request.upload)
         if request.terms:
             await check_reused_terms(self.client, group, draft, receipt)

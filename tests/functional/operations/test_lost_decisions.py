@@ -3,6 +3,8 @@
 import asyncio
 import shlex
 import shutil
+import sqlite3
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 
@@ -12,7 +14,7 @@ from PIL import Image
 
 from facechain.cli.main import run
 from facechain.cli.operate.doctor import _examine_outbox, _examine_stored_votes
-from facechain.node.client import MarkingClient
+from facechain.node.client import AsyncMarkingClient, MarkingClient
 from facechain.node.client.administering.lost_decisions import find_lost_decisions
 from facechain.node.client.base.api_tokens import ask_node
 from facechain.node.client.base.final_blocks import FinalBlocksLost
@@ -26,7 +28,7 @@ from facechain.node.keys.keystore import Keystore
 from support.chain import ADMIN, PRODUCER, STRANGER, keys, make_genesis
 from support.commands import failure
 from support.lab import GENESIS, Lab, follow
-from support.live import live_node
+from support.live import live_node, until
 from support.marking import signer_files
 from support.submitting import PAST_MS, images
 
@@ -284,3 +286,28 @@ def test_nothing_is_signed_while_final_blocks_are_lost(lab, capsys):
     waiting = [group for group in outbox.groups() if group.path not in known]
     assert [list(group.path.glob("*.statement")) for group in waiting] == [[], []]
     assert not list(outbox.root.rglob("*.withdrawn"))
+
+
+@pytest.mark.parametrize("sign_in_advance", [False, True])
+def test_marking_client_signs_nothing_while_final_blocks_are_lost(lab, caplog, sign_in_advance):
+    with lab.running():
+        lab.publish("second")
+    lab.restore("--replace")
+    signed = set(lab.layout.root.rglob("*.statement"))
+    options = {"key": PRODUCER, "sign_in_advance": sign_in_advance, **signer_files(lab.layout.root)}
+
+    async def mark():
+        async with (
+            live_node(lab.layout.root, GENESIS) as server,
+            AsyncMarkingClient(f"http://{server.addresses.api}", **options) as client,
+        ):
+            await client.mark(np.zeros((16, 16, 3), np.uint8), "model", watermark=False)
+            await until(lambda: "nothing new was signed" in caplog.text)
+
+    lab.monkeypatch.delenv("FACECHAIN_API_TOKEN")
+    asyncio.run(mark())
+    assert set(lab.layout.root.rglob("*.statement")) == signed
+    (database,) = lab.layout.root.rglob("queue.sqlite")
+    with closing(sqlite3.connect(database)) as queue:
+        assert queue.execute("SELECT statement FROM images").fetchall() == [(None,)]
+        assert queue.execute("SELECT * FROM signed_in_advance").fetchall() == []

@@ -271,7 +271,10 @@ def test_producer_makes_nothing_while_its_model_is_withdrawn(produce, clock, ima
     stage, seen = withdraw_model(image_node, first["receipt"]), []
     clock.actions = [lambda: seen.extend(folders()), lambda: run(["outbox", "drop", stage])]
     (second,), log = produce("--batches", "2", "--model", "m")
-    assert (seen, log.count(f"(stage {stage}) was withdrawn by")) == (["batch-000001"], 1)
+    assert (seen, log.count(f"(stage {stage}) cannot be used, because it was withdrawn by")) == (
+        ["batch-000001"],
+        1,
+    )
     assert withdraw_model(image_node, second["receipt"]) != stage
     assert len(produce("--batches", "3", "--model", "m", "--model-version", "2")[0]) == 1
 

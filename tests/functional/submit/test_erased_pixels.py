@@ -2,12 +2,15 @@
 
 import re
 import shlex
+import socket
 from pathlib import Path
 
 import pytest
 from PIL import Image, PngImagePlugin
 
 from facechain.cli.main import run
+from facechain.node.client import NodeClient
+from facechain.node.client.submitting.checks import erased_pixels
 from facechain.node.keys.keystore import Keystore
 from support.chain import STRANGER, keys
 from support.lab import TRUST, Lab
@@ -78,7 +81,11 @@ def test_script_is_warned_and_goes_on_and_its_files_are_then_lost_for_every_key(
     assert mistakes(lab, "anew", "second") == ""
 
 
-def test_only_batches_whose_files_go_to_nodes_are_warned_of_also_after_a_rotation(lab):
+@pytest.mark.parametrize("single_look_ups", [256, 1])
+def test_only_batches_whose_files_go_to_nodes_are_warned_of_also_after_a_rotation(
+    lab, monkeypatch, single_look_ups
+):
+    monkeypatch.setattr(erased_pixels, "SINGLE_LOOK_UPS_MAX", single_look_ups)
     lab.json("erase leaky/1.png --key publisher --wait 1")
     assert f"{BARRED}: cleaned/1.png." in mistakes(lab, "cleaned", "publisher", "--encrypt")
     assert mistakes(lab, "cleaned", "publisher", "--private") == ""
@@ -110,3 +117,43 @@ def test_file_that_was_registered_before_the_erased_one_is_not_warned_of(lab):
         "1",
     )
     assert "erased" not in mistakes(lab, "leaky", "publisher", "--replaces", lab.first["link"])
+
+
+@pytest.mark.parametrize(
+    "target, key, names",
+    [("LINK", "publisher", "cleaned/0.png, cleaned/1.png"), ("leaky/1.png", "admin", "cleaned/1.png")],
+)
+def test_erasure_that_is_in_no_block_yet_is_warned_of(lab, target, key, names):
+    add_submitter(lab, "second")
+    lab.node.node.blocks_after_submit = 0
+    erasure = lab.json("erase", target.replace("LINK", lab.first["link"]), "--key", key)
+    assert erasure["statements"][0]["height"] is None
+    assert f"{BARRED}: {names}." in mistakes(lab, "cleaned")
+    assert mistakes(lab, "cleaned", "second") == ""
+    assert "whichever key registers them" in mistakes(lab, "leaky", "second")
+
+
+def test_erasure_of_another_keys_copy_is_not_warned_of(lab):
+    add_submitter(lab, "second")
+    save("theirs", "another prompt")
+    link = lab.json("submit --batch theirs --key second --wait 1")["link"]
+    lab.node.node.blocks_after_submit = 0
+    lab.json("erase", link, "--key", "second")
+    assert mistakes(lab, "cleaned") == ""
+    assert BARRED in mistakes(lab, "cleaned", "second")
+
+
+def test_dry_run_without_a_key_warns_of_erased_pixels(lab):
+    with NodeClient() as client:
+        assert client.dry_run(Path("cleaned")).likely_mistakes == ()
+        lab.json("erase", lab.first["link"], "--key", "publisher", "--wait", "1")
+        (warning,) = client.dry_run(Path("cleaned")).likely_mistakes
+    assert "the key that registered those files can never publish those pixels again" in warning
+
+
+def test_dry_run_without_a_node_gives_no_warning(lab, monkeypatch):
+    lab.json("erase", lab.first["link"], "--key", "publisher", "--wait", "1")
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        monkeypatch.setenv("FACECHAIN_API", f"http://127.0.0.1:{closed.getsockname()[1]}")
+        assert mistakes(lab, "cleaned") == ""

@@ -126,8 +126,8 @@ async def _describe(client: NodeApi, step: Fields) -> str:
     """Say which stage was withdrawn, by whom and why. A stage's own withdrawal is the first of its reasons."""
     trail = await _trail(client, step.hash("id"))
     texts = () if trail is None else (item.text("text") for item in trail.objects("reasons"))
-    how = next(iter(texts), "it was withdrawn").removeprefix("it ")
-    return f"{_NAMES[step.text('step')]} {step.text('name')!r} (stage {step.hash('id').hex()}) {how}"
+    how = next(iter(texts), "it was withdrawn")
+    return f"{_NAMES[step.text('step')]} {step.text('name')!r} (stage {step.hash('id').hex()}) cannot be used, because {how}"
 
 
 def _advice(withdrawn: Sequence[bytes], *, are_own: bool) -> str:

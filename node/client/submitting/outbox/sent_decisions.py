@@ -12,7 +12,7 @@ from __future__ import annotations
 import json
 import logging
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -29,6 +29,7 @@ from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import CheckFailedError, ClientError
 
 from .archive import with_archived
+from .sequence_numbers import status_if_held
 from .store import Outbox, shared_outbox
 
 if TYPE_CHECKING:
@@ -99,13 +100,24 @@ class SentDecisions:
         """Return all decisions, also the dismissed ones. Each names its batch or stage by the newest id."""
         pairs = (path.stem.split("-") for path in self._folder.glob(f"{_ID}-{_ID}.signed"))
         new_ids = {bytes.fromhex(old): bytes.fromhex(new) for old, new in pairs}
-        saved = filter(None, map(_read, sorted(self._folder.glob("[0-9]*.json"))))
+        saved = filter(None, map(_read, self._files()))
         recorded = [replace(item, change=_with_new_ids(item.change, new_ids)) for item in saved]
         changes = (item.change for item in recorded)
         known = {item.target for item in changes if isinstance(item, Retract) and item.record is None}
         dismissed = {path.stem for path in self._folder.glob("*.dismissed")}
         found = (*self._only_marked(known), *recorded)
         return [replace(item, is_dismissed=item.id.hex() in dismissed) for item in found]
+
+    async def unconfirmed(self, client: NodeApi) -> AsyncIterator[SentDecision]:
+        """Yield the decisions that wait for a block, newest first. The search ends at the first that does not wait."""
+        for decision in filter(None, map(_read, reversed(await in_thread(self._files)))):
+            status = await status_if_held(client, decision.id)
+            if status is None or status.height is not None:
+                return
+            yield decision
+
+    def _files(self) -> list[Path]:
+        return sorted(self._folder.glob("[0-9]*.json"))
 
     def _only_marked(self, known: set[bytes]) -> Iterator[SentDecision]:
         for group in with_archived(self._outbox):
