@@ -28,7 +28,7 @@ from facechain.node.keys.keystore import Keystore
 from support.chain import ADMIN, PRODUCER, STRANGER, keys, make_genesis
 from support.commands import failure
 from support.lab import GENESIS, Lab, follow
-from support.live import live_node, until
+from support.live import live_node
 from support.marking import signer_files
 from support.submitting import PAST_MS, images
 
@@ -302,7 +302,7 @@ def test_marking_client_signs_nothing_while_final_blocks_are_lost(lab, caplog, s
             AsyncMarkingClient(f"http://{server.addresses.api}", **options) as client,
         ):
             await client.mark(np.zeros((16, 16, 3), np.uint8), "model", watermark=False)
-            await until(lambda: "nothing new was signed" in caplog.text)
+            await server.until(lambda: "nothing new was signed" in caplog.text)
 
     lab.monkeypatch.delenv("FACECHAIN_API_TOKEN")
     asyncio.run(mark())
