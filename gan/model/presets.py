@@ -267,8 +267,14 @@ def deviations(preset: str) -> tuple[str, ...]:
 def slow_start_notice(config: TrainingConfig) -> str:
     """Return a notice that the run's preset needs many images before faces appear, or an empty string.
 
-    Only `ppsa-paper` has such a notice, and only if it starts from random weights.
+    There is one for DP-SGD, and one for `ppsa-paper` if it starts from random weights.
     """
+    if config.privacy.active and not config.adapt:
+        return (
+            "private training from random weights gives no usable faces on a CPU. Published runs took hundreds of "
+            "thousands of steps with batches of 2,048 on GPUs. To adapt a public generator instead, use "
+            f"--preset {PPSA_ADAPT.preset} --from celeba-32"
+        )
     if config.preset != PPSA_PAPER.preset or config.start_sha256:
         return ""
     too_short = f", and this run has only {config.total_images:,}"

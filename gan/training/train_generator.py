@@ -58,7 +58,7 @@ from facechain.gan.model.checkpoints import (
     save_state,
     state_to_resume,
 )
-from facechain.gan.model.config import PrivacyUnit, TrainingConfig, to_json
+from facechain.gan.model.config import Init, PrivacyUnit, TrainingConfig, to_json
 from facechain.gan.model.latents import latent_batch
 from facechain.gan.model.networks import parameter_count
 from facechain.gan.plots import loss_curves
@@ -68,6 +68,7 @@ from facechain.media.files.synced import make_folders, sync_files
 
 from .collapse import GRACE_IMAGES, CollapseWatch, variety
 from .distributed import ALONE, ProcessGroup
+from .dp.adjust_config import with_init
 from .dp.person_guarantee import (
     PersonGuarantee,
     guess_warnings,
@@ -162,6 +163,11 @@ class TrainingRun:
         self.folder = folder
         self.group = group
         config = replace(config, people=self._people_rule(config, faces, resume=newest is not None))
+        if (
+            newest is not None and config.privacy.active
+        ):  # up to release 0.11.0, it kept the preset's initialisation
+            saved = (read_document(folder / CONFIG_FILE) or {}).get("discriminator", {})
+            config = with_init(config, Init(saved.get("init", config.discriminator.init)))
         self._as_read, self._faces = faces, faces.named_by(config.people)
         is_declared = self._faces.people_source is PeopleSource.FOLDERS
         if not resume and (is_declared or config.privacy.unit is PrivacyUnit.IDENTITY):

@@ -5,7 +5,7 @@ takes about a minute. It ignores the privacy budget. The distance is the Fréche
 and real ones, in the pixels of both at 8x8. A run is named PRESET:CLIP:NOISE, or PRESET alone for no clipping and no noise.
 Assignments as for `train --set` may follow, each after a comma.
 
-Run: make bench BENCH=private_recipe ARGS="celeba64.zip WORK ppsa-plus ppsa-plus:1:0.01 ppsa-plus:10:0.01"
+Run: make bench BENCH=private_recipe ARGS="celeba64.zip WORK ppsa-paper ppsa-plus:1:0.1 ppsa-plus:1:0.1,discriminator.init=he"
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ def open_trainer(run: str, faces: FaceSet) -> Trainer:
     run, *assignments = run.split(",")
     name, *numbers = run.split(":")
     clip, noise = map(float, numbers or (1, 1))
-    preset, device = override(find_preset(name), assignments), open_device("cpu", bf16=False)
+    preset, device = find_preset(name), open_device("cpu", bf16=False)
     small = replace(
         preset,
         total_images=IMAGES,
@@ -55,7 +55,7 @@ def open_trainer(run: str, faces: FaceSet) -> Trainer:
         discriminator=replace(preset.discriminator, resolution=SIDE, widths=(32, 64)),
         privacy=PrivacyConfig(unit=PrivacyUnit.IMAGE, epsilon=10.0, noise_multiplier=noise, clip=clip),
     )
-    config = private_recipe(small)
+    config = override(private_recipe(small), assignments)
     if not numbers:
         return Trainer(replace(config, privacy=PrivacyConfig()), faces.images, device)
     with patch("facechain.gan.training.dp.step.steps_within", return_value=config.steps):

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from facechain.gan.errors import ConfigError
-from facechain.gan.model.config import Family, LossConfig, LossKind, TrainingConfig
+from facechain.gan.model.config import Family, Init, LossConfig, LossKind, TrainingConfig
 
 
 def private_recipe(config: TrainingConfig) -> TrainingConfig:
@@ -41,7 +41,13 @@ def private_recipe(config: TrainingConfig) -> TrainingConfig:
     if loss.kind is not LossKind.BCE:
         loss = LossConfig(kind=LossKind.BCE, real_label_low=1.0, fake_label_high=0.0)
     loss = replace(loss, penalty_start=0.0, penalty_end=0.0)
-    return replace(config, loss=loss, bf16=False)
+    # With He's larger weights, an image's gradient is many times the clipping norm, and no face is learned.
+    return with_init(replace(config, loss=loss, bf16=False), Init.DCGAN)
+
+
+def with_init(config: TrainingConfig, init: Init) -> TrainingConfig:
+    """Return `config` with another initialisation of the discriminator, which has no effect on the guarantee."""
+    return replace(config, discriminator=replace(config.discriminator, init=init))
 
 
 def changes(before: TrainingConfig) -> tuple[str, ...]:
@@ -57,6 +63,10 @@ def changes(before: TrainingConfig) -> tuple[str, ...]:
         )
     if before.loss.penalised and not before.adapt:
         notes.append("R1 and R2 are off: they differentiate twice, which gradients per record do not allow")
+    if before.discriminator.init is not Init.DCGAN and not before.adapt:
+        notes.append(
+            "the discriminator starts with DCGAN's small weights, so that clipping leaves more of its gradients"
+        )
     if before.bf16:
         notes.append(
             "float32 instead of bfloat16: clipping bounds what is computed, so it is computed exactly"
@@ -66,7 +76,7 @@ def changes(before: TrainingConfig) -> tuple[str, ...]:
 
 def check_recipe(config: TrainingConfig) -> None:
     """Raise ConfigError if a configuration has settings that differentially private training cannot support."""
-    if private_recipe(config) != config:
+    if with_init(private_recipe(config), config.discriminator.init) != config:  # an older run keeps its own
         raise ConfigError(
             "this is not a configuration for private training "
             f"({'; '.join(changes(config)) or config.preset})",

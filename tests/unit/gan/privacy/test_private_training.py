@@ -14,6 +14,7 @@ from facechain.gan.device import Device
 from facechain.gan.errors import CheckpointError, ConfigError, PrivacyError
 from facechain.gan.model.checkpoints import load_state, newest_state
 from facechain.gan.model.config import (
+    Init,
     PrivacyConfig,
     PrivacyUnit,
     TrainingConfig,
@@ -21,11 +22,11 @@ from facechain.gan.model.config import (
     override,
     to_json,
 )
-from facechain.gan.model.presets import PPSA_PLUS, R3_ATTN_32, TINY
+from facechain.gan.model.presets import PPSA_PLUS, R3_ATTN_32, TINY, slow_start_notice
 from facechain.gan.provenance_records import read_stages
 from facechain.gan.training.distributed import ProcessGroup
 from facechain.gan.training.dp.accounting import Mechanism, spending, steps_within
-from facechain.gan.training.dp.adjust_config import changes, private_recipe
+from facechain.gan.training.dp.adjust_config import changes, private_recipe, with_init
 from facechain.gan.training.dp.secret_noise import Secret, SecretFolder
 from facechain.gan.training.dp.step import (
     PrivateTrainer,
@@ -220,6 +221,16 @@ def test_steps_within_a_budget_of_nothing() -> None:
     assert steps_within(mechanism, epsilon=0.01, at_most=4) == 0
 
 
+def test_a_stopped_run_keeps_the_initialisation_with_which_it_began(cpu: Device, tmp_path: Path) -> None:
+    config = private(epsilon=50.0)
+    assert (TINY.discriminator.init, config.discriminator.init) == (Init.HE, Init.DCGAN)
+    older = TrainingRun(tmp_path, config=with_init(config, Init.HE), faces=FACES, device=cpu)
+    older.run(stop=lambda: older.trainer.step == 1)
+    resumed = TrainingRun(tmp_path, config=config, faces=FACES, device=cpu, resume=True)
+    assert (resumed.config, resumed.trainer.step) == (older.config, 1)
+    assert "no usable faces on a CPU" in slow_start_notice(config)
+
+
 def test_a_resumed_private_run_ends_with_the_same_weights(cpu: Device, tmp_path: Path) -> None:
     config = private(epsilon=50.0)
     first = TrainingRun(tmp_path, config=config, faces=FACES, device=cpu)
@@ -283,7 +294,7 @@ def test_presets_become_private_and_say_how() -> None:
     settled = private_recipe(asked)
     assert not settled.loss.penalised
     assert not settled.bf16
-    assert [line.split(":")[0].split(" ")[0] for line in changes(asked)] == ["loss", "R1", "float32"]
+    assert [line.split(":")[0].split(" ")[0] for line in changes(asked)] == ["loss", "R1", "the", "float32"]
     assert changes(settled) == ()
     assert private_recipe(settled) == settled
     with pytest.raises(ConfigError, match="dcgan"):
