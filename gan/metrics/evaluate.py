@@ -23,6 +23,7 @@ from facechain.gan.model.config import LossKind, from_json
 from facechain.gan.model.networks import make_discriminator
 from facechain.gan.plots import histogram_comparison, roc_curve
 from facechain.gan.provenance_records import StageRecord, find_label, make_details
+from facechain.gan.training.train_generator import DEFAULT_HOLDOUT_SHARE
 from facechain.gan.training.training_data import TrainingData
 from facechain.media.files.atomic_write import write_atomically
 from facechain.media.files.synced import make_folders
@@ -73,7 +74,8 @@ class EvaluationOptions:
 
     If this is less than 2, no interval is computed.
     """
-    holdout_share: float = 0.125
+    holdout_share: float = DEFAULT_HOLDOUT_SHARE
+    """The share of people to treat as held out. The default is lowered to the run's; any other value is used as it is."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -122,7 +124,8 @@ def evaluate(
         DatasetError: too few faces, or the faces have another resolution than the generator.
     """
     data, asked = TrainingData.of(loaded), options.holdout_share
-    options = replace(options, holdout_share=data.share_to_hold_out(faces, asked, default=asked))
+    if asked == DEFAULT_HOLDOUT_SHARE:
+        options = replace(options, holdout_share=data.share_to_hold_out(faces, asked, default=asked))
     training, held_out = _split(faces, loaded, options)
     unseen, seen = _at_most(held_out.images, options.count), _at_most(training.images, options.count)
     seed = hashlib.sha256(SEED_LABEL + options.seed.to_bytes(8, "big")).digest()
