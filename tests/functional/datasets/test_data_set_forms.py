@@ -464,7 +464,7 @@ def test_shards_with_other_class_names_fail(check):
         ("a.png", lambda _: POINTER, 2, "git lfs pull"),
         ("more.tar.xz", lambda _: tarred({"a.txt": b""}, "w:xz"), 0, "unpack it"),
         ("a.jpg", lambda _: photograph("JPEG"), 2, "lossy"),
-        ("preview.png", lambda _: photograph(), 2, "move it out"),
+        ("preview.png", lambda _: photograph(), 2, "move any preview or chart out"),
     ],
 )
 def test_answer_names_the_file_its_cause_and_the_next_step(check, name, make, code, cause):

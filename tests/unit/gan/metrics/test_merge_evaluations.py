@@ -13,7 +13,9 @@ from support.faces import made_faces, write_zip
 
 @pytest.fixture(scope="module")
 def data(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return write_zip(made_faces(people=20, per_person=3), tmp_path_factory.mktemp("data") / "faces.zip")
+    return write_zip(
+        made_faces(people=20, per_person=3, seed=1), tmp_path_factory.mktemp("data") / "faces.zip"
+    )
 
 
 def run_command(*arguments: object) -> Result:
