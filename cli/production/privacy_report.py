@@ -263,6 +263,8 @@ def _has_images(folder: Path) -> bool:
 def _lines(report: "PrivacyReport") -> list[str]:
     nearer = report.measured["nearer_to_training_than_to_held_out"]
     copies = f'Copies show in "nearer to training", which is {nearer:.2f} here: chance is 0.5, and a copier gets 1.'
+    if not report.tests_copying:
+        copies = 'The generated faces are so alike that "nearer to training" means nothing. Look for copies on the sheet.'
     return [
         f"guarantee: {report.statement}",
         *(f"  {line}" for line in facts(report.guarantee.items())),
@@ -275,7 +277,7 @@ def _lines(report: "PrivacyReport") -> list[str]:
         report.outcome,
         "",
         f"With this many generated images, a generator that only copies may get an AUC as low as {report.copier_auc:.2f}.",
-        *([copies] if report.tests_copying else []),
+        copies,
         *_verifier_lines(report),
         "",
         *facts((key.replace("_", " "), value) for key, value in report.measured.items()),

@@ -70,10 +70,6 @@ NO_GUARANTEE = "no differential privacy"
 UNTESTED_PEOPLE = (
     "held-out images may show training people, and whole people are not tested where names are missing"
 )
-TOO_ALIKE = (
-    'copying: the generated faces resemble so few real ones that "nearer to training" can be anything from 0 to 1 by chance. '
-    "Look at the sheet instead"
-)
 DEFAULT_GENERATED = 2_000
 DEFAULT_PROBES = 3_000
 PLANTED = 200
@@ -170,6 +166,7 @@ class PrivacyReport:
             "attacks": [attack.to_json() for attack in self.attacks],
             "leaks": sorted({attack.name for attack in self.attacks if attack.succeeds}),
             "outcome": self.outcome,
+            "tests_copying": self.tests_copying,
             "copier_auc": round(self.copier_auc, 4),
             "measured": dict(self.measured),
             "missing": list(self.missing),
@@ -258,13 +255,7 @@ def report_on(
         guarantee=guarantee,
         attacks=attacks,
         measured=measured,
-        missing=(
-            *uncalibrated,
-            *missing,
-            *(() if neighbours.is_conclusive else (TOO_ALIKE,)),
-            *more,
-            *unverified,
-        ),
+        missing=(*uncalibrated, *missing, *more, *unverified),
         sheet=sheet,
         stage=write_stages(folder, [*kept, record]),
         person=person_guarantee(guarantee, faces, training),

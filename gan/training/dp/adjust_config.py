@@ -41,7 +41,7 @@ def private_recipe(config: TrainingConfig) -> TrainingConfig:
     if loss.kind is not LossKind.BCE:
         loss = LossConfig(kind=LossKind.BCE, real_label_low=1.0, fake_label_high=0.0)
     loss = replace(loss, penalty_start=0.0, penalty_end=0.0)
-    # With He's larger weights, an image's gradient is many times the clipping norm, and no face is learned.
+    # With He's larger weights, an image's gradient is many times the clipping norm, and all faces turn out the same.
     return with_init(replace(config, loss=loss, bf16=False), Init.DCGAN)
 
 
