@@ -40,7 +40,7 @@ def schedule(node: WarmNodeProcess, network: NetworkRecord, height: int) -> None
 def test_a_node_that_does_not_know_the_version_stops_before_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(network_presets, "DEFAULT_VERSION", 1)  # later ones want a day's notice
+    monkeypatch.setattr(network_presets, "RECOMMENDED_VERSION", 1)  # later ones want a day's notice
     network = network_of_two(tmp_path)
     first = WarmNodeProcess(network.root / "node-1", network.genesis_file, *MINE)
     with (
