@@ -28,12 +28,12 @@ from facechain.media.system.signals import call_on_signals
 from facechain.media.system.systemd import notify_ready
 from facechain.node.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS
 from facechain.node.client.base.responses import Receipt
-from facechain.node.client.submitting.statement_signing import Author
 from facechain.node.settings.data_dir import known_network
 
 if TYPE_CHECKING:
     from facechain.node.client.base.checkpoint_status import Checkpoints, EndorsedBlock
     from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.submitting.statement_signing import Author
     from facechain.node.client.witnessing.witness import WitnessReport
     from facechain.node.settings.data_dir import DataDir
 
@@ -136,6 +136,8 @@ def witness(
 
     It signs blocks with registrations, so that their proofs verify on other machines within minutes.
     """
+    from facechain.node.client.submitting.statement_signing import Author
+
     if every & (every - 1):
         raise UsageError(
             f"--every must be a power of two, not {every}, so that all witnesses sign the same blocks"

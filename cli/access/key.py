@@ -22,9 +22,7 @@ from facechain.cli.common.output import columns, emit, facts, say, say_error
 from facechain.cli.common.path_types import PATH_OR_TEXT, PathType
 from facechain.cli.common.submit_statement import Signing, statement_options
 from facechain.cli.errors import RefusedError, UsageError
-from facechain.consensus.base.signing import Purpose
 from facechain.consensus.enums_and_permissions import Kind
-from facechain.consensus.payloads import KeyRotate
 
 if TYPE_CHECKING:
     from facechain.node.keys.keystore import KeyInfo, Keystore
@@ -268,6 +266,8 @@ def rotate(*, new_key: str, signing: Signing, force: bool = False) -> None:
     viewers access to the old key's private batches, so do that first. A node that mines needs NEW as its
     mining key. Restart marking clients with NEW: it registers the images that wait under the old key.
     """
+    from facechain.consensus.base.signing import Purpose
+    from facechain.consensus.payloads import KeyRotate
     from facechain.node.client.administering.proof_reach import has_checkpoint
     from facechain.node.client.administering.role_checks import check_rotation
 

@@ -29,8 +29,6 @@ from facechain.cli.errors import ExitCode, UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.enums_and_permissions import Kind, Role, RoleAction
-from facechain.consensus.payloads import RoleApproval, RoleProposal
-from facechain.consensus.statement import ABSENT
 from facechain.media.files.synced import sync_output
 from facechain.node.client.auditing.trust.trust_store import TrustStore
 from facechain.node.client.submitting.confusable_key_names import role_for_name
@@ -111,6 +109,7 @@ def propose(
 
     SUBJECT is a public key, or the name of a key on this machine.
     """
+    from facechain.consensus.payloads import RoleProposal
     from facechain.node.client.administering.role_checks import check_proposal
 
     if grant == revoke:
@@ -155,6 +154,8 @@ def quorum(*, number: int, note: str, signing: Signing) -> None:
     NUMBER must be more than half of all administrators, and should leave a key to spare. The present quorum has to approve the change. Needs
     protocol version 2.
     """
+    from facechain.consensus.payloads import RoleProposal
+    from facechain.consensus.statement import ABSENT
     from facechain.node.client.administering.role_checks import check_quorum
 
     payload = RoleProposal(
@@ -180,6 +181,7 @@ def quorum(*, number: int, note: str, signing: Signing) -> None:
 @statement_options
 def approve(*, proposal_id: str, signing: Signing, more: tuple[str, ...] = (), force: bool = False) -> int:
     """Approve one or more proposals; `facechain role list` shows the ids."""
+    from facechain.consensus.payloads import RoleApproval
     from facechain.node.client.administering import role_checks
 
     proposals = [read_hash("PROPOSAL_ID", text) for text in dict.fromkeys((proposal_id, *more))]

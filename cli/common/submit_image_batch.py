@@ -15,7 +15,6 @@ import click
 
 from facechain.cli.errors import ARGUMENTS, CommandError, RefusedError, UsageError, changed_command
 from facechain.media.dataset.published_model import RISKS, PublishedModel
-from facechain.node.client.submitting.outbox.store import Outbox
 from facechain.node.settings.data_dir import known_network
 
 from .key_files_and_passphrases import Passphrases, ledger_key_info, open_key
@@ -32,6 +31,7 @@ if TYPE_CHECKING:
     from facechain.node.client.batch.batch_reader import BatchFolder
     from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
     from facechain.node.client.submitting.likely_mistakes import LikelyMistake
+    from facechain.node.client.submitting.outbox.store import Outbox
     from facechain.node.client.submitting.request import SubmitRequest
     from facechain.node.client.submitting.submitter import RunBlocking, Submitter
     from facechain.node.settings.data_dir import DataDir
@@ -58,6 +58,8 @@ class SubmissionTarget:
 
     @property
     def outbox(self) -> Outbox:
+        from facechain.node.client.submitting.outbox.store import Outbox
+
         return Outbox.of(self.data_dir)
 
     def ask(self, action: Callable[[NodeApi], Awaitable[T]]) -> T:

@@ -14,8 +14,6 @@ from facechain.cli.errors import CommandError
 from facechain.media.dataset.link import is_web_address
 from facechain.node.client.base.final_blocks import check_final_blocks
 from facechain.node.client.base.hash_parsing import hash_unless_file
-from facechain.node.client.submitting.outbox.store import Outbox
-from facechain.node.client.submitting.statement_signing import Author
 from facechain.node.settings.data_dir import known_network
 
 from .final_wait import await_checkpoint
@@ -34,8 +32,10 @@ if TYPE_CHECKING:
     from facechain.node.client.base.admin_approval_counts import Approvals
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.base.responses import StatementStatus
+    from facechain.node.client.submitting.outbox.store import Outbox
     from facechain.node.client.submitting.removals.shared_images import LossGuard
     from facechain.node.client.submitting.removals.withdrawal_targets import WithdrawalTarget
+    from facechain.node.client.submitting.statement_signing import Author
     from facechain.node.settings.data_dir import DataDir
 
 T = TypeVar("T")
@@ -61,10 +61,14 @@ class Signing:
 
     @property
     def outbox(self) -> Outbox:
+        from facechain.node.client.submitting.outbox.store import Outbox
+
         return Outbox.of(self.data_dir)
 
     def author(self, opened: LedgerKey | None = None) -> Author:
         """Load the key that `--key` names, unless it is `opened`, to sign for the network of the data directory."""
+        from facechain.node.client.submitting.statement_signing import Author
+
         return Author(
             key=opened or self.open_key(), network_id=known_network(self.data_dir), outbox=self.outbox.root
         )

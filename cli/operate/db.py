@@ -29,7 +29,6 @@ from facechain.cli.common.questions import confirm, confirm_loss, yes_option
 from facechain.cli.errors import CheckFailedError, RefusedError, UsageError, changed_command
 from facechain.consensus.base.steps import Step
 from facechain.node.repair_advice import Notice, command_in
-from facechain.node.settings.quorum_advice import Concern
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -143,6 +142,8 @@ def _answer(headline: str, content: Mapping[str, object], *rows: tuple[str, obje
 
 def _warn(warnings: Iterable[str]) -> None:
     """Print each warning, and below it the next steps if it has any."""
+    from facechain.node.settings.quorum_advice import Concern
+
     warn_of(
         Concern(item.found, item.advice) if isinstance(item, Notice) else Concern(item) for item in warnings
     )

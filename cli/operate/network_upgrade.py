@@ -12,7 +12,6 @@ from facechain.cli.common.output import columns, emit, facts
 from facechain.cli.common.submit_statement import Signing, statement_options
 from facechain.cli.errors import RefusedError
 from facechain.consensus.enums_and_permissions import Kind
-from facechain.consensus.payloads import ProtocolUpgrade
 
 if TYPE_CHECKING:
     from facechain.node.settings.data_dir import DataDir
@@ -97,4 +96,6 @@ def show(*, api: str, data_dir: DataDir, as_json: bool) -> None:
 
 def _submit_request(signing: Signing, what: str, *, version: int, height: int) -> None:
     """Submit an administrator's vote for protocol `version` from block `height` on, and print its id as `what`."""
+    from facechain.consensus.payloads import ProtocolUpgrade
+
     signing.submit(what, Kind.PROTOCOL_UPGRADE, ProtocolUpgrade(version=version, activation_height=height))

@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any, Final
 from facechain.consensus.audit.model_terms import registered_terms
 from facechain.media.files.image_finder import SHOWN_MAX
 from facechain.media.files.spreadsheet_cells import without_formula
-from facechain.node.client.auditing.data_set.results import most_severe_code
 from facechain.node.client.base.errors import ExitCode
 
 from .answer import first_word
@@ -181,6 +180,8 @@ def cell(value: object) -> str:
 
 def summary(rows: Iterable[ResultRow]) -> dict[str, Any]:
     """Return the number of images with each result, and the most severe exit code."""
+    from facechain.node.client.auditing.data_set.results import most_severe_code
+
     results: Counter[str] = Counter()
     codes: set[int] = set()
     for row in rows:

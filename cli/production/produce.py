@@ -51,7 +51,6 @@ from facechain.cli.output_formatting.short_texts import images_text
 from facechain.cli.output_formatting.submission import brief_receipt_lines, receipt_lines
 from facechain.media.built_in_generators import built_in_generator
 from facechain.media.dataset.published_model import RISKS
-from facechain.node.client.submitting.outbox.store import Outbox
 from facechain.node.client.submitting.request import SubmitRequest
 from facechain.node.interpreter_tuning import tuned_interpreter
 from facechain.node.settings.data_dir import known_network
@@ -557,6 +556,7 @@ def _open_producer(
     from facechain.gan.producer_setup import ProducerSetup
     from facechain.media.dataset.seed_store import SeedStore
     from facechain.node.client.submitting.outbox.seed_uses import uses_before_producing
+    from facechain.node.client.submitting.outbox.store import Outbox
     from facechain.node.client.submitting.upkeep.folder_draft import draft_of_folder
 
     asked, choice, cluster = making.asked, making.origin.choice, making.cluster

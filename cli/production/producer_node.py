@@ -29,7 +29,6 @@ from facechain.cli.errors import (
 from facechain.cli.output_formatting.submission import receipt_lines
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.media.system.systemd import notify_ready
-from facechain.node.client.batch.provenance_stages import read_stage_list
 
 if TYPE_CHECKING:
     from facechain.gan.batch.description import BatchDescription
@@ -145,6 +144,7 @@ class RoundDelivery:
 def check_model(producer: BatchProducer, target: SubmissionTarget, author: bytes) -> None:
     """Refuse to generate a batch that would be withdrawn from the start, with its model or its training data."""
     from facechain.gan.provenance_records import find_label
+    from facechain.node.client.batch.provenance_stages import read_stage_list
     from facechain.node.client.submitting.checks.withdrawn_models import check_planned_model
 
     records, statement = producer.source.stages, producer.description.options.model_statement

@@ -28,7 +28,6 @@ from facechain.cli.terminal_text import next_lines
 from facechain.consensus.base.steps import Plan, Step
 from facechain.media.files.image_finder import SHOWN_MAX, join_names
 from facechain.node.client.auditing.data_set.audit_options import AuditListener
-from facechain.node.client.auditing.data_set.results import most_severe_code
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -253,6 +252,8 @@ class AuditOutput(AuditListener):
 
     def finish(self, codes: Iterable[int] = ()) -> int:
         """Print the summary, and return the most severe exit code of all results and of `codes`."""
+        from facechain.node.client.auditing.data_set.results import most_severe_code
+
         content = summary(self._printed if self.file is None else self.file.rows)
         is_exact = bool(self._exact)
         if self._needs_exact or self._batches or self._loose:

@@ -83,16 +83,15 @@ def retract(
 ) -> None:
     """Withdraw the registration of an image, a batch or a stage.
 
-    TARGET is an image file, its hash, a batch's link, or the id of a batch or stage. Of a batch's id, the first
-    12 digits are enough. A stage is a recorded step in making images, such as training. You can also name several
-    image files, a folder of them, or a part of a shard, such as train.parquet/mask.
+    TARGET is an image file, its hash, a batch's link, or the id of a batch or stage (a step such as training).
+    Of a batch's id, 12 digits are enough. You can also name several files, a folder, or a part of a shard, such
+    as train.parquet/mask.
 
-    Only the target's author or an administrator can withdraw it. The registration
-    stays on the chain, and audits report that it was withdrawn, and why. Nodes stop serving the file. To
-    delete a file and keep its registration valid, use `facechain erase`.
+    Only the author or an administrator can withdraw. Audits then report the withdrawal and its reason, and nodes
+    stop serving the file. To delete a file and keep its registration valid, use `facechain erase`.
 
     Later batches with these images lose them too. The command lists those by the same author and, at a
-    terminal, asks you first. Without a terminal, --key is required. The exit code is 5 if an image that you named stays valid through an older batch.
+    terminal, asks first. Scripts must give --key. The exit code is 5 if a named image stays valid through an older batch.
     """
     from facechain.node.client.submitting.removals.retraction import send_retractions
 
