@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
 
 from facechain.gan.data.datasets import FaceSet, Pixels, split_by_identity
 from facechain.gan.errors import ReportError
+from facechain.gan.json_files import read_document
 from facechain.gan.model.checkpoints import GENERATOR_FILE, load_generator
-from facechain.gan.training.train_generator import DEFAULT_HOLDOUT_SHARE
+from facechain.gan.training.train_generator import DATASET_FILE, DEFAULT_HOLDOUT_SHARE
 from facechain.gan.training.training_data import TrainingData
 
 
@@ -18,7 +20,7 @@ def pick_held_out_faces(run: Path, open_faces: Callable[[int], FaceSet]) -> Pixe
     """Return the first face of each person who was held out of training, in the data set's order.
 
     Args:
-        run: the folder of a training run. Its records say which people were held out.
+        run: the folder of a training run. Its `dataset.json`, or else its records, say which people were held out.
         open_faces: loads the data set, given the side length in pixels that its images should have.
 
     Raises:
@@ -27,6 +29,9 @@ def pick_held_out_faces(run: Path, open_faces: Callable[[int], FaceSet]) -> Pixe
     loaded = load_generator(run / GENERATOR_FILE)
     faces = open_faces(loaded.config.generator.resolution).named_by(loaded.config.people)
     known = TrainingData.of(loaded)
+    if own := read_document(run / DATASET_FILE):
+        share = own.get("heldout_share", known.holdout_share)
+        known = replace(known, digest=own.get("digest"), holdout_share=share)
     if known.digest not in {None, faces.digest}:
         raise ReportError(f"the run {run} was trained on other data than {faces.source}").with_values(
             expected=known.digest, got=faces.digest
