@@ -2,7 +2,7 @@
 
 People are held out as in `facechain train`. The generator is adapted to 1,500 of the other faces, and then to all of them.
 The distances are to held-out faces, in ResNet-18, through which no generator is trained. A stopped measurement continues
-with the faces that it has saved in WORK.
+with the faces that it has saved in WORK. That folder also gets `faces.webp`, with one row for each generator.
 
 Run: make bench BENCH=adaptation ARGS="CROPS WORK"
 """
@@ -17,10 +17,13 @@ from pathlib import Path
 
 import numpy as np
 import torch
+from matplotlib.font_manager import findfont
+from PIL import Image, ImageDraw, ImageFont
 
 from facechain.gan.data.datasets import FaceSet, Pixels, open_dataset, split_by_identity
 from facechain.gan.device import open_device
 from facechain.gan.faces.generation import quantize
+from facechain.gan.faces.load_generator import open_generator
 from facechain.gan.metrics.extractors import RESNET18, open_network
 from facechain.gan.metrics.frechet import frechet_distance
 from facechain.gan.metrics.record_run_quality import evenly_spaced
@@ -33,7 +36,8 @@ from facechain.gan.training.starting_weights import EMBEDDED, open_start
 from facechain.gan.training.train_generator import DEFAULT_HOLDOUT_SHARE
 
 FEW = 1_500
-BUDGETS = (10.0, None, 1.0, 3.0)
+SHOWN = 10
+BUDGETS = (1.0, 3.0, 10.0, None)
 """The values of ε per image. None is an adaptation without noise."""
 
 
@@ -70,12 +74,25 @@ def adapt(faces: FaceSet, epsilon: float | None, sums: dict[int, torch.Tensor]) 
     return trainer.average.module
 
 
+def write_sheet(rows: dict[str, Pixels], path: Path) -> None:
+    """Draw the first faces of each generator at twice their size, beside its name."""
+    side, margin = 2 * PPSA_ADAPT.generator.resolution, 250
+    sheet = Image.new("RGB", (margin + SHOWN * side, len(rows) * side), "white")
+    pen, font = ImageDraw.Draw(sheet), ImageFont.truetype(findfont("DejaVu Sans"), 14)
+    for row, (name, faces) in enumerate(rows.items()):
+        pen.text((4, (row + 0.5) * side), name, fill="black", font=font, anchor="lm")
+        strip = Image.fromarray(np.concatenate(faces[:SHOWN], axis=1))
+        sheet.paste(strip.resize((SHOWN * side, side), Image.Resampling.NEAREST), (margin, row * side))
+    sheet.save(path, lossless=True)
+
+
 def main() -> None:
     """Print one line for each distance."""
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("data", type=Path, help="what `facechain crop --folders-are-people` made")
     parser.add_argument("work", type=Path, help="folder for the generated faces")
     parser.add_argument("--count", type=int, default=500, help="faces on each side of a distance")
+    parser.add_argument("--dp-sgd", type=Path, help="a private run from random weights, for one more row")
     options = parser.parse_args()
     count, sums = options.count, {}
     options.work.mkdir(exist_ok=True)
@@ -90,15 +107,30 @@ def main() -> None:
         path = options.work / f"{name}.npy"
         if not path.exists():
             np.save(path, make())
-        distance = frechet_distance(network.features(np.load(path)).pooled, reference())
+        distance = frechet_distance(network.features(made := np.load(path)).pooled, reference())
         print(f"{name}: fd_resnet18 {distance:.2f}", flush=True)
+        return made
 
     measure("real", lambda: evenly_spaced(private.images, count))
-    measure("unadapted", lambda: draw(open_start(EMBEDDED).generator.module, count))
-    for epsilon in BUDGETS:
-        for part in (private, few):
+    rows = {
+        "celeba-32, not adapted": measure(
+            "unadapted", lambda: draw(open_start(EMBEDDED).generator.module, count)
+        )
+    }
+    for part in (few, private):
+        for epsilon in BUDGETS:
             name = f"{len(part)}-faces-" + ("no-noise" if epsilon is None else f"epsilon-{epsilon:g}")
-            measure(name, lambda part=part, epsilon=epsilon: draw(adapt(part, epsilon, sums), count))
+            title = f"adapted: {len(part):,} faces, " + (
+                "no noise" if epsilon is None else f"ε = {epsilon:g}"
+            )
+            rows[title] = measure(
+                name, lambda part=part, epsilon=epsilon: draw(adapt(part, epsilon, sums), count)
+            )
+    if options.dp_sgd:
+        loaded, _ = open_generator(options.dp_sgd)
+        title = f"DP-SGD on a CPU, ε = {loaded.config.privacy.epsilon:g}"
+        rows[title] = draw(loaded.module, SHOWN)
+    write_sheet(rows, options.work / "faces.webp")
 
 
 if __name__ == "__main__":
