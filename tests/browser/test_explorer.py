@@ -158,7 +158,8 @@ async def test_batch_page_shows_images_on_the_first_screen(browser: Browser, tmp
         write_objects(tmp_path, (await register(served.node)).pictures)
         page = await context.new_page()
         await page.goto(served.server.url)
-        await page.click(".set h3 a")
+        async with page.expect_navigation():
+            await page.click(".set h3 a")
         assert await page.inner_text(".command code") == f'facechain fetch "{page.url}"'
         for width in (320, 1280):
             await page.set_viewport_size({"width": width, "height": 560})
