@@ -20,8 +20,8 @@ from .validation import HeaderContext, median_time_past, next_bits
 class HeaderNode:
     """A node of the header tree. It has only the fields that fork choice and header checks need.
 
-    On a long chain each node takes 345 to 390 bytes, including the objects it refers to
-    (``bench_startup.py``). Add fields sparingly: 12 slots fill 128 bytes, and a thirteenth costs 16 more.
+    On a long chain each node takes 345 to 390 bytes, including the objects it refers to.
+    Add fields sparingly: 12 slots fill 128 bytes, and a thirteenth costs 16 more.
     """
 
     __slots__ = (

@@ -5,7 +5,7 @@ S must be below the group order. The public key A and the signature's point R mu
 not of small order.
 
 The module then uses cofactorless verification (RFC 8032, 5.1.7, with the equation [S]B = R + [k]A) from
-libsodium, the fastest library available (`tests/bench/bench_ed25519.py`). There is no fallback to another
+libsodium, the fastest library available. There is no fallback to another
 library. One that treats mixed-order keys differently would cause a chain split, so a node runs
 :func:`check_library` at startup. Signing is in :mod:`.signing`.
 

@@ -19,7 +19,6 @@ from dataclasses import replace
 from pathlib import Path
 from statistics import median
 
-from bench_pages import cpu_seconds
 from PIL import Image
 
 from facechain.consensus.enums_and_permissions import StageType
@@ -43,6 +42,12 @@ from support.portrait_batches import encoded
 PER_PART = 10_000
 TEXTS = 200
 FILTER = "?sex=female&age=adult&size=64"
+
+
+def cpu_seconds(pid):
+    """Return the processor time of all threads of a process, more finely than in clock ticks."""
+    tasks = Path(f"/proc/{pid}/task").iterdir()
+    return sum(int((task / "schedstat").read_text().split()[0]) for task in tasks) / 1e9
 
 
 def tiny_picture(name: str) -> Picture:

@@ -15,10 +15,34 @@ import time
 from pathlib import Path
 
 import numpy as np
-from bench_growth import SAMPLE_SECONDS, Chain, Memory, Parts
 
+from facechain.consensus.block import Block, seal_header
+from facechain.consensus.image_records import RECORD_BYTES
+from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.store.lmdb_store import LmdbStore
+from support.chain import PRODUCER, ChainBuilder, make_genesis, pack_batch, seed, solve
 from support.memory import resident_kib, sampled
+
+SAMPLE_SECONDS = 0.02
+
+
+class Chain:
+    """A chain whose blocks have one batch of random records each."""
+
+    def __init__(self, store: LmdbStore, per_block: int, records_seed: int) -> None:
+        self.builder = ChainBuilder(make_genesis())
+        self.chain = ActiveChain.open(store, self.builder.genesis)
+        self.per_block = per_block
+        self.random = np.random.default_rng(records_seed)
+
+    def next_block(self, number: int) -> Block:
+        packed = self.random.bytes(self.per_block * RECORD_BYTES)
+        payload, header = pack_batch(packed, batch_seed=seed(f"batch {number}"))
+        statement = self.builder.statement(PRODUCER, payload, batch=header, sequence=number)
+        genesis = self.builder.genesis
+        now_ms = genesis.time_ms + (number + 1) * genesis.params.spacing_ms
+        template = self.chain.make_template([statement], producer=PRODUCER.public, now_ms=now_ms)
+        return Block(seal_header(PRODUCER, genesis.network_id, solve(template.header)), template.body)
 
 
 def megabytes(kib: int) -> float:
@@ -26,19 +50,19 @@ def megabytes(kib: int) -> float:
 
 
 def measure(place: Path, depth: int, per_block: int) -> dict[str, float]:
-    parts, memory = Parts(), Memory()
+    samples_kib = []
     with LmdbStore.open(place / "ours") as ours, LmdbStore.open(place / "theirs") as theirs:
-        chain, other = Chain(ours, per_block), Chain(theirs, per_block)
-        other.random = np.random.default_rng(2)
-        for _ in range(depth):
-            chain.connect(parts)
+        chain, other = Chain(ours, per_block, 1), Chain(theirs, per_block, 2)
+        for number in range(depth):
+            block = chain.next_block(number)
+            chain.chain.accept_block(block, now_ms=block.header.time_ms)
         for number in range(depth):
             block = other.next_block(number)
             for state in (other.chain, chain.chain):
                 state.accept_block(block, now_ms=block.header.time_ms)
         block = other.next_block(depth)
         before, started = resident_kib()["RssAnon"], time.perf_counter()
-        with sampled(memory.look, seconds=SAMPLE_SECONDS):
+        with sampled(lambda: samples_kib.append(resident_kib()["RssAnon"]), seconds=SAMPLE_SECONDS):
             update = chain.chain.accept_block(block, now_ms=block.header.time_ms)
         seconds = time.perf_counter() - started
     if len(update.disconnected) != depth:
@@ -49,7 +73,7 @@ def measure(place: Path, depth: int, per_block: int) -> dict[str, float]:
         "records": depth * per_block,
         "seconds": round(seconds, 1),
         "before_mb": megabytes(before),
-        "rss_anon_mb": megabytes(memory.anon),
+        "rss_anon_mb": megabytes(max(samples_kib, default=before)),
     }
 
 

@@ -88,7 +88,7 @@ def test_keys_are_32_bytes(key: bytes) -> None:
 
 @pytest.mark.parametrize("size", [100, 1_000, 10_000])
 def test_cost_of_a_change_is_logarithmic(size: int) -> None:
-    """Reads and writes per change at growing n; time is what tests/bench/bench_state.py is for."""
+    """Counts the reads and writes of one change in trees of growing size."""
     nodes, _ = _tree(size)
     for value in (b"new", None):
         nodes.forget_counts()
