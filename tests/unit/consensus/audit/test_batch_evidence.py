@@ -6,6 +6,7 @@ import pytest
 
 from facechain.consensus.audit.batch_evidence import MAGIC, BatchEvidence, PartEvidence, verify_batch
 from facechain.consensus.audit.batch_groups import GroupMember, choose_parts
+from facechain.consensus.audit.chain_choice import NodeChain
 from facechain.consensus.audit.evidence_verification import Subject
 from facechain.consensus.audit.extract_provenance import read_provenance
 from facechain.consensus.audit.judgement import Result, TrustAnchors, judge_claim, judge_copy
@@ -49,6 +50,29 @@ def test_batch_follows_withdrawal_and_reinstatement_of_its_proven_image():
         )
         assert [item.index for item in batch.images() if item.is_withdrawn] == withdrawn
         assert [item.index for item in batch.images() if item.is_erased] == [0]
+
+
+def final_batch(history):
+    history.checkpoint()
+    return BatchEvidence(parts=(replace(part_at(history, 2), evidence=history.evidence(linked=True)),))
+
+
+def test_batch_is_final_only_if_every_part_leads_to_a_checkpoint():
+    history = History()
+    unfinished, final = part_at(history, 2), final_batch(history)
+    assert final.is_final
+    assert not BatchEvidence(parts=(*final.parts, unfinished)).is_final
+
+
+def test_node_lags_only_for_an_auditor_who_has_seen_a_later_checkpoint():
+    history = History()
+    old = final_batch(history)
+    stranger = TrustAnchors(network_id=history.genesis.network_id)
+    at_node = replace(stranger, node=NodeChain(height=history.builder.height, tip=history.builder.tip.hash))
+    history.checkpoint()
+    later = verify_batch(final_batch(history), stranger).seen
+    assert not verify_batch(old, at_node).is_from_lagging_node
+    assert verify_batch(old, replace(at_node, seen=later)).is_from_lagging_node
 
 
 def test_changed_part_is_refused():

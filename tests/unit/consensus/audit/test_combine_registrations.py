@@ -2,6 +2,8 @@
 
 import pytest
 
+from facechain.consensus._compat import common_result
+from facechain.consensus.audit.batch_image_status import status_in_batch
 from facechain.consensus.audit.combine_registrations import LocalRegistration, Outcome, Result, outcome_of
 from facechain.consensus.audit.extract_provenance import StageFact
 from facechain.consensus.audit.revocation import (
@@ -99,3 +101,25 @@ def test_a_batch_and_a_stage_speak_of_themselves() -> None:
         assert first == Reason(cause=cause, severity=Severity.BAD, text=text)
         assert second.text == f"its model was withdrawn by administrator {OTHER.hex()}"
     assert reasons_of_statement(FINE, None) == ()
+
+
+@pytest.mark.parametrize(
+    "own, deciding, result",
+    [
+        (FINE, FINE, Result.VERIFIED),
+        (FINE, IMAGE, Result.WITHDRAWN),
+        (IMAGE, FINE, Result.WITHDRAWN),
+        (FINE, RevocationFacts(author=OTHER, disputed_since=3), Result.VERIFIED),
+        (RevocationFacts(author=OTHER, disputed_since=3), FINE, Result.DISPUTED),
+    ],
+)
+def test_batch_inherits_a_withdrawal_but_no_dispute(own, deciding, result):
+    assert status_in_batch(reasons_of(own), reasons_of(deciding)) is result
+
+
+def test_released_common_result_follows_the_oldest_registration():
+    fine, withdrawn = (
+        LocalRegistration(reasons=reasons_of(item), is_reproduced=False) for item in (FINE, IMAGE)
+    )
+    assert common_result([fine, withdrawn]) is Result.VERIFIED
+    assert common_result([withdrawn, fine]) is Result.WITHDRAWN

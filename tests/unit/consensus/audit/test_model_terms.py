@@ -1,5 +1,7 @@
 """The terms of use that a registration states or implies."""
 
+import pytest
+
 from facechain.consensus.audit import model_terms as terms
 from support.reinstated import History
 
@@ -13,3 +15,11 @@ def test_stated_terms_do_not_replace_those_of_celeba():
 def test_plain_registration_has_no_terms_and_no_declared_origin():
     provenance = History().judge().primary.story
     assert (terms.registered_terms(provenance), terms.has_declared_origin(provenance)) == (None, False)
+
+
+@pytest.mark.parametrize("stated", [None, "CC0"])
+@pytest.mark.parametrize("ancestor", ["portraits", "celeba-32", "another"])
+def test_authors_terms_are_separated_from_inherited_ones(ancestor, stated):
+    found = terms.model_terms(None, {"trained_from": ancestor} | ({"terms": stated} if stated else {}))
+    assert terms.authors_terms(found) == stated
+    assert terms.without_inherited_credit(found) == (found if ancestor == "celeba-32" else stated)

@@ -6,7 +6,7 @@ import pytest
 
 from facechain.consensus.audit.evidence_verification import Subject
 from facechain.consensus.audit.judgement import Result, TrustAnchors, judge
-from facechain.consensus.audit.not_found_reliability import STALE_MS, Search
+from facechain.consensus.audit.not_found_reliability import NO_PEERS, STALE_MS, Search, why_cut_off
 from facechain.consensus.audit.revocation import Severity
 from facechain.consensus.base.display import time_text
 from support.chain import seed
@@ -65,3 +65,14 @@ def test_a_node_that_may_have_missed_a_registration_cannot_tell(change: dict[str
 
 def test_a_time_that_no_calendar_has_is_told_in_milliseconds() -> None:
     assert time_text(2**63) == f"{2**63} ms"
+
+
+def test_single_server_is_not_cut_off_for_lack_of_peers():
+    assert why_cut_off({"peers": 0}) == NO_PEERS
+    assert why_cut_off({"peers": 0, "sole_producer": True}) is None
+
+
+def test_node_with_peers_is_cut_off_while_syncing_or_stale():
+    assert why_cut_off({"peers": 2}) is None
+    assert "fetching" in why_cut_off({"peers": 2, "syncing": True})
+    assert "no new blocks" in why_cut_off({"peers": 2, "stale_tip": True})

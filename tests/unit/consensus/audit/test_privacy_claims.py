@@ -1,6 +1,16 @@
-"""When the ε in a model's training statement cannot be relied on."""
+"""What a model's statements claim about privacy, and what they must not reveal."""
 
+import pytest
+
+from facechain.consensus.audit import privacy_claims as claims
 from facechain.consensus.audit.privacy_claims import BY_POSITION, NOT_ESTABLISHED, epsilon_warning
+
+DIGEST, COMMITMENT = "d1" * 32, "c0" * 32
+TRAINING = {"preset": "ppsa-plus", "steps": 400, "batch": 64}
+
+
+def stage(details, artifact="00" * 32):
+    return claims.DescribedStage.of({"artifact": artifact, "details": details})
 
 
 def test_an_epsilon_holds_only_with_draws_per_record():
@@ -8,3 +18,29 @@ def test_an_epsilon_holds_only_with_draws_per_record():
     assert epsilon_warning({"dp_epsilon": "8", "dp_draws": "per record"}) is None
     assert epsilon_warning({"dp_epsilon": "8", "dp_draws": BY_POSITION}) == NOT_ESTABLISHED
     assert epsilon_warning({"dp_epsilon": "8"}) == NOT_ESTABLISHED
+
+
+@pytest.mark.parametrize(
+    "earlier, published",
+    [
+        ([stage(TRAINING), stage({"artifact": "salted commitment"}, COMMITMENT)], COMMITMENT),
+        ([stage(TRAINING)], "withheld"),
+        ([stage(TRAINING | {"privacy": "none"})], DIGEST),
+        ([], DIGEST),
+    ],
+    ids=["private run", "its checkpoint", "plain run", "no training"],
+)
+def test_only_a_private_runs_digest_is_replaced(earlier, published):
+    evaluation = stage({"data_sha256": DIGEST, "fid": 18.4})
+    cleaned = claims.public_details(evaluation.details, claims.public_data_name(earlier))
+    assert cleaned == (("data_sha256", published), ("fid", "18.4"))
+    assert claims.reveals_digest([*earlier, evaluation]) == (published != DIGEST)
+    assert not claims.reveals_digest([*earlier, stage(cleaned)])
+
+
+def test_filter_claims_all_training_data_only_if_its_stage_does():
+    whole = {"reference": claims.FilterReference.ALL}
+    assert claims.compared_with(whole) == claims.FilterReference.ALL
+    assert claims.START_DATA in claims.compared_with(whole | {claims.REFERENCE_LACKS: claims.START_DATA})
+    assert claims.compared_with({"reference": claims.FilterReference.PART}).startswith("only")
+    assert "unknown" in claims.compared_with({})
