@@ -348,18 +348,26 @@ async def _fill(
         await _remove_gone(nodes, gone, files)
         saved = await _save_proof(folder / PROOF_FILE, batch, nodes)
 
+        def texts_for(names: Mapping[str, str]) -> FetchedTexts:
+            rows = list(read_metadata(folder))
+            return fetched_texts(saved, names, link, published=authors.labels, earlier_rows=rows)
+
         def describe() -> tuple[FetchedTexts, list[str]]:
             files.sync()
-            rows = list(read_metadata(folder))
-            texts = fetched_texts(saved, files.present, link, published=authors.labels, earlier_rows=rows)
+            texts = texts_for(files.present)
             return texts, save_texts(folder, texts)
 
+        # An audit calls a file without its row altered, so an existing table gets the new rows first.
+        has_table, expected = (folder / METADATA_FILE).exists(), files.expected_names(wanted)
         try:
             with closing(files):
+                if has_table and expected != files.present:
+                    ahead = await in_thread(texts_for, expected)
+                    await in_thread(write_file, folder / METADATA_FILE, ahead.files[METADATA_FILE])
                 obstacles = await gather_images(nodes, wanted, files)
         except BaseException:
             with suppress(OSError, FileRejected):
-                if (folder / METADATA_FILE).exists():  # an audit calls a file without its row altered
+                if has_table:  # `datasets` cannot load a row without its file
                     await in_thread(describe)
             raise
         texts, kept = await in_thread(describe)

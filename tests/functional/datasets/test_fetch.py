@@ -21,6 +21,7 @@ from facechain.gan.faces.load_generator import ASSETS
 from facechain.media.dataset.card import FAIRFACE_CREDIT
 from facechain.media.dataset.registration_file import read_registration
 from facechain.media.dataset.table import read_metadata, write_metadata
+from facechain.media.files.temporary import is_temporary
 from facechain.media.portraits.recipe import CannotRegenerate
 from facechain.node.client import AsyncNodeClient, CheckFailedError, NodeClient
 from facechain.node.client.submitting import planning
@@ -210,6 +211,22 @@ def test_stopped_fetch_leaves_no_altered_folder(register, capsys, earlier, stop_
     assert (code == 2, "ALTERED" in capsys.readouterr().out) == (False, False)
     if earlier:
         assert len(table("faces")) == len(files("faces"))
+
+
+@pytest.mark.parametrize("kind, earlier", [("portraits", 0), ("portraits", 1), ("declared", 1)])
+def test_killed_fetch_leaves_no_altered_folder(register, capsys, kind, earlier):
+    def keep_what_a_kill_leaves(step, done, _total):
+        if (step, done) == ("fetch", 3):
+            shutil.copytree("faces", "killed", ignore=lambda _, names: list(filter(is_temporary, names)))
+
+    batch = register(kind)
+    with NodeClient() as node:
+        if earlier:
+            node.fetch(batch, Path("faces"), count=earlier)
+        node.fetch(batch, Path("faces"), on_progress=keep_what_a_kill_leaves)
+        assert run(["audit", "killed"]) in {0, 1}, capsys.readouterr().out
+        node.fetch(batch, Path("killed"))
+    assert (files("killed"), table("killed")) == (files("faces"), table("faces"))
 
 
 def test_withdrawn_and_erased_images_are_left_out_and_deleted(register, capsys):
