@@ -28,9 +28,10 @@ from facechain.node.client.base.signed_statements import signed_pages
 from facechain.node.client.submitting.batch_parts import registered_records
 from facechain.node.client.submitting.key_rotation_lookup import successors
 from facechain.node.client.submitting.outbox.sent_decisions import Change, SentDecision, SentDecisions
-from facechain.node.client.submitting.outbox.store import RESUME_COMMAND, Outbox
+from facechain.node.client.submitting.outbox.store import Outbox, drop_command
 from facechain.node.client.submitting.statement_signing import status_if_held
 from facechain.node.keys.keystore import Keystore
+from facechain.node.repair_advice import command_in
 
 from .role_checks import equal_open_proposal
 
@@ -149,16 +150,16 @@ def describe_unstored_decisions(data_dir: DataDir, chain: StoredStatements) -> l
                 continue
         advice = Step(
             "start the node, and ",
-            RESUME_COMMAND,
+            command_in(data_dir.root, "submit", "--resume"),
             " prints the command that repeats it, unless others have repeated it; to dismiss it, run ",
-            Command(_dismissal(item, data_dir)),
+            _dismissal(item, data_dir),
         )
         found.append((f"the store lacks {_what(item)}", advice))
     return found
 
 
-def _dismissal(item: SentDecision, data_dir: DataDir) -> str:
-    return join_words(["facechain", "outbox", "drop", item.id.hex()[:16], "--data-dir", str(data_dir.root)])
+def _dismissal(item: SentDecision, data_dir: DataDir) -> Command:
+    return drop_command(item.id.hex()[:16], data_dir.root)
 
 
 def _what(item: SentDecision) -> str:

@@ -21,9 +21,10 @@ from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.checkpoint_status import MARGIN_BLOCKS
 from facechain.node.client.base.errors import CheckFailedError
 from facechain.node.client.base.low_level_client import POLL_SECONDS
-from facechain.node.client.submitting.outbox.store import RESUME_COMMAND, Outbox
+from facechain.node.client.submitting.outbox.store import Outbox
 from facechain.node.client.submitting.removals.pending_erasures import PendingErasures, WaitingImage
 from facechain.node.client.submitting.statement_signing import status_if_held
+from facechain.node.repair_advice import command_in
 
 from .queue import ImageQueue, open_queues, queue_folder, queue_folders
 from .queue_delivery import QueueKey, QueueSender
@@ -66,7 +67,9 @@ async def describe_lost_images(api: NodeApi, data_dir: Path) -> tuple[str, str] 
     return (
         f"the node lacks {lost:,} of the marked images that were sent from here",
         Step(
-            "a running marking client sends them again; otherwise run ", RESUME_COMMAND, kind=StepKind.RESUMES
+            "a running marking client sends them again; otherwise run ",
+            command_in(data_dir, "submit", "--resume"),
+            kind=StepKind.RESUMES,
         ),
     )
 

@@ -11,8 +11,9 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
-from facechain.cli.operate.doctor import _examine_stored_votes
+from facechain.cli.operate.doctor import _examine_outbox, _examine_stored_votes
 from facechain.consensus.base.hashing import sha256
+from facechain.node.client.base.api_tokens import ask_node
 from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.client.submitting import finality
 from facechain.node.client.submitting.statement_signing import Author
@@ -22,7 +23,7 @@ from facechain.node.mining.recent_peers import RecentPeers
 from facechain.node.sync import image_fetch_schedule
 from support.chain import ADMIN, PRODUCER, make_genesis
 from support.commands import failure, output
-from support.lab import GENESIS, Lab
+from support.lab import GENESIS, Lab, follow
 from support.live import TOKEN, live_node
 from support.submitting import images
 
@@ -71,6 +72,16 @@ def test_restore_older_than_the_votes_says_so_and_a_second_run_abandons_them(lab
         assert lab.node.node.chain.tree.tip.height == 10
         assert resumed(lab) == lab.lost
         assert output(capsys, *lab.vote, "--wait", "1")["in_force"]
+
+
+def test_doctors_command_for_lost_batches_names_the_data_directory(lab, monkeypatch):
+    lab.restore("--abandon-final-blocks")
+    with lab.running():
+        findings = partial(ask_node, lab.node.url, lab.layout, partial(_examine_outbox, layout=lab.layout))
+        (finding,) = findings()
+        monkeypatch.delenv("FACECHAIN_DATA_DIR")
+        assert follow(finding.cure, "facechain submit --resume") == 0
+        assert findings() == []
 
 
 def test_auditors_after_final_blocks_were_abandoned(lab, capsys):

@@ -55,6 +55,7 @@ from facechain.media.files.temporary import temporary_folder
 from facechain.node.client.base.errors import CheckFailedError, RefusedError
 from facechain.node.client.batch.batch_rejection import BatchRejected
 from facechain.node.client.batch.provenance_stages import read_stage_list
+from facechain.node.repair_advice import command_in
 
 if TYPE_CHECKING:
     from facechain.media.dataset.published_labels import RecordedFile
@@ -324,9 +325,9 @@ def _damaged(what: str, got: str) -> CheckFailedError:
     ).with_values(expected="what submit wrote", got=got[:120])
 
 
-def drop_command(name: str) -> Command:
+def drop_command(name: str, data_dir: Path | None = None) -> Command:
     """Return the command that takes a batch, a stage or a decision out of the outbox."""
-    return Command(f"facechain outbox drop {name}")
+    return command_in(data_dir, "outbox", "drop", name)
 
 
 def shared_outbox(outbox: Path) -> Path:

@@ -30,7 +30,7 @@ from facechain.node.client.base.errors import CheckFailedError, ClientError, Not
 from facechain.node.client.base.responses import Fields
 from facechain.node.client.submitting.key_rotation_lookup import is_administrator
 from facechain.node.client.submitting.outbox.archive import OutboxArchive, with_archived
-from facechain.node.client.submitting.outbox.store import RESUME_COMMAND, drop_command
+from facechain.node.client.submitting.outbox.store import drop_command
 from facechain.node.client.submitting.statement_signing import status_if_held
 from facechain.node.client.submitting.uploads.attachment_upload import (
     PublishedFiles,
@@ -40,6 +40,7 @@ from facechain.node.client.submitting.uploads.attachment_upload import (
 from facechain.node.client.submitting.uploads.file_upload import files_at_node
 from facechain.node.client.submitting.uploads.label_upload import labels_at_node
 from facechain.node.client.submitting.uploads.upload_result import ATTACHMENTS_HELD, UploadResult, UploadState
+from facechain.node.repair_advice import command_in
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
@@ -122,11 +123,13 @@ async def describe_lost(client: NodeApi, outbox: Outbox) -> tuple[str, str] | No
     more = f", and {len(names) - NAMED_MAX:,} more" if len(names) > NAMED_MAX else ""
     return (
         f"the node lacks {len(names):,} of the batches that were submitted from here: {', '.join(names[:NAMED_MAX])}{more}",
-        _advice_for_lost(withdrawn, must_resume=len(withdrawn) < len(names) or bool(archived)),
+        _advice_for_lost(
+            outbox.root.parent, withdrawn, must_resume=len(withdrawn) < len(names) or bool(archived)
+        ),
     )
 
 
-def _advice_for_lost(withdrawn: Sequence[str], *, must_resume: bool) -> str:
+def _advice_for_lost(data_dir: Path, withdrawn: Sequence[str], *, must_resume: bool) -> str:
     """Return advice on how to restore lost batches.
 
     `withdrawn` names the batches that cannot be restored, because something in them was withdrawn.
@@ -134,11 +137,11 @@ def _advice_for_lost(withdrawn: Sequence[str], *, must_resume: bool) -> str:
     steps = []
     if must_resume:
         first = "to bring them back under their links, run this before you publish anything else: "
-        steps.append(Step(first, RESUME_COMMAND, kind=StepKind.RESUMES))
+        steps.append(Step(first, command_in(data_dir, "submit", "--resume"), kind=StepKind.RESUMES))
     if withdrawn:
         why = f"batch {withdrawn[0]} cannot get its link back, because that could undo a withdrawal. Run "
         then = ", submit the images that should stay, and pass on the new link"
-        steps.append(Step(why, drop_command(withdrawn[0]), then, kind=StepKind.DISCARDS))
+        steps.append(Step(why, drop_command(withdrawn[0], data_dir), then, kind=StepKind.DISCARDS))
     return Plan(*steps)
 
 
