@@ -15,8 +15,13 @@ WIDTH: Final = 100
 """Human-readable output is wrapped at this column, or earlier in a narrower terminal."""
 _WIDTH_MIN: Final = 40
 
-_COMMAND: Final = re.compile(r"`[^`]*`|'facechain [^']*'|(?:^|(?<=[: ] ))facechain [a-z-]+.*")
-"""Matches a command that a user may paste: in backticks, in quotes, or from a colon or a column to the line's end."""
+_COMMAND: Final = re.compile(
+    r"`[^`]*`|'facechain [^']*'|(?:^|(?<=[: ] ))facechain [a-z-]+.*|(?<=^  )export .*|(?<=^    )--data-dir .*"
+)
+"""Matches a command that a user may paste: in backticks, in quotes, or from a colon or a column to the line's end.
+
+An indented `export` line and the second line of a command count too.
+"""
 _UNSAFE: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
 """Matches control characters, line breaks, bidirectional overrides, and surrogates from undecodable file names."""
 

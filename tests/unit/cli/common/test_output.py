@@ -102,3 +102,11 @@ def test_an_answer_fits_its_terminal_and_commands_stay_whole(capsys, monkeypatch
     *lines, last = capsys.readouterr().out.splitlines()
     assert width - 7 < max(map(len, lines)) <= width
     assert last.strip() == f"`{command}`"
+
+
+@pytest.mark.parametrize(
+    "start", ["  export FACECHAIN_API=http://127.0.0.1:7441 FACECHAIN_DATA_DIR=", "    --data-dir "]
+)
+def test_commands_that_a_test_network_prints_stay_whole(start):
+    line = f"{start}'/home/a user/.local/share/facechain-testnet/a long name'"
+    assert wrapped(line, 60) == [line]
