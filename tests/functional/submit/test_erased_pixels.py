@@ -10,6 +10,7 @@ from PIL import Image, PngImagePlugin
 
 from facechain.cli.main import run
 from facechain.node.client import NodeClient
+from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.client.submitting.checks import erased_pixels
 from facechain.node.keys.keystore import Keystore
 from support.chain import STRANGER, keys
@@ -131,6 +132,32 @@ def test_erasure_that_is_in_no_block_yet_is_warned_of(lab, target, key, names):
     assert f"{BARRED}: {names}." in mistakes(lab, "cleaned")
     assert mistakes(lab, "cleaned", "second") == ""
     assert "whichever key registers them" in mistakes(lab, "leaky", "second")
+
+
+def after_each_look_up(monkeypatch, call):
+    find = NodeApi.find
+
+    async def find_and_call(self, hashes):
+        found = await find(self, hashes)
+        call(hashes)
+        return found
+
+    monkeypatch.setattr(NodeApi, "find", find_and_call)
+
+
+def test_erasure_that_is_mined_during_the_check_is_warned_of(lab, monkeypatch):
+    lab.node.node.blocks_after_submit = 0
+    lab.json("erase", lab.first["link"], "--key", "publisher")
+    after_each_look_up(monkeypatch, lambda _: lab.node.seal(1))
+    assert BARRED in mistakes(lab, "cleaned")
+
+
+def test_dry_run_sends_no_hash_of_real_faces_from_crop(lab, monkeypatch):
+    sent = []
+    after_each_look_up(monkeypatch, sent.extend)
+    Path("cleaned/crops.jsonl").write_text('{"format": "facechain-crops-1"}\n')
+    assert "show real people" in mistakes(lab, "cleaned")
+    assert sent == []
 
 
 def test_erasure_of_another_keys_copy_is_not_warned_of(lab):

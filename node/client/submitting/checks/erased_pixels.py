@@ -46,8 +46,11 @@ async def erased_pixel_warnings(
     """
     if not (draft.publication is Publication.PUBLISHED or draft.sealed):
         return []
-    found = await client.find(list(folder.records.pixel_hashes()))
+    if folder.crop_folders:  # no hash of a real face goes to a node before the author has been asked
+        return []
+    # In this order, an erasure that is mined between the two requests is still seen.
     waiting = await _unconfirmed_erasures(client, outbox)
+    found = await client.find(list(folder.records.pixel_hashes()))
     waiting_pixels = {file.pixel_hash for file in waiting.values()}
     suspects = {
         index: image

@@ -109,10 +109,12 @@ class SentDecisions:
         return [replace(item, is_dismissed=item.id.hex() in dismissed) for item in found]
 
     async def unconfirmed(self, client: NodeApi) -> AsyncIterator[SentDecision]:
-        """Yield the decisions that wait for a block, newest first. The search ends at the first that does not wait."""
+        """Yield the decisions that wait for a block, newest first. The search ends at the first that is mined."""
         for decision in filter(None, map(_read, reversed(await in_thread(self._files)))):
             status = await status_if_held(client, decision.id)
-            if status is None or status.height is not None:
+            if status is None:
+                continue
+            if status.height is not None:
                 return
             yield decision
 
