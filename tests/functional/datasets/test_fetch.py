@@ -229,6 +229,14 @@ def test_killed_fetch_leaves_no_altered_folder(register, capsys, kind, earlier):
     assert (files("killed"), table("killed")) == (files("faces"), table("faces"))
 
 
+def test_row_with_a_wrongly_guessed_suffix_counts_and_is_still_compared(register):
+    register()
+    first, second, *others = table("batch")
+    guessed = [row | {"file_name": row["file_name"].replace(".png", ".jpg")} for row in (first, second)]
+    write_metadata(Path("batch"), [guessed[0], guessed[1] | {"sex": "male"}, *others])
+    assert labels().changed == {STEMS[1]: "sex is 'male' instead of 'female'"}
+
+
 def test_withdrawn_and_erased_images_are_left_out_and_deleted(register, capsys):
     batch = register()
     fetch(capsys, batch)

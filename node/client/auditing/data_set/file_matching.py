@@ -136,6 +136,15 @@ class BatchMatcher:
     def _by_file(self) -> dict[bytes, list[BatchMember]]:
         return {member.record.file_hash: [member] for member in self.members.values()}
 
+    @cached_property
+    def _announced(self) -> set[str | None]:
+        """The images whose row names a missing file. `check_labels` compares those rows.
+
+        `fetch` writes a row before it knows the file's format, so a killed run may leave the wrong suffix.
+        """
+        paths = (path for path, row in self.contents.tables.untied if row.table is self._table)
+        return {stem_of(path) for path in paths if posixpath.splitext(path)[1] in IMAGE_SUFFIXES}
+
     def _take(self, entry: Entry, image: AuditedImage) -> Match | None:
         member, is_in_place = self._member_of(entry, image)
         if member is None:
@@ -146,7 +155,10 @@ class BatchMatcher:
                     Stray(name=entry.name, problem=ImageProblem.FOREIGN, text=NOT_IN_BATCH, image=image)
                 )
             return None
-        changed = self._compare(member, entry.rows, needs_row=is_in_place and not entry.is_packed)
+        needs_row = is_in_place and not entry.is_packed
+        if member.stem in self._announced and image.file_hash == member.record.file_hash:
+            needs_row = False
+        changed = self._compare(member, entry.rows, needs_row=needs_row)
         if member.stem not in self.found:
             self.found.add(member.stem)
             return Match(
