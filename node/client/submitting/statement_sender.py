@@ -274,7 +274,9 @@ class StatementSender:
             known_stages, self.batch.outbox, self.batch.genesis.network_id, self.batch.keys[0], stages
         )
         ids |= {item.label: item.id for item in self.progress.stages if item.id is not None}
-        await check_models(self._client, stages, ids, named_stages(self.batch.draft))
+        await check_models(
+            self._client, stages, ids, named_stages(self.batch.draft), self.batch.outbox.data_dir
+        )
         self._are_models_checked = True
 
     async def _check_not_withdrawn(self, item: StatementProgress, header: BatchHeader | None) -> None:
@@ -288,7 +290,7 @@ class StatementSender:
             await note_stale_withdrawals(
                 self._client, self.batch.saved, item.slot, lost, keys=self.batch.keys, erased=erased
             )
-        await in_thread(check_not_withdrawn, self.batch.saved, item.slot)
+        await in_thread(check_not_withdrawn, self.batch.outbox, self.batch.saved, item.slot)
 
     async def _is_held(self, item: StatementProgress, statement_id: bytes) -> bool:
         try:

@@ -27,8 +27,9 @@ from facechain.node.client.submitting.checks.fixed_details import (
 )
 from facechain.node.client.submitting.checks.produced_batch_checks import check_produced_batch
 from facechain.node.client.submitting.checks.withdrawn_models import ModelWithdrawnError
-from facechain.node.client.submitting.outbox.store import RESUME_COMMAND, drop_command
+from facechain.node.client.submitting.outbox.store import drop_command
 from facechain.node.client.submitting.uploads.file_upload import max_file_bytes
+from facechain.node.repair_advice import command_in
 
 from .delivery import BatchDelivery, Progress
 from .likely_mistakes import (
@@ -191,7 +192,7 @@ class Submitter:
             lineage=self.lineage,
             on_warning=self.on_warning or _log.warning,
         )
-        drop = Step("run ", drop_command(group.path.name), kind=StepKind.DISCARDS)
+        drop = Step("run ", drop_command(group.path.name, self.outbox.data_dir), kind=StepKind.DISCARDS)
         try:
             with group.locked():
                 return await self._run(delivery, group, wait)
@@ -208,7 +209,8 @@ class Submitter:
             if folder is not None and group.statement("part-0000") is None:
                 group.drop()  # so that the images can be submitted with another model
             elif not group.draft().is_from_marking_client:
-                kept = Step(f"the batch from {group.draft().source} is kept for ", RESUME_COMMAND)
+                resume = command_in(self.outbox.data_dir, "submit", "--resume")
+                kept = Step(f"the batch from {group.draft().source} is kept for ", resume)
                 error.advice = Plan(
                     error.advice, Step(kept, "; to give it up or to change its model, ", drop)
                 )

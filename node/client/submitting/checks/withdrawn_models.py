@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.audit.revocation import Cause
@@ -56,11 +57,16 @@ def known_stages(
 
 
 async def check_models(
-    client: NodeApi, stages: Sequence[StageDraft], ids: Mapping[str, bytes], named: Iterable[str]
+    client: NodeApi,
+    stages: Sequence[StageDraft],
+    ids: Mapping[str, bytes],
+    named: Iterable[str],
+    data_dir: Path | None = None,
 ) -> None:
     """Raise `ModelWithdrawnError` if an audit would report images that name these stages as withdrawn.
 
     `named` has labels of `stages`, or ids. `ids` gives the id of each of `stages` that would be reused.
+    The advised commands name `data_dir`.
     """
     inputs = {stage.label: stage.inputs for stage in stages}
     waiting, seen = list(named), set[str]()
@@ -78,7 +84,7 @@ async def check_models(
         reasons = [await _describe(client, step) for step in withdrawn.values()]
         raise ModelWithdrawnError(
             f"{', and '.join(reasons)}; new images would be withdrawn too",
-            advice=_advice(list(withdrawn), are_own=withdrawn.keys() <= set(ids.values())),
+            advice=_advice(list(withdrawn), data_dir, are_own=withdrawn.keys() <= set(ids.values())),
         )
 
 
@@ -94,7 +100,7 @@ async def check_planned_model(
         return
     try:
         ids = known_stages(outbox, (await client.status()).network_id, author, stages)
-        await check_models(client, stages, ids, [model])
+        await check_models(client, stages, ids, [model], outbox.data_dir)
     except ModelWithdrawnError:
         raise
     except ClientError:
@@ -130,7 +136,7 @@ async def _describe(client: NodeApi, step: Fields) -> str:
     return f"{_NAMES[step.text('step')]} {step.text('name')!r} (stage {step.hash('id').hex()}) cannot be used, because {how}"
 
 
-def _advice(withdrawn: Sequence[bytes], *, are_own: bool) -> str:
+def _advice(withdrawn: Sequence[bytes], data_dir: Path | None, *, are_own: bool) -> str:
     listed = " ".join(stage.hex() for stage in withdrawn)
     if not are_own:
         return Step(
@@ -139,6 +145,6 @@ def _advice(withdrawn: Sequence[bytes], *, are_own: bool) -> str:
         )
     return Step(
         "use another model, or have the administrators reinstate the stage. If the model may still be used, run ",
-        joined(" and ", *(drop_command(stage.hex()) for stage in withdrawn)),
+        joined(" and ", *(drop_command(stage.hex(), data_dir) for stage in withdrawn)),
         ", so that it is registered anew",
     )

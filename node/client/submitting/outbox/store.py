@@ -347,6 +347,11 @@ class Outbox:
         """Return the outbox of a data directory."""
         return cls(data_dir.root / FOLDER)
 
+    @property
+    def data_dir(self) -> Path:
+        """The data directory that an advised command must name to find this outbox."""
+        return shared_outbox(self.root).parent
+
     def keep(
         self, draft: Draft, records: Records, looks: tuple[bytes, ...], file_list: bytes | None = None
     ) -> OutboxBatch:

@@ -124,7 +124,7 @@ async def describe_lost(client: NodeApi, outbox: Outbox) -> tuple[str, str] | No
     return (
         f"the node lacks {len(names):,} of the batches that were submitted from here: {', '.join(names[:NAMED_MAX])}{more}",
         _advice_for_lost(
-            outbox.root.parent, withdrawn, must_resume=len(withdrawn) < len(names) or bool(archived)
+            outbox.data_dir, withdrawn, must_resume=len(withdrawn) < len(names) or bool(archived)
         ),
     )
 
@@ -272,17 +272,17 @@ def statement_slots(group: OutboxBatch) -> dict[str, str]:
     return slots
 
 
-def check_not_withdrawn(group: OutboxBatch, slot: str) -> None:
+def check_not_withdrawn(outbox: Outbox, group: OutboxBatch, slot: str) -> None:
     """Raise BatchWithdrawn if sending the statement of `slot` could bring back something that was withdrawn."""
     if any((group.path / f"{name}.withdrawn").exists() for name in (slot, "stages")):
         raise BatchWithdrawn(
             f"the batch from {group.draft().source} is not sent again, because that could undo a withdrawal or an erasure",
-            advice=_advice_for_withdrawn(group),
+            advice=_advice_for_withdrawn(outbox, group),
         )
 
 
-def _advice_for_withdrawn(group: OutboxBatch) -> str:
-    drop = Step("run ", drop_command(group.path.name), kind=StepKind.DISCARDS)
+def _advice_for_withdrawn(outbox: Outbox, group: OutboxBatch) -> str:
+    drop = Step("run ", drop_command(group.path.name, outbox.data_dir), kind=StepKind.DISCARDS)
     if not group.draft().is_from_marking_client:
         return Step(drop, ", and submit only the images that should stay")
     remove = Command(join_words(["rm", *sorted(map(str, group.path.glob("*.withdrawn")))]))
