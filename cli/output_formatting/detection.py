@@ -152,6 +152,8 @@ class DetectedSet:
         self._provenances: dict[bytes, Provenance] = {}
         """The provenance of one image of each batch."""
         self._remarks: Counter[str] = Counter()
+        self._not_checked: Counter[str] = Counter()
+        """Counted apart, so that frequent remarks cannot hide these."""
         self._steps: dict[int, tuple[str, Step | None]] = {}
         """For each exit code, the result and the next step of the first image that has it."""
 
@@ -162,7 +164,8 @@ class DetectedSet:
         self._names.setdefault((result, _text(item)), []).append(printable_name(item.name))
         self._steps.setdefault(item.exit_code, (result, _step(item, is_trusted=self._is_trusted)))
         if item.found is not None:
-            self._remarks.update((*item.found.notes, *item.found.not_checked))
+            self._remarks.update(item.found.notes)
+            self._not_checked.update(item.found.not_checked)
         if (provenance := _provenance(item)) is not None:
             self._provenances.setdefault(provenance.batch, provenance)
 
@@ -184,7 +187,12 @@ class DetectedSet:
         return Answer(
             result=result,
             headline=self.headline,
-            notes=[*notes, *privacy_cautions(provenances), *remark_lines(self._remarks)],
+            notes=[
+                *notes,
+                *privacy_cautions(provenances),
+                *remark_lines(self._remarks),
+                *remark_lines(self._not_checked),
+            ],
             problems={(label, _without_key(text, provenances)): names for (label, text), names in groups},
             rows=_rows(provenances, is_trusted=self._is_trusted),
             step=step,
