@@ -141,6 +141,8 @@ def _members(parent: ast.Module | ast.ClassDef | Function) -> dict[str, tuple[as
     found = {}
     for node, following in zip_longest(parent.body, parent.body[1:]):
         if isinstance(node, ast.ClassDef | Function):
+            if any(ast.unparse(decorator).endswith(".setter") for decorator in node.decorator_list):
+                continue
             found[node.name] = (node, ast.get_docstring(node) or "")
             if node.name == "__init__":
                 found |= {name: member for name, member in _members(node).items() if member[1]}
