@@ -1,43 +1,51 @@
-"""Change one module in every way that mutmut knows, and see whether its tests notice.
+"""Change modules in every way that mutmut knows, and see whether their tests notice.
 
     .venv/bin/python tests/mutation/mutate.py consensus/proof_of_work.py
+    .venv/bin/python tests/mutation/mutate.py gan/clusters/files.py --sample 40 --seed 1
 
 Works on a copy of the last commit in a temporary folder (`--working-tree`: of the files as they are), so nothing
-that is being edited is touched. Each mutant meets only the tests that reach its function, the first failure ends
-it. Results go to `tests/mutation/results.json`, one entry a module, each with the commit that it belongs to.
+that is being edited is touched. `trials.py` runs the tests there. Results go to `tests/mutation/results.json`, one
+entry a module, each with its commit, and with the size and seed of its sample if it had one.
 
 A survivor is either a hole in the tests, which wants a test, or a change that makes no difference. Say in its `why` in
-that file why no test can notice it: the next run keeps the reason. A survivor without one is printed and makes the exit
-code 1. The last line is JSON.
+that file why it needs no test: the next run keeps the reason. A survivor without one is printed and makes the exit
+code 1. After you commit more tests, `--survivors` tries only those again. The last line is JSON.
 
-mutmut leaves alone what stands outside functions (the vectors in `tests/vectors` hold those constants), properties and
-f-strings.
+mutmut leaves alone what stands outside functions (the vectors in `tests/vectors` hold those constants) and the text of
+f-strings. A program that a test starts runs without the mutant.
 """
 
 from __future__ import annotations
 
 import argparse
+import hashlib
 import importlib.metadata
 import json
+import os
 import shutil
 import subprocess
 import sys
 import tempfile
-from collections import Counter, defaultdict
-from collections.abc import Sequence
-from dataclasses import asdict, dataclass
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from operator import itemgetter
 from pathlib import Path
 from typing import Any, Final
 
 ROOT: Final = Path(__file__).resolve().parents[2]
 RESULTS: Final = Path(__file__).with_name("results.json")
-PACKAGES: Final = ("cli", "consensus", "gan", "media", "node")
-DETECTED: Final = frozenset({"killed", "timeout"})
 
 UNIT: Final = "tests/unit/consensus"
 MARKING: Final = "tests/unit/node/client/marking"
 REVIEW: Final = "tests/unit/media/anonymization/review"
 PRIVACY: Final = "tests/unit/gan/training/dp"
+PEERS: Final = "tests/unit/node/peers"
+SYNC: Final = "tests/unit/node/sync"
+DISPATCH: Final = (
+    f"{PEERS}/test_header_dispatch.py",
+    f"{PEERS}/test_chain_bridge.py",
+    f"{PEERS}/test_hub_news.py",
+)
 EXTRA_TESTS: Final[dict[str, tuple[str, ...]]] = {
     "consensus/proof_of_work.py": (f"{UNIT}/test_retarget.py",),
     "consensus/state_transition.py": (f"{UNIT}/test_validation.py",),
@@ -65,105 +73,101 @@ EXTRA_TESTS: Final[dict[str, tuple[str, ...]]] = {
     "gan/training/dp/accounting.py": (f"{PRIVACY}/test_accounting.py",),
     "gan/training/dp/group_privacy.py": (f"{PRIVACY}/test_group_privacy.py",),
     "gan/training/dp/person_guarantee.py": (f"{PRIVACY}/test_person_guarantee.py",),
+    "gan/training/dp/clipping.py": (f"{PRIVACY}/test_clipping.py",),
+    "gan/training/dp/adjust_config.py": (f"{PRIVACY}/test_adjust_config.py",),
+    "gan/training/dp/private_fine_tuning.py": (f"{PRIVACY}/test_private_fine_tuning.py",),
+    "gan/training/dp/secret_noise.py": (f"{PRIVACY}/test_secret_noise.py",),
+    "gan/training/dp/step.py": (f"{PRIVACY}/test_private_step.py",),
+    "gan/clusters": ("tests/unit/gan/clusters",),
+    "node/peers/chain_bridge.py": DISPATCH,
+    "node/peers/message_dispatch.py": DISPATCH,
+    "node/sync/synchronizer.py": DISPATCH,
+    "node/sync/statement_relay.py": (
+        f"{SYNC}/test_statement_relay.py",
+        f"{SYNC}/test_statement_relay_limits.py",
+    ),
 }
-"""Tests of a module beside `tests/unit/consensus/test_MODULE*.py`. A module outside consensus/ meets only these."""
+"""Tests of a module beside `tests/unit/consensus/test_MODULE*.py`. A module outside consensus/ meets only these.
 
-SLOW: Final = ("large_tree", "any_bit_of_any_byte", "(logarithmic and 10000)", "upper_nodes")
+A folder stands for those of its modules that have no row.
+"""
+
+FUNCTIONS: Final[dict[str, tuple[str, ...]]] = {
+    "node/peers/chain_bridge.py": (
+        "ChainBridge._on_relayed",
+        "ChainBridge.announce_statements",
+        "ChainBridge._flush",
+        "ChainBridge._announce",
+        "ChainBridge._on_update",
+    ),
+    "node/peers/message_dispatch.py": (
+        "MessageDispatcher._on_get_headers",
+        "MessageDispatcher.on_announce_block",
+        "MessageDispatcher._on_headers",
+        "_signatures_are_valid",
+    ),
+    "node/sync/synchronizer.py": (
+        "Synchronizer.on_announce_block",
+        "Synchronizer.announce",
+        "Synchronizer._has_better",
+    ),
+}
+"""Modules of which only these functions are changed: those that check headers, and announce blocks and statements."""
+
+SLOW: Final = (
+    "large_tree",
+    "any_bit_of_any_byte",
+    "(logarithmic and 10000)",
+    "upper_nodes",
+    "clusters_without_torch",
+    "reach_every_mempool",
+)
 """Which tests, in the words of `pytest -k`, take seconds and find nothing that faster ones do not."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Mutant:
-    """A change that no test noticed. Lines are stripped; lines of a longer change are joined by a space."""
-
-    function: str
-    was: str
-    becomes: str
-    status: str
-
-
-def suite_of(module: str) -> list[str]:
+def suite_of(module: str) -> tuple[str, ...]:
     """Return the test files that a module's mutants meet."""
-    own = sorted(path.relative_to(ROOT) for path in (ROOT / UNIT).rglob(f"test_{Path(module).stem}*.py"))
-    return [*map(str, own), *EXTRA_TESTS.get(module, ())]
+    own = (ROOT / UNIT).rglob(f"test_{Path(module).stem}*.py") if module.startswith("consensus/") else ()
+    extra = EXTRA_TESTS.get(module) or EXTRA_TESTS.get(str(Path(module).parent), ())
+    return (*sorted(str(path.relative_to(ROOT)) for path in own), *extra)
+
+
+def git(*arguments: str) -> bytes:
+    return subprocess.run(["git", *arguments], cwd=ROOT, check=True, stdout=subprocess.PIPE).stdout
 
 
 def copy_sources(folder: Path, commit: str, *, working_tree: bool) -> None:
-    """Lay the project out in `folder` as mutmut wants it: one real package in `src`."""
+    """Copy the project into `folder`, with the settings without which mutmut does not load."""
     if working_tree:
-        command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
-        names = subprocess.run(command, cwd=ROOT, check=True, capture_output=True).stdout.split(b"\0")
-        for name in filter(None, map(bytes.decode, names)):
-            if (ROOT / name).is_file() and not (ROOT / name).is_symlink():
+        for name in git("ls-files", "-z", "--cached", "--others", "--exclude-standard").decode().split("\0"):
+            if (ROOT / name).is_file() or (ROOT / name).is_symlink():
                 (folder / name).parent.mkdir(parents=True, exist_ok=True)
-                shutil.copy2(ROOT / name, folder / name)
+                shutil.copy2(ROOT / name, folder / name, follow_symlinks=False)
     else:
-        archive = subprocess.run(["git", "archive", commit], cwd=ROOT, check=True, capture_output=True).stdout
-        subprocess.run(["tar", "-x"], cwd=folder, check=True, input=archive)
-    package = folder / "src" / "facechain"
-    package.mkdir(parents=True)
-    for name in PACKAGES:
-        (folder / name).rename(package / name)
-    for path in list((folder / ".layout" / "facechain").iterdir()):
-        if path.name not in PACKAGES:
-            path.rename(package / path.name)
+        subprocess.run(["tar", "-x"], cwd=folder, check=True, input=git("archive", commit))
+    (folder / "setup.cfg").write_text("[mutmut]\nsource_paths = .\n")
 
 
-def configure(folder: Path, module: str) -> None:
-    """Tell mutmut what to change and which tests to run: mutmut reads setup.cfg."""
-    settings = {
-        "source_paths": ["src"],
-        "only_mutate": [f"src/facechain/{module}"],
-        "pytest_add_cli_args_test_selection": suite_of(module),
-        "pytest_add_cli_args": [
-            "-p",
-            "no:cacheprovider",
-            "--hypothesis-seed=0",
-            "-k",
-            f"not ({' or '.join(SLOW)})",
-        ],
-        # Seconds of the clock: fifteen times (2 + the tests' own), so that a busy machine is no infinite loop.
-        "timeout_multiplier": ["15"],
-        "timeout_constant": ["2"],
-    }
-    lines = [
-        f"{name} =\n" + "".join(f"    {value}\n" for value in values) for name, values in settings.items()
+def run_trials(folder: Path, suite: Sequence[str], plan: dict[str, Any]) -> dict[str, Any]:
+    """Try the mutants of `plan` in the copy, and return the outcome by module. Exit if pytest fails."""
+    command = [
+        sys.executable,
+        "-m",
+        "pytest",
+        *suite,
+        "-k",
+        f"not ({' or '.join(SLOW)})",
+        "-q",
+        "--tb=native",
     ]
-    (folder / "setup.cfg").write_text("[mutmut]\n" + "".join(lines))
-
-
-def mutmut(folder: Path, *arguments: str) -> str:
-    """Run mutmut in the copy; SystemExit with the end of what it said when it fails."""
-    command = [str(Path(sys.executable).with_name("mutmut")), *arguments]
-    done = subprocess.run(command, cwd=folder, check=False, text=True, capture_output=True)
+    command += ["-p", "no:cacheprovider", "--hypothesis-seed=0", "--assert=plain", "--basetemp=temporary"]
+    command += ["-p", "mutation.trials", f"--plan={json.dumps(plan)}", "--outcomes=outcomes.json"]
+    variables = {**os.environ, "PYTHONPATH": f"{folder}/.layout:{folder}/tests", "PYTHONHASHSEED": "0"}
+    done = subprocess.run(command, cwd=folder, env=variables, check=False, text=True, capture_output=True)
     if done.returncode:
-        raise SystemExit(
-            f"mutmut {arguments[0]}: exit code {done.returncode}\n{done.stdout[-6000:]}{done.stderr[-2000:]}"
-        )
-    return done.stdout
-
-
-def read_mutants(folder: Path) -> tuple[Counter[str], list[Mutant]]:
-    """Return how many mutants met which end, and those that no test noticed."""
-    rows = [line.strip().rpartition(": ") for line in mutmut(folder, "results", "--all", "true").splitlines()]
-    ends = Counter(status for _, _, status in rows)
-    survivors = [read_mutant(folder, name, status) for name, _, status in rows if status not in DETECTED]
-    return ends, sorted(survivors, key=lambda mutant: (mutant.function, mutant.was, mutant.becomes))
-
-
-def read_mutant(folder: Path, name: str, status: str) -> Mutant:
-    """Return what mutmut changed in one mutant."""
-    changed: dict[str, list[str]] = {"-": [], "+": []}
-    for line in mutmut(folder, "show", name).splitlines():
-        if line[:1] in changed and line[:3] not in ("---", "+++"):
-            changed[line[0]].append(line[1:].strip())
-    mangled = name.rpartition(".")[2].partition("__mutmut_")[0]
-    return Mutant(
-        function=mangled.removeprefix("x").strip("ǁ").replace("ǁ", ".") if "ǁ" in mangled else mangled[2:],
-        was=" ".join(changed["-"]),
-        becomes=" ".join(changed["+"]),
-        status=status,
-    )
+        raise SystemExit(f"pytest: exit code {done.returncode}\n{done.stdout[-6000:]}{done.stderr[-2000:]}")
+    outcomes: dict[str, Any] = json.loads((folder / "outcomes.json").read_text())
+    return outcomes
 
 
 def with_reasons(
@@ -185,24 +189,51 @@ def identity(mutant: dict[str, str]) -> tuple[str, ...]:
     return mutant["function"], mutant["was"], mutant["becomes"]
 
 
-def examine(module: str, *, workers: int, working_tree: bool) -> dict[str, Any]:
-    """Mutate one module and return its entry of the results."""
-    explained = kept_results().get(module, {}).get("survivors", [])
-    head = subprocess.run(["git", "rev-parse", "HEAD"], cwd=ROOT, check=True, capture_output=True, text=True)
-    commit = head.stdout.strip()
+def unexplained_numbers(module: str, folder: Path) -> list[int]:
+    """Return the numbers of a module's kept survivors that have no reason. Exit if they are out of date."""
+    entry = kept_results().get(module, {})
+    if any(entry.get(name) != value for name, value in numbering(folder / module).items()):
+        raise SystemExit(f"{module} or mutmut has changed since the last result. Run without --survivors.")
+    return [mutant["number"] for mutant in entry["survivors"] if not mutant["why"]]
+
+
+def numbering(path: Path) -> dict[str, str]:
+    """Return what the numbers of a module's mutants depend on."""
+    return {
+        "sha256": hashlib.sha256(path.read_bytes()).hexdigest(),
+        "mutmut": importlib.metadata.version("mutmut"),
+    }
+
+
+def make_entry(module: str, outcome: dict[str, Any], options: argparse.Namespace) -> dict[str, Any]:
+    """Combine the outcome of a module's trials with its kept result."""
+    kept = kept_results().get(module, {})
+    explained = [mutant for mutant in kept.get("survivors", []) if mutant["why"]]
+    survivors = sorted(outcome["survivors"], key=itemgetter("number"))
+    if options.survivors:
+        counts = {name: kept[name] + outcome[name] for name in ("killed", "timeout")}
+        survivors = sorted(explained + with_reasons(survivors, []), key=itemgetter("number"))
+        return {**kept, **counts, "survivors": survivors}
+    scope: dict[str, Any] = {"functions": FUNCTIONS[module]} if module in FUNCTIONS else {}
+    if options.sample is not None and options.sample < outcome["mutants"]:
+        scope |= {"sample": options.sample, "seed": options.seed}
+    return {**scope, **outcome, "survivors": with_reasons(survivors, explained)}
+
+
+def examine(options: argparse.Namespace) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yield each module with its entry of the results. Modules with the same tests share one run of pytest."""
+    commit = git("rev-parse", "HEAD").decode().strip()
     with tempfile.TemporaryDirectory(prefix="facechain-mutate-") as name:
         folder = Path(name)
-        copy_sources(folder, commit, working_tree=working_tree)
-        configure(folder, module)
-        mutmut(folder, "run", "--max-children", str(workers))
-        ends, survivors = read_mutants(folder)
-    return {
-        "commit": commit + (" with changes" if working_tree else ""),
-        "mutants": ends.total(),
-        "killed": ends["killed"],
-        "timeout": ends["timeout"],
-        "survivors": with_reasons([asdict(mutant) for mutant in survivors], explained),
-    }
+        copy_sources(folder, commit, working_tree=options.working_tree)
+        suites: defaultdict[tuple[str, ...], dict[str, Any]] = defaultdict(dict)
+        for module in options.modules:
+            numbers = unexplained_numbers(module, folder) if options.survivors else None
+            suites[suite_of(module)][module] = {"functions": FUNCTIONS.get(module), "numbers": numbers}
+        for suite, modules in suites.items():
+            for module, outcome in run_trials(folder, suite, {**vars(options), "modules": modules}).items():
+                origin = {"commit": commit, **numbering(folder / module), "python": sys.version.split()[0]}
+                yield module, make_entry(module, outcome, options) | origin
 
 
 def main() -> None:
@@ -215,12 +246,16 @@ def main() -> None:
     parser.add_argument(
         "--working-tree", action="store_true", help="mutate the files as they are; keeps no results"
     )
+    part = parser.add_mutually_exclusive_group()
+    part.add_argument("--sample", type=int, metavar="N", help="try only N mutants of each module")
+    part.add_argument("--survivors", action="store_true", help="try only the kept survivors without a reason")
+    parser.add_argument("--seed", type=int, default=1, help="chooses the sample (default: 1)")
     options = parser.parse_args()
     summary: dict[str, Any] = {}
     for module in options.modules:
         if not (ROOT / module).is_file() or not suite_of(module):
             parser.error(f"module: expected one with tests, as consensus/proof_of_work.py, got {module}")
-        entry = examine(module, workers=options.workers, working_tree=options.working_tree)
+    for module, entry in examine(options):
         left = [mutant for mutant in entry["survivors"] if not mutant["why"]]
         for mutant in left:
             change = f"  - {mutant['was']}\n  + {mutant['becomes']}\n"
@@ -241,8 +276,7 @@ def kept_results() -> dict[str, Any]:
 
 def keep(module: str, entry: dict[str, Any]) -> None:
     """Put a module's entry into the file of results."""
-    tool = {"mutmut": importlib.metadata.version("mutmut"), "python": sys.version.split()[0]}
-    modules = dict(sorted({**kept_results(), module: {**entry, **tool}}.items()))
+    modules = dict(sorted({**kept_results(), module: entry}.items()))
     RESULTS.write_text(json.dumps({"modules": modules}, indent=2, ensure_ascii=False) + "\n")
 
 
