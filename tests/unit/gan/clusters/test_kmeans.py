@@ -1,0 +1,35 @@
+"""k-means uses all points, and its result depends only on them and on the seed."""
+
+import numpy as np
+import pytest
+
+from facechain.gan.clusters import kmeans
+from facechain.gan.clusters.kmeans import KMeansBackend, find_centroids, nearest_centroids
+
+PLACES = np.float32([[0, 0], [40, 0], [80, 40]])
+POINTS = PLACES.repeat(40, axis=0) + np.random.default_rng(0).standard_normal((120, 2), np.float32)
+
+
+@pytest.mark.parametrize("backend", KMeansBackend)
+def test_sorted_points_beyond_one_batch_give_centroids_that_the_seed_repeats(monkeypatch, backend):
+    monkeypatch.setattr(kmeans, "MINI_BATCH", 25)
+    monkeypatch.setattr(kmeans, "LEAST_STEPS", 8)
+    monkeypatch.setattr(kmeans, "FAISS_POINTS_PER_CLUSTER", 60)
+    first, again, other = (
+        find_centroids(POINTS, 1, backend=backend, random_state=n) for n in (1, 1, 2**31 + 2)
+    )
+    assert first.tolist() == again.tolist() != other.tolist()
+    assert first.dtype == np.float32
+    assert np.allclose(first, PLACES.mean(axis=0), atol=10)
+
+
+def test_every_point_has_the_same_weight_in_its_centroid(monkeypatch):
+    monkeypatch.setattr(kmeans, "MINI_BATCH", 30)
+    monkeypatch.setattr(kmeans, "LEAST_STEPS", 3)
+    found = find_centroids(POINTS, 3, backend=KMeansBackend.SKLEARN, random_state=1)
+    assert np.allclose(sorted(found.tolist()), POINTS.reshape(3, 40, 2).mean(axis=1), atol=1e-4)
+
+
+def test_points_of_every_chunk_get_their_nearest_centroid_even_far_from_the_origin(monkeypatch):
+    monkeypatch.setattr(kmeans, "LABEL_CHUNK", 50)
+    assert nearest_centroids(POINTS + 1e6, PLACES[::-1] + 1e6).tolist() == [2] * 40 + [1] * 40 + [0] * 40
