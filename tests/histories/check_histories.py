@@ -7,12 +7,12 @@ import sys
 import time
 from collections import Counter
 from contextlib import ExitStack, nullcontext
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 import conftest  # noqa: F401 - as in the tests: temporary files in memory, and one thread for matrices
-from histories.history import History, draw
+from histories.drawing import Seed
+from histories.history import History
 from histories.promises.names import PROMISES
 from histories.running import run, shrink
 from histories.steps.table import STEPS
@@ -26,9 +26,12 @@ say = partial(print, file=sys.stderr, flush=True)
 
 def search(histories, options):
     effects, checks = Counter(dict.fromkeys(STEPS, 0)), Counter(dict.fromkeys(PROMISES, 0))
-    failed, steps, seeds = {}, 0, 0
+    failed, steps, seeds, unpredicted = {}, 0, 0, 0
+    if not options.replay:
+        del checks["effect-as-saved"]
     for seed, history in histories:
-        outcome = run(history, say) if options.verbose else run(history)
+        outcome = run(history, say if options.verbose else lambda _: None, is_saved=bool(options.replay))
+        unpredicted += outcome.unpredicted
         effects.update(outcome.effects)
         checks.update(outcome.checks)
         steps, seeds = steps + outcome.steps, seeds + 1
@@ -36,12 +39,20 @@ def search(histories, options):
         if outcome.violation:
             failed[seed] = outcome.violation.promise
             if not options.no_shrinking:
-                shortest, outcome = shrink(history, outcome)
-                say(f"\n{shortest}\n\n{outcome.violation}\n")
+                outcome = shrink(outcome)
+            say(f"\n{outcome.history}\n")
+            if not options.no_shrinking:
+                say(f"{outcome.violation}\n")
         if options.seconds and time.process_time() > options.seconds:
             break
     unused = [name for name, count in (*effects.items(), *checks.items()) if not count]
-    report = {"seeds": seeds, "steps": steps, "violations": len(failed), "failed": failed}
+    report = {
+        "seeds": seeds,
+        "steps": steps,
+        "violations": len(failed),
+        "failed": failed,
+        "unpredicted": unpredicted,
+    }
     is_passed = not failed and not (unused and seeds >= SEEDS_FOR_ALL_COUNTS)
     return report | {"effects": effects, "checks": checks, "unused": unused}, is_passed
 
@@ -62,9 +73,9 @@ def search_undone(seeds):
     for seed in seeds:
         if not (left := [name for name in UNDONE if name not in found]):
             break
-        outcome = run_without(left, history := draw(seed))
+        outcome = run_without(left, Seed(seed))
         say(f"seed {seed} without {len(left)} fixes, step {outcome.steps}: {outcome.violation or 'passed'}")
-        history = replace(history, steps=history.steps[: outcome.steps])
+        history = outcome.history
         if not outcome.violation or run(history).violation:
             continue
         for name in sorted(
@@ -97,7 +108,7 @@ def main():
     else:
         saved = [(path.stem, History.parse(path.read_text())) for path in options.replay or ()]
         with UNDONE.get(options.undo, nullcontext)():
-            report, is_passed = search(saved or ((seed, draw(seed)) for seed in seeds), options)
+            report, is_passed = search(saved or ((seed, Seed(seed)) for seed in seeds), options)
     sys.stdout.write(json.dumps(report | {"processor_seconds": round(time.process_time())}) + "\n")
     return 0 if is_passed else 1
 

@@ -157,11 +157,14 @@ class Chain:
         targets = (target for claim in self.of_pixels(pixels) for target in claim.targets)
         return max((self.reinstated.get(target, 0) for target in targets), default=0)
 
+    def deciding(self, pixels):
+        """Return the oldest registration, where disputed ones come last, or None."""
+        return min(self.of_pixels(pixels), key=self.is_disputed, default=None)
+
     def result(self, pixels):
-        """Return the result of an audit: the oldest registration decides, and disputed ones come last."""
-        if not (claims := self.of_pixels(pixels)):
+        """Return the result of an audit."""
+        if (deciding := self.deciding(pixels)) is None:
             return "not-found"
-        deciding = min(claims, key=self.is_disputed)
         if self.is_withdrawn(deciding):
             return "withdrawn"
         return "disputed" if self.is_disputed(deciding) else "verified"

@@ -10,10 +10,13 @@ from contextlib import ExitStack, chdir
 from dataclasses import dataclass, field, replace
 from unittest.mock import patch
 
-from histories.history import parse_step
+from histories import drawing  # noqa: F401 - it imports all steps
+from histories.history import NO_EFFECT, History, parse_step
 from histories.promises.acts import check_acts
+from histories.promises.alarms import findings
 from histories.promises.files import check_serving
 from histories.promises.names import Violation
+from histories.promises.nodes import check_nodes
 from histories.steps.authors import resume
 from histories.steps.readers import audit
 from histories.steps.table import STEPS
@@ -23,10 +26,16 @@ from histories.world.server import node_thread
 
 @dataclass
 class Outcome:
-    steps: int = 0
+    history: History
+    """The steps that were taken, up to a violation."""
+    unpredicted: int = 0
     effects: Counter = field(default_factory=Counter)
     checks: Counter = field(default_factory=Counter)
     violation: Violation | None = None
+
+    @property
+    def steps(self):
+        return len(self.history.steps)
 
 
 class Tracebacks(logging.Handler):
@@ -41,8 +50,9 @@ class Tracebacks(logging.Handler):
             self.found.append(self.format(record))
 
 
-def run(history, log=lambda _: None):
-    outcome, tracebacks = Outcome(), Tracebacks()
+def run(history, log=lambda _: None, *, is_saved=False):
+    """Run a `History` or a `Seed`. In one that `is_saved`, each step must have the effect that its line states."""
+    outcome, tracebacks, taken = Outcome(history), Tracebacks(), []
     with ExitStack() as stack:
         folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="history-"))
         stack.enter_context(chdir(folder))
@@ -56,10 +66,16 @@ def run(history, log=lambda _: None):
         stack.callback(world.stop)
         try:
             world.start()
-            for line in history.steps:
+            for line in history.lines(world):
                 log(line)
-                outcome.steps += 1
-                outcome.effects[line.split()[0]] += bool(_take(world, *parse_step(line)))
+                taken.append(line.removesuffix(NO_EFFECT))
+                if _take(world, *parse_step(line)):
+                    outcome.effects[line.split()[0]] += 1
+                else:
+                    taken[-1] += NO_EFFECT
+                if is_saved:
+                    world.check("effect-as-saved", taken[-1] == line, taken[-1], world.last_answer)
+                check_nodes(world)
             log("the end")
             _finish(world)
             world.check("no-traceback", not tracebacks.found, *tracebacks.found)
@@ -67,17 +83,17 @@ def run(history, log=lambda _: None):
             outcome.violation = violation
         except Exception:  # noqa: BLE001 - from a node or the Python client, and shrunk like any other failure
             outcome.violation = Violation("no-traceback", traceback.format_exc())
-    return replace(outcome, checks=world.checks)
+    return replace(
+        outcome,
+        history=History(history.network, tuple(taken)),
+        checks=world.checks,
+        unpredicted=world.unpredicted,
+    )
 
 
-def _take(world, name, arguments):
-    """Take a step, unless it names a server or a set that this history lacks."""
-    for key, known in (("at", world.servers), ("data", world.sets), ("reader", world.readers)):
-        if key in arguments:
-            if arguments[key] not in known:
-                return False
-            arguments[key] = known[arguments[key]]
-    return STEPS[name](world, **arguments)
+def _take(world, name, values):
+    arguments = world.resolve(values)
+    return arguments is not None and STEPS[name](world, **arguments)
 
 
 def _finish(world):
@@ -87,7 +103,10 @@ def _finish(world):
     for server in world.genuine:
         resume(world, at=server, repeats=False)
     world.mine_all()
+    check_nodes(world)
     check_acts(world)
+    if "copy" in world.servers:
+        findings(world, world.servers["copy"])
     for server in world.servers.values():
         check_serving(world, server)
     for reader, data in zip(world.readers.values(), reversed(world.sets.values()), strict=False):
@@ -95,9 +114,9 @@ def _finish(world):
             audit(world, at=world.lab, reader=reader, data=data, image=2)
 
 
-def shrink(history, outcome):
-    """Leave out steps for as long as the same promise breaks. Return the shortest history and its outcome."""
-    history = replace(history, steps=history.steps[: outcome.steps])
+def shrink(outcome):
+    """Leave out steps for as long as the same promise breaks. Return the outcome of the shortest history."""
+    history = outcome.history
     size = max(len(history.steps) // 3, 1)
     while size:
         for end in range(len(history.steps), 0, -size):
@@ -106,4 +125,4 @@ def shrink(history, outcome):
             if tried.violation and tried.violation.promise == outcome.violation.promise:
                 history, outcome = shorter, tried
         size //= 2
-    return history, outcome
+    return outcome

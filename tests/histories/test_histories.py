@@ -4,9 +4,11 @@ from pathlib import Path
 
 import pytest
 
-from histories.history import History, draw
+from histories.drawing import SEQUELS, Seed
+from histories.history import NO_EFFECT, History
 from histories.running import run, shrink
 from histories.steps.table import STEPS
+from histories.targets import RATINGS
 from histories.undone_fixes import UNDONE
 
 FOUND = sorted((Path(__file__).parent / "found").glob("*.txt"))
@@ -14,20 +16,32 @@ FOUND = sorted((Path(__file__).parent / "found").glob("*.txt"))
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_a_random_history_keeps_all_promises(seed):
-    outcome = run(draw(seed), print)
+    outcome = run(Seed(seed), print)
     assert outcome.violation is None
-    assert outcome.effects.total() > outcome.steps / 3
+    assert outcome.effects.total() > outcome.steps / 2
 
 
 @pytest.mark.parametrize("path", FOUND, ids=lambda path: path.stem)
 def test_a_fault_that_was_found_stays_fixed(path):
-    assert run(History.parse(path.read_text()), print).violation is None
+    assert run(History.parse(path.read_text()), print, is_saved=True).violation is None
 
 
-def test_seeds_draw_every_step_and_repeat_from_their_text():
-    histories = [draw(seed) for seed in range(60)]
-    assert [History.parse(str(draw(seed))) for seed in range(60)] == histories
-    assert {line.split()[0] for history in histories for line in history.steps} == set(STEPS)
+def test_each_seed_has_a_subset_of_the_steps_and_twenty_have_all():
+    subsets = [set(Seed(seed).weights()) for seed in range(20)]
+    assert all(subset < set(STEPS) for subset in subsets)
+    assert set().union(*subsets) == set(STEPS)
+
+
+def test_the_drawing_names_only_steps_that_exist():
+    assert set(RATINGS).union(SEQUELS, *SEQUELS.values()) <= set(STEPS)
+
+
+def test_a_saved_history_fails_if_a_step_has_no_effect():
+    steps = "publish at=lab new=1 author=ann kind=plain mined=1", "erase_set at=lab data=1 signer=other"
+    outcome = run(History("single", steps), is_saved=True)
+    assert outcome.violation.promise == "effect-as-saved"
+    assert outcome.history.steps == (steps[0], steps[1] + NO_EFFECT)
+    assert run(History.parse(str(outcome.history)), is_saved=True).violation is None
 
 
 def test_a_failing_history_shrinks_to_the_steps_that_matter():
@@ -37,8 +51,8 @@ def test_a_failing_history_shrinks_to_the_steps_that_matter():
     )
     history = History("single", (needed[0], "vote at=lab", needed[1], "restart at=lab"))
     with UNDONE["withdrawn-model-is-served"]():
-        shortest, outcome = shrink(history, run(history))
-    assert (shortest.steps, outcome.violation.promise) == (needed, "removed-not-served")
+        outcome = shrink(run(history))
+    assert (outcome.history.steps, outcome.violation.promise) == (needed, "removed-not-served")
 
 
 def test_every_fix_can_still_be_undone():

@@ -7,19 +7,18 @@ from facechain.consensus.payloads import Cancel, ImageBatch, KeyRotate, Retract,
 from facechain.consensus.reinstatement import split_targets
 from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.media.dataset.attachments import ATTACHMENTS_RECORD
+from histories.promises.alarms import findings
 
 
 def check_acts(world):
     chain = world.chain(world.lab)
-    for home in world.genuine:
-        report = None
+    for at, home in world.homes:
+        report = findings(world, at, home)
         for statement in (act.statement for act in world.acts if act.home is home):
-            if (name := _name_if_lost(world, chain, statement)) and report is None:
-                rows = world.run("doctor --json", home).json
-                report = " ".join(f"{row['found']}; {row['cure']}" for row in rows if row["state"] != "good")
+            name = _name_if_lost(world, chain, statement)
             is_kept = name is None or re.search(name, report)
             world.check(
-                "act-proven-or-named", is_kept, f"{statement.kind.name} {name} of {home.name}", report
+                "act-proven-or-named", is_kept, f"{statement.kind.name} {name} of {home.folder.name}", report
             )
 
 

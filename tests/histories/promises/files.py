@@ -28,7 +28,7 @@ def forbidden_files(world, server):
     """Map each image that the server must not hand out to the promise that forbids it."""
     chain, forbidden, is_idle = world.chain(server), {}, not server.waiting
     uploaded = {image for data in world.sets.values() if data.kind in UPLOADED for image in data.images}
-    for image in (image for data in world.sets.values() for image in data.images):
+    for image in world.images:
         file = image.file_hash
         if chain.is_withheld(file):
             forbidden[image] = "removed-not-served"
@@ -36,7 +36,29 @@ def forbidden_files(world, server):
             is_idle and chain.first(file) and not is_published(world, chain, file)
         ):
             forbidden[image] = "kept-back"
+        elif server.hidden.covers(chain, file):
+            forbidden[image] = "hidden-not-served"
     return forbidden
+
+
+def may_be_erased(world, chain, file):
+    """Return whether another branch has an erasure of this image that `chain` lacks. Nodes obey those too."""
+    pixels = {image.pixel_hash for image in world.images if image.file_hash == file}
+    dropped = {(claim.batch, claim.record) for claim in chain.dropped}
+    return any(
+        (claim.batch, claim.record) not in dropped or claim.file in branch.erased - chain.erased
+        for branch in world.branches
+        for claim in branch.dropped
+        if claim.file == file or claim.pixels in pixels
+    )
+
+
+def is_due(world, server, file):
+    """Return whether the server must hand out an image if it has the file."""
+    chain = world.chain(server)
+    if not chain.first(file) or chain.is_withheld(file) or not is_published(world, chain, file):
+        return False
+    return not server.hidden.may_cover(chain, file) and not may_be_erased(world, chain, file)
 
 
 def check_serving(world, server):
@@ -58,7 +80,7 @@ def _may_stay_attached(world, chain, data, image):
     )
 
 
-def _attachments(data):
+def attachments_of(data):
     """Return the hashes of a set's published files that are no registered images."""
     if data.kind in PRODUCED:
         return hashes_of(data.folder.glob("published-labels.json"))
@@ -66,7 +88,7 @@ def _attachments(data):
     return others | {image.file_hash for image in data.attached}
 
 
-def _are_attachments_erased(chain, data, batch):
+def are_attachments_erased(chain, data, batch):
     has_lost_labels = data.kind == "labelled" and any(
         image.file_hash in chain.erased for image in data.images
     )
@@ -77,10 +99,14 @@ def _are_attachments_erased(chain, data, batch):
 def check_received(world, server, data, files):
     chain = world.chain(server)
     for image, promise in forbidden_files(world, server).items():
+        if promise == "hidden-not-served" and data.kind == "portraits":
+            continue  # readers regenerate them
         if not _may_stay_attached(world, chain, data, image):
             world.check(promise, image.file_hash not in files, server.name, image.file_hash.hex())
-    if _are_attachments_erased(chain, data, data.batch_on(chain)):
-        world.check("removed-not-served", not files & _attachments(data), f"attachments of set {data.number}")
+    if are_attachments_erased(chain, data, data.batch_on(chain)):
+        world.check(
+            "removed-not-served", not files & attachments_of(data), f"attachments of set {data.number}"
+        )
 
 
 def check_zip(world, server, data, batch):
@@ -111,9 +137,9 @@ def _erased_on_a_lost_branch(world, server, data, answer):
         if image.pixel_hash in erased and server.file_state(image.file_hash) == "erased"
     }
     if re.search(r"file list was erased|labels \(erased", answer.err) and any(
-        _are_attachments_erased(chain, data, data.batch_on(chain)) for chain in world.branches
+        are_attachments_erased(chain, data, data.batch_on(chain)) for chain in world.branches
     ):
-        found |= _attachments(data)
+        found |= attachments_of(data)
     return found
 
 
@@ -122,17 +148,22 @@ def check_whole(world, server, data):
     chain = world.chain(server)
     if data.kind not in PUBLIC or not (batch := data.batch_on(chain)) or not chain.is_batch_valid(batch):
         return False
+    if batch in {*server.hidden.names, *server.hidden.uncertain}:
+        return False
     left = (claim.file for claim in set(chain.sets[batch]) - chain.dropped if not chain.is_withdrawn(claim))
     due = {file for file in left if not chain.is_withheld(file) and is_published(world, chain, file)}
     if not due:
         return False
-    if not _are_attachments_erased(chain, data, batch):
-        due |= _attachments(data) - {image.file_hash for image in forbidden_files(world, server)}
+    if not are_attachments_erased(chain, data, batch):
+        forbidden = forbidden_files(world, server).items()
+        due |= attachments_of(data) - {
+            image.file_hash for image, why in forbidden if why != "hidden-not-served"
+        }
     server.settle()
     others = {item["id"]: item["state"] for item in server.status()["data_sets"]["others"]}
     state, (answer, files) = others.get(batch.hex(), "whole"), fetch_as_newcomer(world, server, data)
     due -= _erased_on_a_lost_branch(world, server, data, answer)
-    if due <= _attachments(data):  # a set whose images are all erased is not counted
+    if due <= attachments_of(data):  # a set whose images are all erased is not counted
         return False
     # A node also reports the portraits that it should have stored, although readers regenerate them.
     has_all = due <= files and (state == "whole" or not answer.json.get("generated"))

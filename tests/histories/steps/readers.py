@@ -1,15 +1,16 @@
 """Rita and Rob keep their data directories, proofs and folders, and ask current, lagging and forked nodes."""
 
 import re
+import shutil
 from dataclasses import dataclass
 from pathlib import Path
 
 from histories.model import Chain
-from histories.promises.files import check_received, fetch_as_newcomer
+from histories.promises.files import check_received, fetch_as_newcomer, is_due
 from histories.steps.table import step
-from histories.world.data_sets import PUBLIC, hashes_of, path_of
+from histories.world.data_sets import PUBLIC, hashes_of, own_images, path_of
 
-FAILED = 2
+FAILED, WITHDRAWN = 2, 7
 PROVEN = ("verified", "withdrawn", "disputed")
 
 
@@ -41,7 +42,7 @@ def _ask(world, at, reader, line):
             path.unlink()
         reader.checkpoint, reader.proofs = None, []
         return _ask(world, at, reader, line)
-    has_evidence = answer.out or answer.code == 7  # `fetch` prints no result for a withdrawn set
+    has_evidence = answer.out or answer.code == WITHDRAWN  # `fetch` prints no result for a withdrawn set
     if chain.final_height > trusted.height and has_evidence:
         reader.checkpoint = chain.final
     advice = re.search(r"chain has passed block (\d+)", answer.text)
@@ -62,7 +63,7 @@ def _expects_newcomers_answer(world, at, reader):
     return _is_current(world, at) and (chain.extends(trusted) or has_advice)
 
 
-@step(10)
+@step(5)
 def audit(world, *, at, reader, data, image):
     named, proof = data.images[image], Path(f"{next(world.numbers)}.fcproof")
     line = f"audit {path_of(named)}"
@@ -76,8 +77,8 @@ def audit(world, *, at, reader, data, image):
     if is_retired and not chain.extends(trusted) and not trusted.of_pixels(named.pixel_hash):
         world.check("conflict-unverified", answer.code != 0, "retired keys", answer)
     fresh = world.read(line, at)
-    if expected == "not-found":  # a node without peers cannot rule out that it has missed blocks
-        expected = "cannot-tell"
+    if expected == "not-found" and not (world.is_sole_producer(at) and chain.height):
+        expected = "cannot-tell"  # a node without peers cannot rule out that it has missed blocks
     is_pruned = at.is_pruned and "pruned" in fresh.text and fresh.code not in {0, FAILED}
     world.check("newcomer-right", fresh.result == expected or is_pruned, f"expected {expected}", fresh)
     if _expects_newcomers_answer(world, at, reader):
@@ -87,15 +88,87 @@ def audit(world, *, at, reader, data, image):
     return True
 
 
-@step(8)
+def check_unknown(world, at):
+    """Audit an image of no set, at a node that has a peer or mines alone."""
+    if at.is_pruned or not world.chain(at).height:
+        return False
+    answer = world.read(f"audit {path_of(own_images(0)[0])}", at)
+    world.check("unknown-not-found", (answer.result, answer.code) == ("not-found", 1), answer)
+    return True
+
+
+@step(1)
+def audit_unknown(world):
+    return world.is_sole_producer(world.lab) and check_unknown(world, world.lab)
+
+
+def folder_of(reader, batch):
+    return Path(f"{reader.folder}-{batch.hex()[:8]}")
+
+
+def _check_unaltered(world, answer):
+    world.check("fetched-not-altered", answer.code != FAILED, answer)
+
+
+@step(2, spoils=("nothing", "changed", "deleted"))
+def check_folder(world, *, at, reader, data, spoils):
+    """Let a newcomer audit a reader's folder as it is, and then a copy with one image changed or deleted."""
+    chain = world.chain(at)
+    if not (batch := data.batch_on(chain)) or not any((folder := folder_of(reader, batch)).glob("*.fcproof")):
+        return False
+    answer = world.read(f"audit {folder}", at)
+    _check_unaltered(world, answer)
+    paths = {file: path for path in sorted(folder.rglob("*.png")) for file in hashes_of([path])}
+    claims = [claim for claim in chain.sets[batch] if claim.file in paths]
+    if any(chain.result(claim.pixels) == "withdrawn" for claim in claims):
+        world.check("folder-fault-noticed", answer.code != 0, "a withdrawn image", answer)
+    due = [
+        paths[claim.file] for claim in claims if is_due(world, at, claim.file) and claim not in chain.dropped
+    ]
+    if answer.code == 0 and due and spoils != "nothing":
+        copy = shutil.copytree(folder, Path(f"spoiled-{next(world.numbers)}"))
+        path = copy / due[0].relative_to(folder)
+        path.unlink()
+        if spoils == "changed":
+            path.write_bytes(own_images(0)[0].data)
+        answer = world.read(f"audit {copy}", at)
+        is_noticed = answer.code == FAILED if spoils == "changed" else answer.code != 0
+        world.check("folder-fault-noticed", is_noticed, spoils, answer)
+    return True
+
+
+def _predict_fetch(world, at, reader, data):
+    """A fetch must succeed where the set was uploaded, unless something was lost, hidden or taken back in full."""
+    chain = world.chain(at)
+    if world.lost_statements(at) or not chain.extends(world.chain_to(reader.checkpoint)):
+        return None
+    if not chain.is_batch_valid(data.batch_on(chain)):
+        return False
+    if (
+        data.number not in at.given
+        or at.is_pruned
+        or at.hidden.ever
+        or len(world.branches) > 1
+        or chain.suspect_since
+    ):
+        return None
+    files = [image.file_hash for image in data.images]
+    is_complete = all(is_due(world, at, file) or chain.is_removed(file) for file in files)
+    return True if is_complete and is_due(world, at, files[-1]) else None
+
+
+@step(5)
 def fetch(world, *, at, reader, data):
     chain = world.chain(at)
     if data.kind not in PUBLIC or not (batch := data.batch_on(chain)):
         return False
-    folder = Path(f"{reader.folder}-{batch.hex()[:8]}")
+    folder, succeeds = folder_of(reader, batch), _predict_fetch(world, at, reader, data)
     before, removed = hashes_of(folder.rglob("*.png")), reader.removed[folder]
     line = f"fetch {world.name_of(batch, at)} --out {folder}"
     answer = _ask(world, at, reader, line)
+    world.expect(answer, succeeds=succeeds)
+    if any(folder.glob("*.fcproof")):
+        _check_unaltered(world, world.read(f"verify {folder}", at))
     after, chain = hashes_of(folder.rglob("*.png")), world.chain(at)
     check_received(world, at, data, after - before)
     for file, height in list(removed.items()):
@@ -122,7 +195,7 @@ def fetch(world, *, at, reader, data):
         world.check(
             "returning-as-newcomer", is_same and not lacking, f"expected exit code {fresh.code}", answer
         )
-    return answer.code == 0
+    return answer.code == 0 or after != before
 
 
 @step(3, age=(1, 2, 3, 9))

@@ -5,18 +5,13 @@ import shutil
 
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.schema import Table
-from histories.promises.files import check_serving, check_whole, is_served
+from histories.promises.alarms import findings
+from histories.promises.files import check_serving, check_whole, is_due, is_served
 from histories.steps.operators import mirror_files
 from histories.steps.table import step
 from histories.world.commands import advised
 from histories.world.data_sets import UPLOADED, hashes_of
-
-
-def _findings(world, at):
-    rows = world.run("doctor --json", at).json
-    text = " ".join(f"{row['found']}; {row['cure']}" for row in rows if row["state"] != "good")
-    world.log(f"      {text}")
-    return text
+from histories.world.network import KEYS
 
 
 def _follow(world, at, line):
@@ -24,6 +19,7 @@ def _follow(world, at, line):
     intact = {digest for path in at.uploads for digest in hashes_of([path]) if digest.hex() == path.name}
     answer = world.run(line.replace("BACKUP", str(at.backup and at.backup.folder)), at)
     world.check("repair-loses-nothing", intact <= hashes_of(at.uploads), line, answer)
+    at.hidden = at.hidden.after_restore()
     if answer.code == 0 and "--replace" in line:
         at.is_pruned = bool(world.run("db stats --json", at).json["pruned_below"])
     return answer
@@ -42,13 +38,21 @@ def _check_loss_is_noticed(world, at, before):
     may_be_lost = any(world.chain_to(tip).final in dropped for tip in world.blocks)
     is_said = bool(at.status()["lost_final_blocks"])
     world.check("loss-noticed", is_lost <= is_said <= may_be_lost, f"final blocks lost: {is_lost}")
+    if is_said:
+        line = f"role propose submitter {KEYS['viewer-0'].public.hex()} --grant"
+        world.sign(line, world.key_of("admin", at), at, succeeds=False, mines=False)
+
+
+def _may_lack_final_blocks(world, server):
+    return any(branch.final and branch.final not in world.chain(server).hashes for branch in world.branches)
 
 
 def _rejoin(world, at):
     """Take the blocks of the peer, and give up the final blocks that no server has."""
     world.heal()
     for server in world.genuine:
-        if lines := advised(_findings(world, server), "db restore --abandon-final-blocks"):
+        server.is_in_repair = _may_lack_final_blocks(world, server)
+        if lines := advised(findings(world, server), "db restore --abandon-final-blocks"):
             tip = server.tip
             with server.stopped():
                 answer = _follow(world, server, lines[0])
@@ -60,11 +64,16 @@ def _rejoin(world, at):
                     answer = _follow(world, server, confirmed[0])
             is_kept = tip in {None, server.tip}
             world.check("advice-works", is_kept and not server.status()["lost_final_blocks"], answer)
-    check_serving(world, at)
+        server.is_in_repair = False
+    if world.witness:
+        findings(world, world.lab, world.witness)
+        if _may_lack_final_blocks(world, world.lab):
+            answer = world.run("db restore --abandon-final-blocks --yes", world.lab, world.witness.folder)
+            world.expect(answer, succeeds=True)
     return True
 
 
-def _can_rejoin(world, at):
+def can_rejoin(world, at):
     """A pruned peer could not hand out its blocks."""
     return at in world.genuine and not any(server.is_pruned for server in world.genuine if server is not at)
 
@@ -75,28 +84,30 @@ def _upload_as_advised(world, at, data, advice):
     return world.run(line.replace("COPY", str(data.folder)), at)
 
 
-@step(2.5, how=("deleted", "changed"), what=("image", "image", "all"))
+def can_damage(world, at, data, image):
+    if data.kind not in UPLOADED or image in data.attached or not data.batch_on(world.chain(at)):
+        return False
+    return image.file_hash in at.stored and is_due(world, at, image.file_hash) and not at.waiting
+
+
+@step(1.5, how=("deleted", "changed"), what=("image", "image", "all"))
 def damage_files(world, *, at, data, image, how, what):
     named, tip = data.images[image], at.tip
-    if (
-        data.kind not in UPLOADED
-        or named in data.attached
-        or named.file_hash not in hashes_of(at.uploads)
-        or at.waiting
-        or not data.batch_on(world.chain(at))
-        or not is_served(at, named)
-    ):
+    if not can_damage(world, at, data, named):
         return False
     with at.stopped():
         for path in at.uploads:
             if what == "all" or path.name == named.file_hash.hex():
                 content = path.read_bytes()
                 path.unlink()
+                at.destroyed.add(path.relative_to(at.folder))
+                at.stored.discard(bytes.fromhex(path.name))
                 if how == "changed":
                     path.write_bytes(bytes([content[0] ^ 1]) + content[1:])
+    at.given.clear()
     at.settle()
     check_whole(world, at, data)
-    advice = _findings(world, at)
+    advice = findings(world, at)
     restores, uploads = advised(advice, "db restore"), advised(advice, "submit --batch")
     world.check("loss-noticed", restores and uploads, advice)
     if at.backup:
@@ -116,7 +127,7 @@ def damage_files(world, *, at, data, image, how, what):
             at, named
         ):  # advice that also covers a set kept elsewhere begins with the file lists
             at.settle()
-            answer = _upload_as_advised(world, at, data, _findings(world, at))
+            answer = _upload_as_advised(world, at, data, findings(world, at))
         world.check("advice-works", is_served(at, named), answer)
     check_serving(world, at)
     return True
@@ -125,8 +136,9 @@ def damage_files(world, *, at, data, image, how, what):
 @step(1.5, how=("block", "block", "cut", "emptied"), depth=(1, 2, 4, 8))
 def damage_store(world, *, at, how, depth):
     before, file = world.chain(at), at.layout.store / "data.mdb"
-    if not (_can_rejoin(world, at) and at.backup and before.blocks) or (how == "block" and at.is_pruned):
+    if not (can_rejoin(world, at) and at.backup and before.blocks) or (how == "block" and at.is_pruned):
         return False
+    at.is_in_repair = True
     with at.stopped():
         if how == "block":
             with LmdbStore.open(at.layout.store) as store:
@@ -137,7 +149,7 @@ def damage_store(world, *, at, how, depth):
             os.truncate(file, 20_000 if how == "cut" else 0)
         content, advice = (
             file.read_bytes(),
-            world.run("db verify", at).err if how == "block" else _findings(world, at),
+            world.run("db verify", at).err if how == "block" else findings(world, at),
         )
         for _ in range(3):
             lines = advised(advice, "db re")
@@ -155,7 +167,7 @@ def damage_store(world, *, at, how, depth):
 
 @step(1.5)
 def restore(world, *, at):
-    if not (_can_rejoin(world, at) and at.backup):
+    if not (can_rejoin(world, at) and at.backup):
         return False
     before = world.chain(at)
     with at.stopped():
@@ -169,13 +181,13 @@ def restore(world, *, at):
 
 @step(1)
 def lose_disk(world, *, at):
-    if not (_can_rejoin(world, at) and at.backup):
+    if not (can_rejoin(world, at) and at.backup):
         return False
     with at.stopped():
         shutil.rmtree(at.folder)
         answer = world.run(f"db restore {at.backup.folder}", at)
         world.check("advice-works", answer.code == 0, answer)
-    at.is_pruned = at.backup.is_pruned
+    at.backup.describe(at)
     world.acts = [act for act in world.acts if act.home is not at or act in at.backup.acts]
     return _rejoin(world, at)
 
@@ -183,10 +195,14 @@ def lose_disk(world, *, at):
 @step(1, depth=(1, 2, 4))
 def roll_back(world, *, at, depth):
     before = world.chain(at)
-    if not _can_rejoin(world, at) or before.height < depth:
+    if not can_rejoin(world, at) or before.height < depth:
         return False
     with at.stopped():
         answer = world.run(f"db rollback --to {before.height - depth}", at)
     world.check("repair-loses-nothing", world.chain(at).height >= before.final_height, answer)
     world.check("repair-loses-nothing", not at.status()["lost_final_blocks"], answer)
-    return answer.code == 0 and _rejoin(world, at)
+    kept = {block.hash for block in before.blocks[:-depth]}
+    succeeds = before.height - depth >= before.final_height
+    if succeeds and any(world.chain_to(tip).final in before.hashes - kept for tip in world.blocks):
+        succeeds = None  # the node may remember a final block whose votes it has lost
+    return world.expect(answer, succeeds=succeeds) and _rejoin(world, at)

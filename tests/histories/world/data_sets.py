@@ -49,6 +49,14 @@ class DataSet:
         """The images that the set has, but does not register."""
         return self.images[:1] if self.kind == "attaching" else ()
 
+    @property
+    def has_attachments(self):
+        return self.kind == "labelled" or "--publish-folder" in OPTIONS.get(self.kind, "")
+
+    def holder(self, signer):
+        """Return who signs as this set's `author`, as the `other` author, or as `admin`."""
+        return {"author": self.author, "other": "ben" if self.author == "ann" else "ann"}.get(signer, signer)
+
     def write(self):
         self.folder.mkdir()
         if "--publish-folder" in OPTIONS[self.kind]:

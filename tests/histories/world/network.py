@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
 
+from facechain.consensus.enums_and_permissions import Kind, Role
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from histories.model import Chain
@@ -46,15 +47,22 @@ class Reader:
 
 
 @dataclass(frozen=True)
+class Witness:
+    """The administrators' own data directory, which has no node."""
+
+    folder: Path
+
+
+@dataclass(frozen=True)
 class Act:
     """A statement that a command has acknowledged, and the server whose data directory that command used."""
 
     statement: object
-    home: Server
+    home: Server | Witness
 
 
 class World:
-    """`lab` is the first server, `second` a mirror that mines in a shared network, and `copy` an old copy of `lab`."""
+    """`lab` is the first server, `second` a mirror that mines in a shared network, and `copy` runs on a backup or a snapshot."""
 
     def __init__(self, network, call, log):
         self.network, self.call, self.log = network, call, log
@@ -66,6 +74,9 @@ class World:
         self.used_keys, self.checks, self.numbers = set(), Counter(), itertools.count()
         self.kept_attached = set()
         """The pixels that somebody has withdrawn with `--keep-attached`."""
+        self.named_for_erasure = set()
+        """The pixels that `erase` was run for. An outbox may withhold them, even if the command was refused."""
+        self.witness, self.statements, self.unpredicted = None, {}, 0
         self._chains, self._pixels, self.last_answer = {}, defaultdict(set), None
 
     def start(self):
@@ -74,11 +85,16 @@ class World:
                 name, self.genesis, self.call, has_peer=self.network != "single"
             )
             self.install(server)
+            self.add_keys(server, KEY_NAMES if name == "lab" else ("ben", "partner"))
             server.start()
 
+    def add_keys(self, server, holders=KEY_NAMES):
+        server.authors.update(holders)
+        for name in (name for holder in holders for name in KEY_NAMES[holder]):
+            Keystore(server.layout.keys).add(name, KEYS[name], None)
+
     def install(self, server):
-        for name, key in KEYS.items():
-            Keystore(server.layout.create().keys).add(name, key, None)
+        server.layout.create()
         write_document(server.layout.genesis_file, GenesisDocument.of(self.genesis))
         server.layout.config_file.write_text('listen = "127.0.0.1:0"\napi = "127.0.0.1:0"\n')
 
@@ -93,6 +109,41 @@ class World:
     @property
     def genuine(self):
         return [server for server in self.servers.values() if server.name != "copy"]
+
+    @property
+    def homes(self):
+        """Each genuine data directory that signs, after the server that it uses."""
+        homes = [(server, server) for server in self.genuine]
+        return [*homes, (self.lab, self.witness)] if self.witness else homes
+
+    @property
+    def images(self):
+        return list(dict.fromkeys(image for data in self.sets.values() for image in data.images))
+
+    def resolve(self, values):
+        """Return a step's arguments, or None if they name a server or a set that this history lacks."""
+        known = {"at": self.servers, "data": self.sets, "reader": self.readers}
+        if any(value not in known[key] for key, value in values.items() if key in known):
+            return None
+        return {key: known[key][value] if key in known else value for key, value in values.items()}
+
+    def expect(self, answer, *, succeeds):
+        """Compare a command's outcome with the prediction, if there is one. Return whether it succeeded."""
+        if succeeds is None:
+            self.unpredicted += 1
+        else:
+            expected = "expected success" if succeeds else "expected a refusal"
+            self.check("outcome-predicted", (answer.code == 0) == bool(succeeds), expected, answer)
+        return answer.code == 0
+
+    def lost_statements(self, server):
+        """Return the statements that any node has had, and that are not on this server's chain."""
+        mined = self.chain(server).statements
+        return [item for item in self.statements.values() if item.id not in mined]
+
+    def is_sole_producer(self, server):
+        producers = [key for role, key in self.chain(server).roles if role is Role.PRODUCER]
+        return server is self.lab and len(producers) == 1
 
     def check(self, promise, holds, *found):
         assert promise in PROMISES
@@ -126,12 +177,21 @@ class World:
     def key_of(self, holder, server):
         return (self.keys_of(holder, server) or KEY_NAMES[holder])[-1]
 
+    def public_key(self, holder, server):
+        return KEYS[self.key_of(holder, server)].public
+
+    def spare_key(self, holder):
+        self.keys_of(holder, self.lab)
+        return next((name for name in KEY_NAMES[holder][1:] if name not in self.used_keys), None)
+
     def new_key(self, holder):
-        name = next((name for name in KEY_NAMES[holder] if name not in self.used_keys), None)
+        name = self.spare_key(holder)
         self.used_keys.add(name)
         return name
 
     def run(self, line, at, data_dir=None):
+        if at is self.lab and at.node:  # as its miner would, so that the node knows whether it mines alone
+            self.call(at.node.mining_situation(self.public_key("miner", at)))
         answer = self.last_answer = facechain(line, data_dir or at.folder, at.url)
         self.log(f"    {(data_dir or at.folder).name} at {at.name}$ facechain {line}\n      {answer}")
         self.check(
@@ -149,20 +209,26 @@ class World:
         """Return the server whose data directory has a key's outbox and votes."""
         if at.name == "copy":
             return at
+        if self.witness and key.startswith("admin"):
+            return self.witness
         return self.genuine[-1] if key.startswith("ben") else self.lab
 
-    def sign(self, line, key, at, *, mines=True):
+    def sign(self, line, key, at, *, succeeds, mines=True):
         """Run a command that signs, note what it acknowledges, and mine that."""
         home, before = self.home_of(key, at), at.waiting
         answer = self.run(f"{line} --key {key} --json", at, home.folder)
-        if answer.code == 0:
+        self._note(at.waiting)
+        if any(item.kind is Kind.KEY_ROTATE for item in before):
+            succeeds = None  # the model has no mempool
+        if self.expect(answer, succeeds=succeeds):
             self.acknowledge(at, home, before)
         if mines and at.waiting:
             self.mine(at)
         return answer
 
-    def _note_groups(self, statements):
-        """Note which set each batch belongs to. A chain may have only the part that lacks the set's own image."""
+    def _note(self, statements):
+        """Note the statements, and the set of each batch. A chain may have only the part that lacks the set's own image."""
+        self.statements.update((item.id, item) for item in statements)
         for part in (item for item in statements if item.header.batch):
             self._pixels[part.header.batch.group].update(part.decode_payload().records.pixel_hashes())
 
@@ -176,7 +242,7 @@ class World:
         return [self.chain_to(tip) for tip in self.blocks.keys() - parents]
 
     def acknowledge(self, at, home, before):
-        self._note_groups(at.waiting)
+        self._note(at.waiting)
         if at in self.genuine:
             self.acts += [Act(statement, home) for statement in at.waiting if statement not in before]
 
@@ -200,7 +266,7 @@ class World:
             KEYS[self.key_of("partner" if producer.name == "second" else "miner", producer)]
         )
         self.blocks[block.hash] = block
-        self._note_groups(block.body.statements)
+        self._note(block.body.statements)
         self.log(
             f"    {producer.name} mines {block.header.height}: {[item.kind.name for item in block.body.statements]}"
         )

@@ -18,6 +18,8 @@ from facechain.node.image_store.exchange.sets import mirror
 from facechain.node.peers import dialer
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.last_start import note_start
+from facechain.node.wire.length_prefixed_files import split_objects
+from histories.world.hidden import Hidden
 from support.chain import solve
 from support.live import live_node
 
@@ -55,8 +57,17 @@ class Server:
         self.name, self.genesis, self.call, self.has_peer = name, genesis, call, has_peer
         self.folder = Path(name).absolute()
         self.layout = DataDir(root=self.folder)
-        self.node = self.backup = None
-        self.is_pruned = False
+        self.node = self.backup = self._last_tip = None
+        self.is_pruned = self.is_in_repair = False
+        self.hidden, self.deleted = Hidden(), set()
+        self.stored, self.checked = set(), None
+        """The images on disk, and the node's state, when the node was last compared with the model."""
+        self.destroyed = set()
+        """The relative paths of the uploads that a step has deleted or changed."""
+        self.authors = set()
+        """The holders who have keys in this data directory, or have uploaded to it."""
+        self.given = set()
+        """The numbers of the sets that were uploaded to this disk in full."""
         self._running = AsyncExitStack()
 
     def start(self):
@@ -69,6 +80,7 @@ class Server:
         self.call(until(lambda: self._upkeep.data_sets and self.node.peering.images.uploaded.is_surveyed))
 
     def stop(self):
+        self._last_tip = self.node and self.tip
         self.call(self._running.aclose())
         self.node = None
         for path in (
@@ -85,7 +97,7 @@ class Server:
 
     @property
     def tip(self):
-        return self.node.chain.tree.tip.hash
+        return self.node.chain.tree.tip.hash if self.node else self._last_tip
 
     @property
     def waiting(self):
@@ -96,19 +108,32 @@ class Server:
         """The stored images, lists and attachments."""
         return [path for path in self.layout.objects.rglob("?" * 64) if path.is_file()]
 
-    def get(self, path, posted=None):
+    @property
+    def images_on_disk(self):
+        """The hashes of the stored images, without attached and damaged copies."""
+        return {bytes.fromhex(path.name) for path in self.layout.objects.glob("??/" + "?" * 64)}
+
+    def get(self, path, posted=None, content_type="application/json"):
         """Return what a visitor gets at `path`, or None."""
         with closing(HTTPConnection("127.0.0.1", self.addresses.api.port)) as connection:
-            connection.request(
-                "POST" if posted else "GET", path, posted, {"Content-Type": "application/json"}
-            )
+            connection.request("POST" if posted else "GET", path, posted, {"Content-Type": content_type})
             answer = connection.getresponse()
             content = answer.read()
         return content if answer.status == 200 else None
 
+    def download(self, images):
+        """Return those of the images that a visitor gets in one request."""
+        wanted = b"".join(image.file_hash for image in images)
+        body = self.get("/v1/objects/download", wanted, "application/octet-stream")
+        files = split_objects(body, max_objects=len(images), max_bytes=len(body))
+        return {image for image, file in zip(images, files, strict=True) if file == image.data}
+
+    def look_up(self, digests):
+        answer = self.get("/v1/look-ups", json.dumps({"hashes": [digest.hex() for digest in digests]}))
+        return json.loads(answer)["images"]
+
     def file_state(self, digest):
-        answer = self.get("/v1/look-ups", json.dumps({"hashes": [digest.hex()]}))
-        return (json.loads(answer)["images"][0].get("file") or {}).get("state")
+        return (self.look_up([digest])[0].get("file") or {}).get("state")
 
     def status(self):
         self.node._final_blocks.update()
@@ -123,13 +148,23 @@ class Server:
     def receive(self, blocks):
         self.call(self.node.runner.add_blocks(blocks, lambda _: None))
 
+    def finish_erasing(self):
+        """Wait until the task that deletes erased files waits for the next block."""
+        wake = self.node.hub.images._eraser._wake
+        self.call(until(lambda: wake._waiters and not wake.is_set()))
+
+    def count_files(self):
+        self.finish_erasing()
+        self.call(self._upkeep.count())
+
     def settle(self):
         """Do one round of the node's background work on files."""
+        self.finish_erasing()
         self.call(self._settle())
 
     async def _settle(self):
         work, sets = self._upkeep, self._upkeep._mirror
-        for task in (work.survey, work.rehash, work.repair, work.recover, work.count):
+        for task in (work.delete_hidden, work.survey, work.rehash, work.repair, work.recover, work.count):
             await task()
         for job in sets._jobs.values():
             job.fruitless = job.not_before = 0
@@ -137,12 +172,14 @@ class Server:
         await until(lambda: sets._is_behind() or all(job.not_before for job in sets._jobs.values()))
         await work.count()
 
-    def exchange_files(self, other):
-        """Connect to a node that has the same chain, let both settle, and disconnect."""
+    @contextmanager
+    def connected_to(self, other):
+        """Connect to a node that has the same chain, and let both exchange files."""
         address, hubs = ("127.0.0.1", other.addresses.peer.port), (self.node.hub, other.node.hub)
         self.call(self.node.peer_control.add(*address))
         self.call(until(lambda: all(any(map(hub.sync.has_status, hub.links)) for hub in hubs)))
         self.settle()
         other.settle()
+        yield
         self.call(self.node.peer_control.remove(*address))
         self.call(until(lambda: not any(hub.links for hub in hubs)))
