@@ -163,16 +163,8 @@ def orphans_are_adopted() -> None:
     context_follows("height", "parent_hash", "bits", "median_time_ms")()
     rules = part("consensus.chain")
 
-    class Nodes(dict[bytes, Any]):
-        tree: Any
-
-        def __missing__(self, _key: bytes) -> Any:
-            return self.tree.tip
-
-    def init(known: Any, self: Any, *arguments: Any, **named: Any) -> None:
-        known(self, *arguments, **named)
-        self.nodes = Nodes(self.nodes)
-        self.nodes.tree = self
+    def attach(known: Any, self: Any, block_hash: bytes, previous: bytes, **named: Any) -> Any:
+        return known(self, block_hash, self.tip.hash if self.get(previous) is None else previous, **named)
 
     def check(known: Any, self: Any, sealed: Any) -> None:
         try:
@@ -182,7 +174,7 @@ def orphans_are_adopted() -> None:
                 raise
             rules.check_header(sealed.header, self.context(self.tip), self._params, self._versions)
 
-    wrapped("consensus.chain:BlockTree", "__init__", init)()
+    wrapped("consensus.chain:BlockTree", "_attach", attach)()
     wrapped("consensus.chain:BlockTree", "check_header", check)()
 
 

@@ -215,14 +215,17 @@ async def orphan_flood(arena: Arena) -> Seen:
     mirror = await arena.learn()
     header = mirror.draft().header
     peer = await arena.join()
-    orphans = set()
+    orphans = []
     for number in range(3_000):
         orphan = sealed_by(arena, replace(header, previous=arena.hash(), height=header.height + number % 9))
-        orphans.add(orphan.hash)
+        orphans.append(orphan.hash)
         await peer.send(announcement(orphan))
     reason = await arena.reason(peer, 1.0)
-    wanted = orphans & {item.block_hash for item in peer.all(wire.GetBody)}
-    return Seen(reason=reason or IGNORED, damage=f"{len(wanted)} of them were kept" if wanted else "")
+    sample, kept = orphans[::100], 0
+    for block_hash in sample:
+        async with arena.session.get(f"{arena.victim.api}/v1/headers/{block_hash.hex()}") as response:
+            kept += response.ok
+    return Seen(reason=reason or IGNORED, damage=f"{kept} of {len(sample)} were kept" if kept else "")
 
 
 @attack(expects=IGNORED, without="parents")
