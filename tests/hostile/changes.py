@@ -1,6 +1,6 @@
 """How a node is changed before its command runs: constants, defaults and functions of its modules.
 
-Owns the means, and no change in particular: those are in `defences.py`. Only the process of `victim.py` uses them.
+Owns the means, and no change in particular: those are in `defences.py`. A change lasts until its process ends.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What can be taken out of a node, by name, in the process that `victim.py` starts. Never in any other.
+"""What can be taken out of a node, by name, in a process of `victim.py` or `check_quick_tests.py`. Never in any other.
 
 Owns the table `DEFENCES`. Each entry changes modules of the node before its command runs, so that the attack that the
 defence is against can be seen to succeed; `SCALED` takes nothing out, it makes times and memories small enough

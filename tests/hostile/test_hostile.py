@@ -12,6 +12,7 @@ from facechain.node.wire.limits import LIMITS
 from hostile.arena import Arena
 from hostile.check_hostile import RECORD, Range
 from hostile.defences import DEFENCES, SCALED
+from hostile.quick_tests import QUICK_TESTS
 from hostile.registry import NO_ATTACK, load, table
 
 IN_CI = (
@@ -56,6 +57,16 @@ def test_attacks_cover_rows_and_name_defences_that_exist() -> None:
         assert item.about.endswith("."), item.name
     assert DEFENCES.keys() - {item.without for item in load().values()} == {SCALED}
     assert len(load()) >= 30
+
+
+def test_every_defence_names_a_quick_test_that_exists() -> None:
+    assert QUICK_TESTS.keys() == DEFENCES.keys() - {SCALED}
+    for test in QUICK_TESTS.values():
+        file, _, name = test.partition("::")
+        function, _, case = name.removesuffix("]").partition("[")
+        source = (TESTS / file).read_text(encoding="utf-8")
+        assert f"def {function}(" in source, test
+        assert not case or f'"{case}"' in source, test
 
 
 def test_every_attack_was_seen_to_succeed_without_its_defence() -> None:
