@@ -30,7 +30,7 @@ from facechain.node.sync.statement_relay import Relay
 from facechain.node.sync.synchronizer import Synchronizer
 from facechain.node.wire.address_groups import host_and_port
 from facechain.node.wire.connection import PeerConnection
-from facechain.node.wire.errors import DisconnectReason, WireError
+from facechain.node.wire.errors import ConnectionClosed, DisconnectReason, WireError
 from facechain.node.wire.limits import SEND_TOTAL_BYTES
 from facechain.node.wire.messages import Message
 
@@ -289,7 +289,8 @@ class MessageLoop:
             if error.misbehaviour and link.connection.ended_by(error):
                 self._door.on_offence(link, error.reason, error.message)
             _log.info("peer %s ended: %s", host_and_port(*link.connection.remote), error)
-            replaced = error.reason == DisconnectReason.DUPLICATE_CONNECTION
+            is_by_peer = isinstance(error, ConnectionClosed) and error.by_peer
+            replaced = is_by_peer and error.reason == DisconnectReason.DUPLICATE_CONNECTION
             if replaced and (warning := self._clones.on_replaced(link.node_key, time.monotonic())):
                 _log.warning("%s", warning)
         finally:
