@@ -121,8 +121,9 @@ SLOW: Final = (
     "upper_nodes",
     "clusters_without_torch",
     "reach_every_mempool",
+    "portraits_are_clustered",
 )
-"""Which tests, in the words of `pytest -k`, take seconds and find nothing that faster ones do not."""
+"""Which tests, in the words of `pytest -k`, take seconds and find little that faster ones do not."""
 
 
 def suite_of(module: str) -> tuple[str, ...]:

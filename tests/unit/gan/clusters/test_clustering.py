@@ -239,3 +239,11 @@ def test_rounding_makes_no_distance_between_few_different_images(copies: int) ->
     apart = [np.linalg.norm(each[0] - each[copies * 3]) for each in (points, pixels)]
     assert apart[0] == pytest.approx(apart[1], rel=1e-3)
     assert explained == pytest.approx(1.0, abs=1e-5)
+
+
+def test_another_seed_gives_another_clustering():
+    options = ClusteringOptions(clusters=10, components=2)
+    assert (
+        len({cluster_images(FACES.images, options=options, seed=seed).encode() for seed in (SEED, b"1" * 32)})
+        == 2
+    )

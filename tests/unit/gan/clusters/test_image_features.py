@@ -6,6 +6,7 @@ import subprocess
 import sys
 import tracemalloc
 from dataclasses import replace
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -90,13 +91,15 @@ def test_features_of_chunks_give_the_clusters_of_the_whole(faces, by):
 
 
 def test_an_image_without_a_face_is_clustered_but_not_described(monkeypatch):
-    monkeypatch.setattr(face_attributes, "open_detector", lambda _: DETECTOR)
+    monkeypatch.setattr(face_attributes, "open_detector", {Path("named.onnx"): DETECTOR}.get)
     images = np.array([scene(600, 400, *faces) for faces in ([(50, 60, 200)], [(400, 200, 50)], [])])
-    options = replace(BY_FACE, clusters=1, framing=FaceFraming.DETECT)
+    options = replace(BY_FACE, clusters=1, framing=FaceFraming.DETECT, detector=Path("named.onnx"))
     clustering = cluster_images(images, options=options, seed=SEED)
     assert (clustering.without_face, clustering.sizes.tolist()) == (1, [3])
+    assert clustering.attributes.dtype == np.float32
+    assert np.allclose([clustering.points[2], clustering.points[:2].mean(axis=0)], 0, atol=1e-4)
     assert describe_clusters(clustering).counts["sex"].sum() == 2
-    with pytest.raises(ConfigError, match="no face in any image"):
+    with pytest.raises(ConfigError, match=r"no face in any image.*--cluster-by pixels"):
         cluster_images(images[2:], options=options, seed=SEED)
 
 
@@ -177,3 +180,13 @@ def test_a_chart_among_the_faces_is_refused_although_its_thumbnail_would_fit(tmp
         DatasetError, match=r"002\.png differs in size from 000\.png: 800x400 instead of 32x32"
     ):
         open_stored_images(tmp_path / "faces")
+
+
+def test_portraits_have_their_own_framing_unless_the_user_chooses():
+    assert BY_FACE.for_portraits().framing is FaceFraming.FAIRFACE
+    assert replace(BY_FACE, framing=FaceFraming.CELEBA).for_portraits().framing is FaceFraming.CELEBA
+
+
+def test_the_framing_of_a_folder_is_not_that_of_its_first_image_alone(faces, tmp_path):
+    save(tmp_path / "faces", [tight(faces[:1])[0, ::2, ::2], *faces[1:8]])
+    assert open_stored_images(tmp_path / "faces").cluster(BY_FACE, seed=SEED).framing is FaceFraming.CELEBA

@@ -1,5 +1,7 @@
 """k-means uses all points, and its result depends only on them and on the seed."""
 
+from types import SimpleNamespace
+
 import numpy as np
 import pytest
 
@@ -33,3 +35,14 @@ def test_every_point_has_the_same_weight_in_its_centroid(monkeypatch):
 def test_points_of_every_chunk_get_their_nearest_centroid_even_far_from_the_origin(monkeypatch):
     monkeypatch.setattr(kmeans, "LABEL_CHUNK", 50)
     assert nearest_centroids(POINTS + 1e6, PLACES[::-1] + 1e6).tolist() == [2] * 40 + [1] * 40 + [0] * 40
+
+
+@pytest.mark.parametrize("is_loaded", [True, False])
+def test_a_blocked_torch_is_hidden_only_during_the_first_import_of_scikit_learn(monkeypatch, is_loaded):
+    """The real import happens only once in a process, so the table of modules is the test's own."""
+    modules, seen = {"torch": None} | ({"sklearn.cluster": object()} if is_loaded else {}), {}
+    monkeypatch.setattr(kmeans, "sys", SimpleNamespace(modules=modules))
+    importer = SimpleNamespace(import_module=lambda name: seen.update({name: "torch" in modules}))
+    monkeypatch.setattr(kmeans, "importlib", importer)
+    kmeans.load_scikit_learn()
+    assert (seen, modules["torch"]) == ({"sklearn.cluster": is_loaded}, None)

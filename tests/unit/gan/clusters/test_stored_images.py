@@ -29,6 +29,7 @@ def test_a_folder_and_an_array_give_the_clusters_of_their_images(tmp_path, by, d
 
 def test_previews_are_shrunk_and_a_removed_file_is_not_replaced_by_the_next(tmp_path, monkeypatch):
     monkeypatch.setattr(stored_images, "PREVIEW_SIDE", 10)
+    (tmp_path / "0-notes.txt").write_text("no image")
     stored = open_stored_images(write_folder(FACES, tmp_path))
     (tmp_path / FACES.names[1]).unlink()
     assert stored.previews([2])[2].shape == (10, 10, 3)

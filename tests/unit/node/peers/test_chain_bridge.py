@@ -7,11 +7,12 @@ import pytest
 from facechain.consensus.block import Body
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.statement import Statement
-from facechain.node.peers import chain_bridge
+from facechain.node.peers import chain_bridge, message_loop
 from facechain.node.sync import synchronizer
 from facechain.node.sync.actions import BlockReady, StatementReceived
 from facechain.node.wire.messages import (
     AnnounceBlock,
+    GetBody,
     GetStatements,
     Inventory,
     Missing,
@@ -124,3 +125,26 @@ async def test_the_statements_of_an_abandoned_block_are_announced_again(loop, bu
     await loop.submit_block(builder.mine([statement]))
     await loop.submit_blocks(builder.mine_many(2, parent=builder.genesis_block))
     assert sent(loop.actions, Inventory) == [(peer, Inventory(leaves=(statement.leaf,))) for peer in (1, 2)]
+
+
+async def test_a_block_without_a_known_parent_is_not_announced_back(loop, builder):
+    _, block = builder.mine_notes(2)
+    await loop.receive(announcement(block))
+    assert [action.peer for action in loop.sync.announce(block)] == [2]
+
+
+async def test_a_block_is_announced_and_served_before_its_state_is_checked(loop, builder):
+    (statement,) = notes(builder, 1)
+    await connect(loop, builder.forge([statement], state_root=seed("wrong")))
+    assert [peer for peer, _ in sent(loop.actions, AnnounceBlock)] == [1, 2]
+    assert loop.find_statement(statement.leaf) == statement
+
+
+async def test_a_new_tip_moves_the_download_on(builder, monkeypatch):
+    monkeypatch.setattr(message_loop, "DEFAULT_LIMITS", replace(message_loop.DEFAULT_LIMITS, window_blocks=1))
+    first, second = builder.mine_notes(2)
+    async with LoneNode(builder.genesis) as node:
+        loop = UnpluggedLoop(node)
+        await loop.receive(headers_of([first, second]))
+        await loop.submit_block(first)
+        assert [request.block_hash for _, request in sent(loop.actions, GetBody)] == [second.hash]

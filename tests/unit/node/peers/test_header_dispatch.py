@@ -7,8 +7,9 @@ import pytest
 
 from facechain.consensus.block import SealedHeader, seal_header
 from facechain.consensus.proof_of_work import meets_target
-from facechain.node.peers import message_dispatch
+from facechain.node.peers import message_dispatch, message_loop
 from facechain.node.peers.message_dispatch import HEADERS_CHECKED_ON_LOOP
+from facechain.node.sync import header_sync
 from facechain.node.sync.actions import Send
 from facechain.node.wire.messages import GetHeaders
 from support.chain import PRODUCER, STRANGER, ChainBuilder, make_genesis, seed
@@ -161,3 +162,33 @@ async def test_a_peer_that_leaves_while_headers_are_read_gets_none(loop, monkeyp
     await loop.submit_block(BLOCKS[0])
     note_threads(monkeypatch, loop.node.chain, "sealed_headers", meanwhile=lambda: loop.disconnect(1))
     assert await loop.receive(GetHeaders(locator=(BUILDER.genesis_block.hash,), stop_hash=bytes(32))) == []
+
+
+async def test_headers_are_verified_only_once_their_chain_has_enough_work(monkeypatch):
+    monkeypatch.setattr(header_sync, "MAX_HEADERS", LONG)
+    monkeypatch.setattr(message_loop, "DEFAULT_LIMITS", replace(message_loop.DEFAULT_LIMITS, margin_blocks=0))
+    fork = ChainBuilder(BUILDER.genesis).mine_notes(2 * LONG)
+    async with LoneNode(BUILDER.genesis) as node:
+        loop = UnpluggedLoop(node)
+        await loop.submit_blocks(BLOCKS[: 2 * LONG])
+        verified = note_threads(monkeypatch, SealedHeader, "has_valid_seal")
+        assert await loop.receive(announcement(fork[0])) == []
+        ((_, request),) = sent(await loop.receive(headers_of(fork[:LONG])), GetHeaders)
+        assert (request.locator[0], verified, loop.has_header(fork[0])) == (fork[LONG - 1].hash, [], False)
+        # With enough work, the chain is downloaded again. The last message releases the headers of the one before.
+        await loop.receive(headers_of(fork[LONG : 2 * LONG]))
+        await loop.receive(headers_of([forged(fork[0]), *fork[1:LONG]]))
+        assert punished(await loop.receive(headers_of(fork[LONG : 2 * LONG]))) == [(1, "bad-seal")]
+        assert not loop.has_header(fork[0])
+
+
+async def test_two_announced_blocks_with_one_parent_are_counted_and_recorded_as_a_conflict(loop):
+    twin = BUILDER.forge(parent=BUILDER.genesis_block, time_ms=BLOCKS[0].header.time_ms + 1)
+    for block in (BLOCKS[0], twin):
+        await loop.receive(announcement(block))
+    (conflict,) = loop.sync.equivocations.of(PRODUCER.public)
+    assert (conflict.second, conflict.at_ms) == (twin.hash, loop.node.now_ms())
+    assert (loop.sync.counts.announcements, loop.sync.counts.block_bytes) == (
+        2,
+        2 * len(twin.sealed.encode()),
+    )

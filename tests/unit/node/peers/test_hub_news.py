@@ -84,13 +84,15 @@ async def test_all_peers_are_told_in_turn(monkeypatch: pytest.MonkeyPatch) -> No
         assert crowd.told() == {1, 2, 3, 4}
 
 
-async def test_of_many_peers_more_are_told_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("peers, expected", [(6, {1, 2, 3}), (5, {1, 2})])
+async def test_a_share_of_many_peers_gets_each_announcement(monkeypatch, peers, expected):
     monkeypatch.setattr(hub_work, "FLUSH_SECONDS", 0.0)
     monkeypatch.setattr(hub_work, "ANNOUNCE_PEERS_DIVISOR", 2)
     async with LoneNode() as node:
         crowd = Crowd(node)
+        crowd.hub.links.pop(peers + 1, None)
         crowd.hub.work.announce_statements(await crowd.fresh("first"))
-        assert crowd.told() == {1, 2, 3}
+        assert crowd.told() == expected
 
 
 async def test_peers_that_tell_first_or_are_busy_are_passed_over(monkeypatch: pytest.MonkeyPatch) -> None:

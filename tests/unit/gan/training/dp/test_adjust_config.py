@@ -27,8 +27,10 @@ def test_an_unsafe_setting_is_changed_and_reported_and_refused_if_it_stays(setti
     assert private_recipe(config) == SAFE
     (note,) = changes(config)
     assert name in note
-    with pytest.raises(ConfigError, match=f"{name}.*private_recipe"):
+    with pytest.raises(ConfigError, match=f"{name}.*private_recipe") as caught:
         check_recipe(config)
+    assert "private_recipe" in caught.value.expected
+    assert name in caught.value.got
 
 
 def test_another_initialisation_is_changed_but_not_refused():
@@ -60,5 +62,7 @@ def test_an_adaptation_changes_only_its_precision():
 def test_other_discriminators_and_trained_weights_are_refused_with_a_preset_that_works(
     function, config, names
 ):
-    with pytest.raises(ConfigError, match=names):
+    with pytest.raises(ConfigError, match=names) as caught:
         function(config)
+    assert caught.value.expected
+    assert (config.start_sha256 or config.discriminator.family) in caught.value.got

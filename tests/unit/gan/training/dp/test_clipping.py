@@ -156,8 +156,26 @@ def test_parameters_whose_gradients_are_not_known_are_refused() -> None:
         nn.Sequential(nn.Conv2d(3, 3, 3, groups=3), nn.Flatten(), nn.Linear(108, 1)),
         nn.Sequential(nn.Conv2d(3, 4, 3, padding="same"), nn.Flatten(), nn.Linear(256, 1)),
         nn.Sequential(nn.Flatten(), nn.Linear(192, 4), twice, twice, nn.Linear(4, 1)),
+        nn.Sequential(nn.Conv2d(3, 1, 3, padding=1, padding_mode="reflect"), nn.Flatten()),
+        nn.Sequential(nn.Flatten(2), nn.Linear(64, 1), nn.Flatten(), nn.Linear(3, 1)),
         nn.Sequential(nn.Flatten(2), nn.Linear(64, 1), nn.Flatten()),
     ):
-        with pytest.raises(ConfigError, match="cannot be trained privately"):
+        with pytest.raises(ConfigError, match="Sequential cannot be trained privately") as caught:
             clipped_sum(network, images, score_loss, clip=1.0)
+        assert caught.value.expected
+        assert caught.value.got == "Sequential"
     assert not any(layer._forward_hooks for layer in network.modules())
+
+
+@pytest.mark.parametrize("kernel", [(1, 1), (2, 1), (1, 2)])
+def test_kernels_and_strides_need_not_be_square(kernel):
+    torch.manual_seed(3)
+    network, images = nn.Conv2d(2, 3, kernel, stride=(2, 3)), torch.randn(4, 2, 9, 9)
+    found = clipped_sum(network, images, score_loss, clip=0.5)
+    assert difference(flat(found), one_by_one(network, images, clip=0.5)) < 1e-5
+
+
+@pytest.mark.parametrize("length", [0.0, 1e-7, 0.9e-3, 1.01e-3, 1.0, 1e12])
+def test_a_gradient_of_any_length_keeps_its_direction_and_never_exceeds_the_clip(length):
+    (found,) = clipped_sum(nn.Linear(1, 1, bias=False), torch.tensor([[length]]), torch.sum, clip=1e-3)
+    assert 0.998 * min(length, 1e-3) <= found.item() <= (1 + 1e-6) * min(length, 1e-3)

@@ -1,5 +1,6 @@
 """Whole steps of private training against DP-SGD as it is defined, and the counting of those steps."""
 
+from contextlib import contextmanager
 from copy import deepcopy
 from dataclasses import replace
 
@@ -59,6 +60,15 @@ def make(cpu):
         return trainer
 
     return make
+
+
+@contextmanager
+def refused(kind, match, *, expected, got):
+    """Expect an error whose message matches, and whose two values contain the given ones."""
+    with pytest.raises(kind, match=match) as caught:
+        yield caught
+    assert str(expected) in caught.value.expected
+    assert str(got) in caught.value.got
 
 
 def flat(parts):
@@ -160,7 +170,7 @@ def test_steps_before_and_after_resuming_count_towards_one_budget(make):
     assert trainer.privacy_facts()["dp_epsilon"] == round(spending(MECHANISM, 2).prv, 4)
     resumed = make(config, state=trainer.state(), steps=1)
     assert (resumed.last_step, make().last_step) == (3, STEPS)
-    with pytest.raises(PrivacyError, match="3 steps"):
+    with refused(PrivacyError, "3 steps", expected=3, got=4):
         resumed.run_step()
     assert resumed.privacy_facts() == {
         "privacy": "DP-SGD per identity",
@@ -183,7 +193,7 @@ def test_steps_before_and_after_resuming_count_towards_one_budget(make):
 def test_a_budget_must_pay_for_one_step(make):
     cost = spending(MECHANISM, 1).prv
     assert make(private(epsilon=cost)).last_step == 1
-    with pytest.raises(PrivacyError, match=f"{cost:.3f}") as caught:
+    with refused(PrivacyError, f"{cost:.3f}", expected=f"{cost:.3f}", got=f"{0.99 * cost:g}") as caught:
         make(private(epsilon=0.99 * cost))
     assert caught.value.advice
 
@@ -192,15 +202,19 @@ def test_a_budget_must_pay_for_one_step(make):
 def test_a_checkpoint_with_another_history_is_refused(make, position):
     state = make().state()
     state["dp_history"][0][position] += 77
-    with pytest.raises(CheckpointError, match=str(state["dp_history"][0][position])):
+    saved = state["dp_history"][0]
+    with refused(CheckpointError, str(saved[position]), expected=[4.0, BATCH / PEOPLE, 0], got=saved):
         make(state=state)
 
 
 def test_a_run_continues_only_with_its_own_key(make):
     state = make().state()
     assert state["dp_secret"] == SECRET.fingerprint
-    with pytest.raises(CheckpointError, match=r"noise\.key") as caught:
-        make(secret=Secret(key=bytes(32)), state=state)
+    other = Secret(key=bytes(32))
+    with refused(
+        CheckpointError, r"noise\.key", expected=SECRET.fingerprint, got=other.fingerprint
+    ) as caught:
+        make(secret=other, state=state)
     assert caught.value.advice
     finished = make(secret=None, state=state)
     assert finished.state()["dp_secret"] == ""
@@ -232,17 +246,18 @@ def test_a_key_is_created_only_before_the_first_checkpoint(cpu, tmp_path):
 
 @pytest.mark.parametrize("group, compiled", [(ProcessGroup(size=2), False), (ALONE, True)])
 def test_several_processes_and_compiled_networks_are_refused(cpu, tmp_path, group, compiled):
-    with pytest.raises(ConfigError, match="--compile"):
+    with refused(ConfigError, "--compile", expected="--compile", got=group.size) as caught:
         open_private_trainer(
             tmp_path, config=private(), training=FACES, device=cpu, group=group, compiled=compiled
         )
+    assert ("compiled" in caught.value.got) == compiled
 
 
 def test_a_record_is_one_image_or_all_images_of_one_person():
     faces = replace(made_faces(people=4, per_person=1), identities=("b", "a", "c", "b"))
     assert list(map(list, records_of(faces, PrivacyUnit.IMAGE))) == [[0], [1], [2], [3]]
     assert list(map(list, records_of(faces, PrivacyUnit.IDENTITY))) == [[1], [0, 3], [2]]
-    with pytest.raises(PrivacyError, match=r"1 images.*labels\.csv"):
+    with refused(PrivacyError, r"1 images.*labels\.csv", expected="labels.csv", got=1):
         records_of(replace(faces, identities=("b", "", "c", "b")), PrivacyUnit.IDENTITY)
 
 
@@ -259,3 +274,8 @@ def test_delta_and_the_recipe_are_checked_even_if_the_noise_is_set(make):
     for start in (make, lambda config: with_noise_multiplier(config, FACES)):
         with pytest.raises(ConfigError, match="private_recipe"):
             start(replace(private(), bf16=True))
+
+
+def test_a_guarantee_per_image_samples_images_even_if_their_people_are_known(make):
+    facts = make(private(unit=PrivacyUnit.IMAGE)).privacy_facts()
+    assert (facts["dp_records"], facts["dp_sample_rate"]) == (len(FACES), BATCH / len(FACES))
