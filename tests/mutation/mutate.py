@@ -39,6 +39,7 @@ UNIT: Final = "tests/unit/consensus"
 MARKING: Final = "tests/unit/node/client/marking"
 REVIEW: Final = "tests/unit/media/anonymization/review"
 PRIVACY: Final = "tests/unit/gan/training/dp"
+MISSING: Final = "tests/unit/gan/test_missing_packages.py::test_its_extra_is_named_and_the_command_is_refused"
 PEERS: Final = "tests/unit/node/peers"
 SYNC: Final = "tests/unit/node/sync"
 DISPATCH: Final = (
@@ -78,7 +79,10 @@ EXTRA_TESTS: Final[dict[str, tuple[str, ...]]] = {
     "gan/training/dp/private_fine_tuning.py": (f"{PRIVACY}/test_private_fine_tuning.py",),
     "gan/training/dp/secret_noise.py": (f"{PRIVACY}/test_secret_noise.py",),
     "gan/training/dp/step.py": (f"{PRIVACY}/test_private_step.py",),
-    "gan/clusters": ("tests/unit/gan/clusters",),
+    "gan/clusters": (
+        "tests/unit/gan/clusters",
+        *(f"{MISSING}[{name}-{name}-{name}]" for name in ("faiss", "umap")),
+    ),
     "node/peers/chain_bridge.py": DISPATCH,
     "node/peers/message_dispatch.py": DISPATCH,
     "node/sync/synchronizer.py": DISPATCH,

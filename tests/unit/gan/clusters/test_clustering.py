@@ -126,8 +126,10 @@ def test_withheld_images_are_in_no_size_medoid_or_label(tmp_path: Path) -> None:
     write_clustering(found, [str(n) for n in range(len(images))], images, tmp_path)
     table = (tmp_path / "clusters.csv").read_text()
     assert table.count(",withheld\n") == gone.sum()
-    with pytest.raises(ConfigError, match="every cluster is withheld"):
+    with pytest.raises(ConfigError, match=r"every cluster is withheld.*--k-min-cluster-size") as caught:
         cluster_images(images, options=replace(options, clusters=60, k_min_cluster_size=60), seed=SEED)
+    assert "60" in caught.value.expected
+    assert str(len(images)) in caught.value.got
 
 
 def test_medoids_are_the_members_nearest_to_their_centroids() -> None:

@@ -183,6 +183,7 @@ def test_a_chart_among_the_faces_is_refused_although_its_thumbnail_would_fit(tmp
 
 
 def test_portraits_have_their_own_framing_unless_the_user_chooses():
+    assert ClusteringOptions().for_portraits().by is ClusterBy.FACE
     assert BY_FACE.for_portraits().framing is FaceFraming.FAIRFACE
     assert replace(BY_FACE, framing=FaceFraming.CELEBA).for_portraits().framing is FaceFraming.CELEBA
 

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from facechain.gan.clusters import kmeans
-from facechain.gan.clusters.kmeans import KMeansBackend, find_centroids, nearest_centroids
+from facechain.gan.clusters.kmeans import KMeansBackend, choose_clusters, find_centroids, nearest_centroids
 
 PLACES = np.float32([[0, 0], [40, 0], [80, 40]])
 POINTS = PLACES.repeat(40, axis=0) + np.random.default_rng(0).standard_normal((120, 2), np.float32)
@@ -46,3 +46,23 @@ def test_a_blocked_torch_is_hidden_only_during_the_first_import_of_scikit_learn(
     monkeypatch.setattr(kmeans, "importlib", importer)
     kmeans.load_scikit_learn()
     assert (seen, modules["torch"]) == ({"sklearn.cluster": is_loaded}, None)
+
+
+def test_loading_scikit_learn_does_not_block_a_torch_that_is_merely_not_imported(monkeypatch):
+    monkeypatch.setattr(kmeans, "sys", SimpleNamespace(modules={}))
+    kmeans.load_scikit_learn()
+    assert not kmeans.sys.modules
+
+
+def test_faiss_uses_each_of_a_few_points_once_and_prints_no_warning(capfd):
+    found = find_centroids(POINTS[::10], 1, backend=KMeansBackend.FAISS, random_state=1)
+    assert np.allclose(found, POINTS[::10].mean(axis=0), atol=1e-4)
+    assert not capfd.readouterr().err
+
+
+def test_each_of_a_few_points_counts_in_the_choice_of_the_number_of_clusters(monkeypatch):
+    monkeypatch.setattr(kmeans, "CHOICES", (1, 2))
+    monkeypatch.setattr(kmeans, "LEAST_STEPS", 1)
+    assert [
+        choose_clusters(one_outlier[:, None], random_state=1) for one_outlier in np.eye(16, dtype=np.float32)
+    ] == [2] * 16

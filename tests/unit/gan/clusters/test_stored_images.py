@@ -8,7 +8,7 @@ from facechain.gan.clusters.clustering import ClusteringOptions, cluster_images
 from facechain.gan.clusters.image_features import ClusterBy
 from facechain.gan.clusters.stored_images import open_stored_images
 from facechain.gan.errors import DatasetError
-from support.faces import made_faces, write_folder
+from support.faces import made_faces, png, write_folder
 
 FACES = made_faces(people=4, per_person=1, side=72)
 SEED = bytes(range(32))
@@ -29,9 +29,18 @@ def test_a_folder_and_an_array_give_the_clusters_of_their_images(tmp_path, by, d
 
 def test_previews_are_shrunk_and_a_removed_file_is_not_replaced_by_the_next(tmp_path, monkeypatch):
     monkeypatch.setattr(stored_images, "PREVIEW_SIDE", 10)
-    (tmp_path / "0-notes.txt").write_text("no image")
+    (tmp_path / ".DS_Store").touch()
     stored = open_stored_images(write_folder(FACES, tmp_path))
     (tmp_path / FACES.names[1]).unlink()
     assert stored.previews([2])[2].shape == (10, 10, 3)
     with pytest.raises(DatasetError, match=FACES.names[1]):
         stored.previews([1])
+
+
+@pytest.mark.parametrize("position, shape", [(1, (72, 70)), (3, (70, 72))])
+def test_the_image_of_another_width_or_height_is_named(tmp_path, position, shape):
+    write_folder(FACES, tmp_path)
+    (tmp_path / FACES.names[position]).write_bytes(png(np.zeros((*shape, 3), np.uint8)))
+    with pytest.raises(DatasetError, match=f"^{FACES.names[position]}") as caught:
+        open_stored_images(tmp_path)
+    assert caught.value.advice

@@ -1,14 +1,16 @@
 """The limits of a private run, and the searches for its noise and its length, never err towards less privacy."""
 
 import math
+import warnings
 
+import numpy as np
 import pytest
 from scipy.stats import norm
 
 from facechain.gan.errors import PrivacyError
 from facechain.gan.model.config import PrivacyConfig, PrivacyUnit
 from facechain.gan.training.dp import accounting
-from facechain.gan.training.dp.accounting import Mechanism, spending
+from facechain.gan.training.dp.accounting import Mechanism, Spending, spending
 
 MECHANISM = Mechanism(noise_multiplier=4.0, sample_rate=0.1, delta=1e-3)
 
@@ -85,3 +87,32 @@ def test_a_budget_that_no_noise_meets_is_refused():
 def test_a_single_release_that_needs_more_than_the_most_noise_is_refused():
     with pytest.raises(PrivacyError, match=r"above the limit of 1000; raise --dp-epsilon$"):
         accounting.single_release_noise(epsilon=1e-4, delta=1e-9)
+
+
+def test_every_step_is_counted():
+    """If nearly every record is in every step, four steps cost as much as one release with half the noise."""
+    mechanism = Mechanism(noise_multiplier=8.0, sample_rate=1 - 1e-9, delta=1e-3)
+    spent = spending(mechanism, 4)
+    assert gaussian_delta(spent.prv, 4.0) <= 1e-3 < gaussian_delta(spent.prv - 0.03, 4.0)
+    assert spent.prv < spent.rdp
+    assert spending(mechanism, 0) == Spending(prv=0.0, rdp=0.0)
+
+
+def test_the_accountants_may_disagree_only_within_the_tolerance(monkeypatch):
+    monkeypatch.setattr(accounting.RDPAccountant, "get_epsilon", lambda *_: 1.0)
+    monkeypatch.setattr(accounting.PRVAccountant, "get_epsilon", lambda *_, **__: 1.04)
+    assert spending.__wrapped__(MECHANISM, 1).prv == 1.04
+    for epsilon in (1.041, math.nan):
+        monkeypatch.setattr(accounting.PRVAccountant, "get_epsilon", lambda *_, found=epsilon, **__: found)
+        with pytest.raises(PrivacyError, match=str(epsilon)) as caught:
+            spending.__wrapped__(MECHANISM, 1)
+        assert "1.0" in caught.value.expected
+        assert str(epsilon) in caught.value.got
+
+
+def test_only_the_harmless_warnings_of_the_accountants_are_hidden(recwarn):
+    with accounting._quiet_accountants():
+        np.log(0), np.exp(1e9)
+        for text in ("Optimal order is the largest alpha.", "another"):
+            warnings.warn(text, stacklevel=1)
+    assert [str(warning.message) for warning in recwarn] == ["another"]
