@@ -14,17 +14,20 @@ from histories.steps.table import STEPS
 from histories.targets import suitability
 from histories.world.network import NETWORKS
 
-LENGTH = 30
+LENGTH = 26
 CANDIDATES = 16
 """How many targets are drawn for a step, of which one is chosen by its suitability."""
 ALWAYS = ("publish_version", "vote", "audit", "fetch", "heal", "mirror_files")
+USUAL_KINDS = ("plain", "model", "model", "folder")
+UPLOADED_KINDS = ("plain", "parts", "folder-in-parts", "attaching", "attaching")
+KEPT_BACK_KINDS = ("unpublished", "private", "encrypted") * 2 + ("gated", "shards")
 SEQUEL_SHARE = 0.5
 AFTER_WITHDRAWAL = ("reinstate", "fetch", "audit", "publish_version", "restore", "recover_from_theft")
 AFTER_ERASURE = ("publish_version", "fetch", "read_status", "rotate_key", "restore", "check_folder")
 AFTER_HIDING = ("back_up", "restore", "restart", "show", "mirror_files", "publish_version")
 AFTER_LOSS = ("resume", "fetch", "audit", "vote")
 SEQUELS = {
-    "publish": ("fetch", "publish_version", "grant_view", "mirror_files", "withdraw_model"),
+    "publish": ("fetch", "publish_version", "grant_view", "mirror_files", "withdraw_model", "roll_back"),
     "produce": ("fetch", "erase_image", "erase_attachments", "damage_files"),
     "publish_version": ("erase_set", "erase_image", "withdraw_images", "withdraw_set", "hide_set", "fetch"),
     "fetch": ("withdraw_images", "erase_image", "fetch", "check_folder"),
@@ -64,13 +67,13 @@ class Seed:
 class _Drawing:
     def __init__(self, world, chance, weights):
         self.world, self.chance, self.weights = world, chance, weights
-        self.kinds = [chance.choice(("plain", "model", "folder")), *chance.sample(authors.KINDS, 3)]
+        self.kinds = [chance.choice(kinds) for kinds in (USUAL_KINDS, UPLOADED_KINDS, KEPT_BACK_KINDS)]
         self.taken, self.touched, self.last_set = [], Counter(), 1
 
     def lines(self):
         chance = self.chance
         yield from self._draw("produce" if chance.random() < 0.12 else "publish", at="lab")
-        for name, share in (("vote", 0.5), ("move_witness", 0.3), ("back_up", 0.8), ("fetch", 0.5)):
+        for name, share in (("vote", 0.5), ("move_witness", 0.3), ("back_up", 0.8), ("fetch", 0.8)):
             if chance.random() < share:
                 yield from self._draw(name, at="lab")
         for name in ("mirror_files", "split", "start_old_copy"):
@@ -82,6 +85,13 @@ class _Drawing:
                 yield from self._draw(chance.choice(sequels), data=self.last_set)
             else:
                 yield from self._draw(chance.choices(list(self.weights), self.weights.values())[0])
+        yield from self._last_steps()
+
+    def _last_steps(self):
+        """Put the state to the test: a server moves to a new disk, and a reader returns to every server."""
+        if any(server.hidden.names for server in self.world.genuine) or self.chance.random() < 0.3:
+            yield from self._draw("back_up")
+            yield from self._draw("lose_disk", at=self.taken[-1][1].get("at", "lab"))
         yield from self._draw("fetch", at="lab", reader="rita")
         for name in list(self.world.servers)[1:]:
             yield from self._draw("fetch", at=name, reader="rita", data=self.last_set)

@@ -1,5 +1,7 @@
 """Whether the manual lets a command succeed on a chain. None means that the model does not judge the case."""
 
+from facechain.consensus.enums_and_permissions import Kind
+
 
 def has_role(chain, key):
     return any(holder == key for _, holder in chain.roles)
@@ -30,3 +32,18 @@ def withdraws_images(chain, key, images):
 
 def erases_image(chain, key, image):
     return any(may_remove(chain, key, chain.first(claim.file)) for claim in chain.of_pixels(image.pixel_hash))
+
+
+def batches_that_return(former, chain):
+    """Return the ids of the batches that a reorganisation has dropped, if their keys have signed nothing else since the fork."""
+    dropped, added = _only_in(former, chain), _only_in(chain, former)
+    others = [item for item in dropped if item.kind not in {Kind.STAGE, Kind.IMAGE_BATCH}]
+    busy = {item.header.author for item in (*added, *others)}
+    batches = [item for item in dropped if item.header.batch and item.header.author not in busy]
+    return {item.id for item in batches if has_role(chain, item.header.author)}
+
+
+def _only_in(chain, other):
+    return [
+        item for block in chain.blocks for item in block.body.statements if item.id not in other.statements
+    ]

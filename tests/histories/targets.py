@@ -6,7 +6,7 @@ from histories import predictions
 from histories.steps.administrators import quorum_at, withdrawal_of
 from histories.steps.readers import folder_of
 from histories.steps.repairs import can_damage, can_rejoin
-from histories.world.data_sets import PUBLIC, UPLOADED
+from histories.world.data_sets import PUBLIC, UPLOADED, hashes_of
 
 PREFERRED = 4
 REFUSED = 0.25
@@ -59,7 +59,9 @@ def _prefer(*conditions):
 
 
 def _removal(target, succeeds, *, is_done):
-    return _prefer(target.is_shared) * (1 if succeeds and not is_done else REFUSED)
+    folders = (folder_of(reader, target.batch) for reader in target.world.readers.values() if target.batch)
+    is_fetched = any(folder.exists() for folder in folders)
+    return _prefer(target.is_shared, is_fetched) * (1 if succeeds and not is_done else REFUSED)
 
 
 def _withdraw_images(target):
@@ -95,7 +97,19 @@ def _publish_version(target):
     """Prefer a cleaned copy of removed images, and another author's claim to the same files."""
     if target.has_removals:
         return _has_room(target) * _prefer(target.shares == "pixels")
-    return _has_room(target) * _prefer(target.author != target.data.author and target.shares == "files")
+    is_rival = target.author != target.data.author and target.shares == "files"
+    return _has_room(target) * _prefer(is_rival, target.kind in UPLOADED)
+
+
+def _fetch(target):
+    """Prefer a folder that has an image which was removed since, and a server that has the set."""
+    if not target.is_public:
+        return 0
+    if not target.chain.is_batch_valid(target.batch):
+        return REFUSED * _prefer(target.is_fetched)
+    files = hashes_of(folder_of(target.reader, target.batch).rglob("*.png"))
+    is_stored = any(image.file_hash in target.at.stored for image in target.data.images)
+    return _prefer(is_stored, files and target.has_removals, any(map(target.chain.is_withheld, files)))
 
 
 RATINGS = {
@@ -139,7 +153,7 @@ RATINGS = {
     "read_status": lambda it: it.is_public and it.chain.is_batch_valid(it.batch) and _prefer(it.has_removals),
     "audit": lambda it: _prefer(it.has_removals or it.is_shared, it.batch),
     "audit_unknown": lambda it: it.world.is_sole_producer(it.world.lab) and not it.world.lab.is_pruned,
-    "fetch": lambda it: it.is_public and _prefer(it.is_fetched, it.has_removals),
+    "fetch": _fetch,
     "check_folder": lambda it: it.is_fetched and _prefer(it.has_removals),
     "verify_old_proof": lambda it: bool(it.reader.proofs),
     "damage_files": lambda it: can_damage(it.world, it.at, it.data, it.data.images[it.image]),
@@ -149,7 +163,7 @@ RATINGS = {
     "roll_back": lambda it: (
         can_rejoin(it.world, it.at)
         and it.depth <= it.chain.height
-        and _prefer(it.chain.height - it.depth >= it.chain.final_height - 1)
+        and _prefer(it.chain.height - it.depth >= it.chain.final_height)
     ),
 }
 """A step that is not listed suits every target."""

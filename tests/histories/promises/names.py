@@ -21,7 +21,7 @@ PROMISES = {
     "outcome-predicted": "A command succeeds or is refused as the model predicts.",
     "act-takes-effect": "An acknowledged publication, vote or decision is in force once it is mined.",
     "effect-as-saved": "Each step of a saved history takes effect, unless its line says otherwise.",
-    "node-as-model": "A node reports the model's roles, final block and result for each image.",
+    "node-as-model": "A node reports the model's roles, final block, result of each image and state of each file.",
     "unknown-not-found": "An unknown image is NOT FOUND at a current node.",
     "erased-leaves-disk": "A node deletes each erased file.",
     "upload-stays": "An upload stays on disk until it is erased, deleted or destroyed.",
@@ -29,7 +29,9 @@ PROMISES = {
     "mirror-gets-files": "A mirror gets each image of a valid set that its peer hands out.",
     "no-false-alarm": "`doctor` and `db verify` report no loss or damage that the model does not predict.",
     "fetched-not-altered": "A folder that only `fetch` wrote is never ALTERED.",
+    "table-lists-folder": "The table that `fetch` writes lists exactly the images of its folder.",
     "folder-fault-noticed": "The check of a folder notices a changed, missing or withdrawn image.",
+    "statement-waits-again": "What a rollback or a reorganisation drops waits for a new block, if it is still valid.",
     "nodes-agree": "Connected nodes choose the same chain.",
     "no-traceback": "No command or node ends with a traceback.",
 }

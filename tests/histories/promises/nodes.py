@@ -7,6 +7,7 @@ from histories.promises.files import (
     attachments_of,
     forbidden_files,
     is_due,
+    is_published,
     may_be_erased,
 )
 from histories.world.data_sets import PUBLIC, hashes_of
@@ -21,6 +22,7 @@ def check_nodes(world):
             _check_administration(world, server)
             if world.images:
                 _check_results(world, server)
+                _check_file_states(world, server)
                 _check_disk(world, server)
                 _check_downloads(world, server)
                 _check_attachments(world, server)
@@ -43,6 +45,23 @@ def _check_results(world, server):
         expected = chain.result(digest), len(chain.of_pixels(digest))
         is_same = (found["result"].replace("cannot-tell", "not-found"), found["claims"]) == expected
         world.check("node-as-model", is_same, server.name, f"expected {expected}", found)
+
+
+def _check_file_states(world, server):
+    chain = world.chain(server)
+    files = [image.file_hash for image in world.images if chain.first(image.file_hash)]
+    if server.is_pruned or server.waiting or not files:
+        return
+    for file, found in zip(files, server.look_up(files), strict=True):
+        if file in chain.erased:
+            expected = {"erased"}
+        elif chain.is_withheld(file):
+            expected = {"erased", "withdrawn"}
+        else:
+            expected = {"published"} if is_published(world, chain, file) else {"private", "unpublished"}
+        if may_be_erased(world, chain, file):
+            expected.add("erased")
+        world.check("node-as-model", found["file"]["state"] in expected, server.name, expected, found)
 
 
 def _check_disk(world, server):

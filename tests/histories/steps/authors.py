@@ -25,7 +25,6 @@ from support.marking import signer_files
 from support.pictures import describe
 
 AUTHORS = ("ann", "ann", "ben")
-KINDS = ("model", "attaching", "encrypted", *OPTIONS)
 
 
 def _submit(world, at, data, more="", *, mines=True):

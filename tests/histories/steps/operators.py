@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from facechain.consensus.enums_and_permissions import Role
+from histories import predictions
 from histories.promises.alarms import check_stored, findings, has_lost_files
 from histories.promises.files import check_serving, check_whole, is_due, is_served
 from histories.steps.administrators import vote
@@ -46,11 +47,15 @@ def split(world, *, at):
     return True
 
 
-@step(2)
+@step(5)
 def heal(world):
     if world.voting_side is None:
         return False
+    before = {server: world.chain(server) for server in world.genuine}
     world.heal()
+    for server, former in before.items():
+        due = predictions.batches_that_return(former, world.chain(server))
+        world.check("statement-waits-again", due <= {item.id for item in server.waiting}, server.name)
     return True
 
 
@@ -153,7 +158,7 @@ def _printed_hashes(answer):
     return [bytes.fromhex(text) for text in re.findall(r"(?:hidden|shown):\s+([0-9a-f]{64})", answer.text)]
 
 
-@step(1.5, undoes=(0, 0, 0, 1), deletes=(0, 0, 1))
+@step(2.5, undoes=(0, 0, 0, 1), deletes=(0, 0, 1))
 def hide(world, *, at, data, image, undoes=0, deletes=0):
     named, deletes = data.images[image], deletes and not undoes
     was_served = is_served(at, named)
@@ -179,7 +184,7 @@ def hide(world, *, at, data, image, undoes=0, deletes=0):
     return True
 
 
-@step(1)
+@step(1.5)
 def hide_set(world, *, at, data):
     chain = world.chain(at)
     if at.is_pruned or not (batch := data.batch_on(chain)):

@@ -1,5 +1,6 @@
 """Rita and Rob keep their data directories, proofs and folders, and ask current, lagging and forked nodes."""
 
+import json
 import re
 import shutil
 from dataclasses import dataclass
@@ -106,6 +107,12 @@ def folder_of(reader, batch):
     return Path(f"{reader.folder}-{batch.hex()[:8]}")
 
 
+def _check_table(world, folder):
+    if (table := folder / "metadata.jsonl").exists():
+        listed = {folder / json.loads(line)["file_name"] for line in table.read_text().splitlines()}
+        world.check("table-lists-folder", listed == set(folder.glob("images/*.png")), *sorted(listed))
+
+
 def _check_unaltered(world, answer):
     world.check("fetched-not-altered", answer.code != FAILED, answer)
 
@@ -181,6 +188,7 @@ def fetch(world, *, at, reader, data):
     ):  # also if the fetch failed afterwards
         removed.setdefault(file, chain.height)
     if answer.code in {0, 1} and answer.out:
+        _check_table(world, folder)
         for file in filter(chain.is_removed, (claim.file for claim in chain.sets[batch])):
             world.check("removed-stays-out", file not in after, f"{file.hex()} was not deleted", answer)
             removed.setdefault(file, chain.height)

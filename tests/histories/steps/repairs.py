@@ -192,7 +192,7 @@ def lose_disk(world, *, at):
     return _rejoin(world, at)
 
 
-@step(1, depth=(1, 2, 4))
+@step(1.5, depth=(1, 1, 2, 4))
 def roll_back(world, *, at, depth):
     before = world.chain(at)
     if not can_rejoin(world, at) or before.height < depth:
@@ -201,6 +201,9 @@ def roll_back(world, *, at, depth):
         answer = world.run(f"db rollback --to {before.height - depth}", at)
     world.check("repair-loses-nothing", world.chain(at).height >= before.final_height, answer)
     world.check("repair-loses-nothing", not at.status()["lost_final_blocks"], answer)
+    if answer.code == 0:  # later statements may depend on those of the oldest block, and then cannot wait
+        dropped = {item.id for item in before.blocks[-depth].body.statements}
+        world.check("statement-waits-again", dropped <= {item.id for item in at.waiting}, answer)
     kept = {block.hash for block in before.blocks[:-depth]}
     succeeds = before.height - depth >= before.final_height
     if succeeds and any(world.chain_to(tip).final in before.hashes - kept for tip in world.blocks):
