@@ -148,3 +148,13 @@ async def test_a_new_tip_moves_the_download_on(builder, monkeypatch):
         await loop.receive(headers_of([first, second]))
         await loop.submit_block(first)
         assert [request.block_hash for _, request in sent(loop.actions, GetBody)] == [second.hash]
+
+
+async def test_a_forged_statement_is_no_evidence_against_its_alleged_author(loop, builder):
+    good, other = (builder.statement(SUBMITTER, make_stage(name=name), sequence=0) for name in "ab")
+    admissions = []
+    loop.work.on_admitted = lambda: admissions.append(len(loop.node.pool))
+    for statement in (Statement(other.header_bytes, good.signature, other.payload), good):
+        await loop.work._admit([StatementReceived(statement, 1)])
+    assert admissions == [1]
+    assert not loop.sync.equivocations.of(SUBMITTER.public)

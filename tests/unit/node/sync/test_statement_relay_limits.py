@@ -258,3 +258,12 @@ def test_an_offer_that_was_requested_elsewhere_waits_behind_the_peers_other_offe
     relay.offer(2, B, A, C)
     relay.on_disconnected(1, 0.0)
     assert relay.deliver(2, B) == [StatementReceived(B, 2), request(2, C)]
+
+
+def test_a_newer_request_does_not_excuse_a_slow_peer_whose_time_is_up():
+    relay = TwoPeers(slow=[1], stalls_until_drop=1)
+    extra = relay.clocks[1].extra_seconds()
+    relay.offer(1, A)
+    relay.offer(1, B, now=extra)
+    relay.offer(2, B, now=extra)
+    assert dropped(relay.on_tick(extra + TIMEOUT)) == [(1, "stalled")]
