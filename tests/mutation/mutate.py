@@ -142,7 +142,7 @@ def git(*arguments: str) -> bytes:
 
 
 def copy_sources(folder: Path, commit: str, *, working_tree: bool) -> None:
-    """Copy the project into `folder`, with the settings without which mutmut does not load."""
+    """Copy the project into `folder`, and add the one setting that mutmut requires."""
     if working_tree:
         for name in git("ls-files", "-z", "--cached", "--others", "--exclude-standard").decode().split("\0"):
             if (ROOT / name).is_file() or (ROOT / name).is_symlink():

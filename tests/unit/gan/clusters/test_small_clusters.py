@@ -79,5 +79,6 @@ def test_options_are_accepted_up_to_their_limits():
     with pytest.raises(ConfigError, match="--clusters"):
         options.check_count(MAX_CLUSTERS - 1)
     for name, value in (("clusters", MAX_CLUSTERS + 1), ("clusters", -1), ("components", 0)):
-        with pytest.raises(ConfigError, match=rf"\b{name}\b"):
+        with pytest.raises(ConfigError, match=rf"\b{name}\b") as caught:
             replace(options, **{name: value})
+        assert str(value) in caught.value.got
