@@ -192,3 +192,17 @@ async def test_two_announced_blocks_with_one_parent_are_counted_and_recorded_as_
         2,
         2 * len(twin.sealed.encode()),
     )
+
+
+async def test_a_known_header_that_is_forgotten_during_the_check_needs_a_valid_signature(loop, monkeypatch):
+    chain, fork = loop.node.chain, ChainBuilder(BUILDER.genesis).mine_notes(1 + LONG)
+    await loop.submit_blocks(BLOCKS[:3])
+    await loop.receive(headers_of(fork[:1]))
+    chain.headers_limit = 1
+
+    def exceed_the_limit():
+        chain.accept_header(BLOCKS[3].sealed, now_ms=loop.node.now_ms(), seal_checked=True)
+
+    note_threads(monkeypatch, SealedHeader, "has_valid_seal", meanwhile=exceed_the_limit)
+    assert punished(await loop.receive(headers_of([forged(fork[0]), *fork[1:]]))) == [(1, "bad-seal")]
+    assert not loop.has_header(fork[0])
