@@ -5,6 +5,8 @@
    would seem to kill every mutant, so it ends the run.
 3. Each mutant gets a forked process, which inherits all imports and collected tests. It runs the tests that reach
    the changed statement, until one fails.
+4. A failure or timeout counts only if the same tests, in the same order, pass without the mutant. A failure must also
+   repeat. Otherwise the mutant is "undecided": a test is flaky, or depends on the tests before it.
 """
 
 from __future__ import annotations
@@ -16,14 +18,15 @@ import mmap
 import os
 import resource
 import signal
+import sys
 import time
 import traceback
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Generator, Iterator, Mapping, Sequence
 from itertools import zip_longest
 from pathlib import Path
 from types import ModuleType
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 import coverage
 import pytest
@@ -40,15 +43,20 @@ TIMEOUT_MIN_SECONDS: Final = 3
 WAIT_SECONDS: Final = 60
 """How long a test may wait without computing before its mutant is given up as undecided."""
 GROWTH_MAX_BYTES: Final = 2 * 2**30
-"""Keeps a mutant that allocates without end from exhausting the machine's memory."""
+"""Keeps a mutant that allocates without end from exhausting the machine's memory. Mapped files do not count."""
 
 
 class Trial:
     """A forked process that replaces functions, and then runs tests until one fails."""
 
     def __init__(
-        self, sources: Mapping[tuple[ModuleType, str], str], seconds: Mapping[pytest.Item, float]
+        self,
+        sources: Mapping[tuple[ModuleType, str], str],
+        seconds: Mapping[pytest.Item, float],
+        *,
+        show_failure: bool = False,
     ) -> None:
+        self._show_failure = show_failure
         self._tests = list(seconds)
         self._position = memoryview(mmap.mmap(-1, 8)).cast("q")
         self.pid = os.fork()
@@ -65,20 +73,27 @@ class Trial:
                 os._exit(code)
 
     def _run(self, seconds: Mapping[pytest.Item, float]) -> int:
-        used = int(Path("/proc/self/statm").read_text().split()[0]) * mmap.PAGESIZE
-        resource.setrlimit(resource.RLIMIT_AS, (used + GROWTH_MAX_BYTES,) * 2)
+        used = int(Path("/proc/self/statm").read_text().split()[5]) * mmap.PAGESIZE
+        resource.setrlimit(resource.RLIMIT_DATA, (used + GROWTH_MAX_BYTES,) * 2)
         for position, (test, following) in enumerate(zip_longest(self._tests, self._tests[1:])):
             self._position[0] = position
             limit = TIMEOUT_MIN_SECONDS + TIMEOUT_FACTOR * seconds[test]
             signal.setitimer(signal.ITIMER_PROF, limit)
             signal.setitimer(signal.ITIMER_REAL, limit + WAIT_SECONDS)
-            if any(report.failed for report in runtestprotocol(test, log=False, nextitem=following)):
-                return TEST_FAILED
+            for report in runtestprotocol(test, log=False, nextitem=following):
+                if report.failed:
+                    if self._show_failure:
+                        sys.stderr.write(f"{report.longreprtext}\n")
+                    return TEST_FAILED
         return 0
 
     @property
     def last_test(self) -> pytest.Item:
         return self._tests[self._position[0]]
+
+
+Trials: TypeAlias = Generator[Trial, str, str]
+"""Yields each trial of one mutant, is sent that trial's status, and returns the mutant's status."""
 
 
 class Baseline:
@@ -115,34 +130,67 @@ def check_unchanged(chosen: Mapping[ModuleType, Sequence[Mutant]], baseline: Bas
     trial = Trial(
         {function: mutant.source(changed=False) for function, mutant in functions.items()},
         {test: baseline.seconds[test] for pair in pairs for test in baseline.tests_of(*pair)},
+        show_failure=True,
     )
-    if os.waitpid(trial.pid, 0)[1]:
-        pytest.exit(f"{trial.last_test.nodeid} fails in a forked process without a mutant")
+    if code := os.waitstatus_to_exitcode(os.waitpid(trial.pid, 0)[1]):
+        pytest.exit(f"{trial.last_test.nodeid} fails in a forked process without a mutant (exit code {code})")
+
+
+class Judge:
+    """Decides the status of a module's mutants. Tests that are fast, or killed others of a function, run first."""
+
+    def __init__(self, module: ModuleType, baseline: Baseline) -> None:
+        self._module = module
+        self._baseline = baseline
+        self._kills: Counter[tuple[str, pytest.Item]] = Counter()
+        self._pass_unchanged: set[tuple[str, tuple[pytest.Item, ...]]] = set()
+
+    def trials(self, mutant: Mutant) -> Trials:
+        """Try a mutant, and confirm that it is the cause of any failure."""
+        seconds, function = self._baseline.seconds, mutant.function
+        tests = self._baseline.tests_of(self._module, mutant)
+        tests.sort(key=lambda test: seconds[test] / (0.1 + self._kills[function, test]))
+        first = self._start(mutant, tests, changed=True)
+        status = yield first
+        if status not in ("killed", "timeout"):
+            return status
+        ran = tuple(tests[: tests.index(first.last_test) + 1])
+        if (function, ran) not in self._pass_unchanged:
+            if (yield self._start(mutant, ran, changed=False)) != "survived":
+                return "undecided"
+            self._pass_unchanged.add((function, ran))
+        if status == "killed":
+            if (yield self._start(mutant, ran, changed=True)) not in ("killed", "timeout"):
+                return "undecided"
+            self._kills[function, first.last_test] += 1
+        return status
+
+    def _start(self, mutant: Mutant, tests: Sequence[pytest.Item], *, changed: bool) -> Trial:
+        sources = {(self._module, mutant.function): mutant.source(changed=changed)}
+        return Trial(sources, {test: self._baseline.seconds[test] for test in tests})
 
 
 def try_mutants(
     module: ModuleType, mutants: Sequence[Mutant], baseline: Baseline, *, workers: int
 ) -> Iterator[tuple[Mutant, str]]:
-    """Yield each mutant with its status. Tests that are fast, or killed others of its function, run first."""
-    waiting = list(mutants)
-    running: dict[int, tuple[Mutant, Trial]] = {}
-    kills: Counter[tuple[str, pytest.Item]] = Counter()
+    """Yield each mutant with its status."""
+    judge, waiting = Judge(module, baseline), list(mutants)
+    running: dict[int, tuple[Mutant, Trials]] = {}
     while waiting or running:
         if waiting and len(running) < workers:
             mutant = waiting.pop(0)
-            tests = baseline.tests_of(module, mutant)
-            tests.sort(key=lambda test: baseline.seconds[test] / (0.1 + kills[mutant.function, test]))
-            sources = {(module, mutant.function): mutant.source(changed=True)}
-            trial = Trial(sources, {test: baseline.seconds[test] for test in tests})
-            running[trial.pid] = mutant, trial
+            trials = judge.trials(mutant)
+            running[next(trials).pid] = mutant, trials
             continue
         pid, end = os.wait()
         if pid in running:
-            mutant, trial = running.pop(pid)
-            status = STATUS_OF_EXIT.get(os.waitstatus_to_exitcode(end), "undecided")
-            if status == "killed":
-                kills[mutant.function, trial.last_test] += 1
-            yield mutant, status
+            mutant, trials = running.pop(pid)
+            try:
+                following = trials.send(STATUS_OF_EXIT.get(os.waitstatus_to_exitcode(end), "undecided"))
+            except StopIteration as verdict:
+                yield mutant, verdict.value
+            else:
+                running[following.pid] = mutant, trials
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
