@@ -48,6 +48,8 @@ DISPATCH: Final = (
     f"{PEERS}/test_hub_news.py",
 )
 EXTRA_TESTS: Final[dict[str, tuple[str, ...]]] = {
+    "consensus/chain.py": ("tests/unit/node/chain/test_evicted_headers.py",),
+    "consensus/validation.py": (f"{UNIT}/test_second_rules.py",),
     "consensus/proof_of_work.py": (f"{UNIT}/test_retarget.py",),
     "consensus/state_transition.py": (f"{UNIT}/test_validation.py",),
     "consensus/base/sparse_merkle.py": (f"{UNIT}/base/test_sparse_details.py",),

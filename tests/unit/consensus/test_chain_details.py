@@ -115,6 +115,23 @@ def test_headers_are_refused_in_words() -> None:
     )
 
 
+def test_known_header_is_returned_even_if_its_parent_is_invalid() -> None:
+    build = TreeBuilder()
+    parent, child = build.line(0, 2)
+    build.tree.mark_invalid(parent)
+    assert build.tree.add_header(build.made[2]) is child
+
+
+def test_ancestors_are_recognized_on_and_off_the_active_chain() -> None:
+    build = TreeBuilder()
+    build.tree.set_tip(build.line(0, 3)[-1])
+    build.line(1, 3)
+    nodes = build.tree.nodes.values()
+    for descendant in nodes:
+        found = {node for node in nodes if build.tree.is_ancestor(node, descendant)}
+        assert found == set(descendant.ancestors())
+
+
 def test_first_of_two_headers_of_equal_work_is_best() -> None:
     build = TreeBuilder()
     first = build.add(0, body=False)

@@ -13,6 +13,7 @@ from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.params import Genesis, Grant, check_genesis
 from facechain.consensus.payloads import AnyPayload, Cancel, ProtocolUpgrade, RoleApproval, ViewGrant
+from facechain.consensus.pixel_hash_index import MERGE_FAN_IN
 from facechain.consensus.quota import SPARE_BYTES, AuthorDay, count_statement
 from facechain.consensus.role_changes import REVOCATION_DAYS
 from facechain.consensus.statement import Statement
@@ -204,8 +205,10 @@ def test_one_that_has_a_role_since_version_1_loses_its_authority() -> None:
     )
     with pytest.raises(RuleViolation, match=r"unauthorized-author: .*expected a key of prime order"):
         chain.transition().check_standing(forged)
-    with pytest.raises(RuleViolation, match=r"unauthorized-producer: .*expected a key of prime order"):
+    with pytest.raises(RuleViolation) as caught:
         chain.tree.add_header(chain.forge(producer=MIXED_KEY).sealed)
+    assert caught.value.code == "unauthorized-producer"
+    assert (caught.value.expected, caught.value.got) == ("a key of prime order", MIXED_KEY.hex())
 
 
 def test_the_library_gives_the_known_answers(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -274,6 +277,16 @@ def test_a_view_grant_ends_with_a_block_that_is_still_to_come() -> None:
                 chain._waiting.clear()
             else:
                 assert refusal(chain, said)[0] == verdict
+
+
+# The index of pixel hashes
+
+
+def test_block_that_merges_the_index_is_checked_with_earlier_records() -> None:
+    chain = network()
+    for number in range(MERGE_FAN_IN + 1):
+        chain.mine([chain.batch(name=str(number))])
+    assert chain.height == MERGE_FAN_IN + 1
 
 
 # The daily quota
