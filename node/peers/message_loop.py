@@ -272,6 +272,7 @@ class MessageLoop:
                 self.sync.on_connected(link.id, now, outbound=link.dialed is not None, version=version)
             )
             self.sync.clocks[link.id].is_transferring = link.connection.is_transferring
+            self.sync.clocks[link.id].may_be_alive = link.connection.may_be_alive
             waiting = (*self._runner.mempool.pool.leaves(), *self._runner.chain.votes.told())
             self.perform(self.relay.on_connected(link.id, waiting, blocks_only=link.blocks_only))
             if not link.blocks_only:

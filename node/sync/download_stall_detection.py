@@ -8,7 +8,7 @@ peer is not penalised here; a silent one will reach the normal timeout. The time
 case the whole network is slow. Near the end of a chain, where the window is not full, the normal timeout
 (`body_timeout`) applies.
 
-The exception is a peer that sends no reply while another peer reports later blocks. Its connection has
+The exception is a peer that sends no byte while another peer reports later blocks. Its connection has
 probably died, which TCP may not report for minutes. Connections often die together, and the node would
 otherwise wait out the normal timeout for every peer that had announced the block.
 """
@@ -77,7 +77,9 @@ class WindowStall:
         """Return whether `owner` has stopped replying, while a peer with more work can supply the same block."""
         state = self._peers[owner]
         silent_seconds = now - max(ask.asked, state.clock.heard)
-        if silent_seconds < self._limits.window_timeout or state.clock.is_transferring():
+        if silent_seconds < self._limits.window_timeout:
+            return False
+        if state.clock.is_transferring() or state.clock.may_be_alive():
             return False
         work = 0 if state.best is None else state.best.chainwork
         return any(other.has_work(work + 1) for other in self._other_sources(path, owner))

@@ -33,6 +33,8 @@ class ReplyClock:
         """Time at which the most recently answered request was sent."""
         self.is_transferring: Callable[[], bool] = lambda: False
         """Returns whether a slow transfer to or from the peer is making progress."""
+        self.may_be_alive: Callable[[], bool] = lambda: False
+        """Returns whether bytes have come from the peer in the last few seconds, even if no whole reply has."""
 
     def extra_seconds(self, reply_bytes: int = MAX_FRAME_BYTES) -> float:
         """Return how much longer a request may wait because of a slow transfer.

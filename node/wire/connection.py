@@ -136,6 +136,11 @@ class PeerConnection:
         """Return whether a slow transfer is making progress on this connection, delaying other messages."""
         return self._transfer.is_moving
 
+    def may_be_alive(self) -> bool:
+        """Return whether bytes have arrived in the last few seconds, or the operating system does not count them."""
+        counters = tcp_progress(self._socket)
+        return counters is None or self._transfer.has_received_lately(counters)
+
     def ended_by(self, error: WireError) -> bool:
         """Return whether `error` is the one that ended this connection, and not a later or unrelated one."""
         return self._failure is not None and self._failure.args == error.args

@@ -22,6 +22,8 @@ class SlowTransfer:
 
     def __init__(self, lowest_bytes_per_second: float, now: float) -> None:
         self._counters: TcpProgress | None = None
+        self._earlier_bytes = 0
+        """The bytes that had arrived at the count before the last."""
         self._rate = lowest_bytes_per_second
         self._counted_at = now
         self._has_new_frame = False
@@ -31,6 +33,10 @@ class SlowTransfer:
     def is_moving(self) -> bool:
         """Whether a frame is being received, or queued data sent, at the minimum rate or faster."""
         return self._arriving_seconds > 0 or self._leaving_seconds > 0
+
+    def has_received_lately(self, counters: TcpProgress) -> bool:
+        """Return whether any byte has arrived since the count before the last. Unlike `is_moving`, this does not lag."""
+        return counters.received_bytes > self._earlier_bytes
 
     def on_frame(self) -> None:
         """Record that a whole frame has arrived."""
@@ -46,6 +52,7 @@ class SlowTransfer:
             sent = (counters.sent_bytes - before.sent_bytes) / self._rate
         self._arriving_seconds = _bounded(self._arriving_seconds + received - passed)
         self._leaving_seconds = _bounded(self._leaving_seconds + sent - passed)
+        self._earlier_bytes = before.received_bytes
         self._counters, self._counted_at, self._has_new_frame = counters, now, False
         return received, sent
 

@@ -3,10 +3,12 @@
 import pytest
 
 from facechain.consensus.payloads import Cancel
+from facechain.media.system.tcp_progress import TcpProgress
 from facechain.node.sync.actions import Send
 from facechain.node.sync.synchronizer import DEFAULT_LIMITS, Synchronizer
 from facechain.node.wire.handshake import PROTOCOL_VERSIONS
 from facechain.node.wire.messages import GetBody
+from facechain.node.wire.slow_transfer import SlowTransfer
 from support.catch_up import TICK_SECONDS, US, CatchUp
 from support.chain import SUBMITTER, ChainBuilder, make_genesis
 from support.gossip import chain_with
@@ -66,6 +68,22 @@ def test_peer_gets_the_whole_timeout_if_no_other_is_ahead_or_its_bytes_arrive(he
     node.run(DEFAULT_LIMITS.body_timeout - 1.0)
     assert node.chain.tree.tip.height == 0
     node.run(3.0)
+    assert node.is_done
+
+
+def test_transfer_that_has_only_begun_is_kept_until_its_bytes_stop():
+    def counters(received):
+        return TcpProgress(received_bytes=received, sent_bytes=0, unsent_bytes=0)
+
+    node, transfer = cut_off(silent=1), SlowTransfer(2_048, 0.0)
+    node.sync.clocks[1].may_be_alive = lambda: transfer.has_received_lately(counters(9_000))
+    transfer.count(counters(100), 0.0)
+    transfer.on_frame()
+    transfer.count(counters(9_000), 2.0)
+    node.run(2 * WAIT_SECONDS)
+    assert (transfer.is_moving, node.chain.tree.tip.height) == (False, 0)
+    transfer.count(counters(9_000), 4.0)
+    node.run(WAIT_SECONDS)
     assert node.is_done
 
 
