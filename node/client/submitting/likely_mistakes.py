@@ -431,7 +431,7 @@ async def _earlier_link(
     if not folder.image_groups:  # it was produced, and never changes
         return None
     part = await in_thread(_saved_from_same_folder, folder, draft, saved)
-    if part is None and draft.file_list is not None and draft.author:
+    if part is None and draft.file_list is not None and draft.author and not folder.crop_folders:
         part = await _registered_with_same_images(client, folder, draft)
     if part is None:
         return None

@@ -67,7 +67,7 @@ def test_batch_is_refused_until_the_stage_is_forgotten(node, tmp_path, capsys, l
     code, error = failure(capsys, *submit(new))
     assert (code, signed(node), len(output(capsys, "outbox", "list"))) == (REFUSED, before, 1)
     assert f"{what} (stage {stage}) cannot be used, because it was withdrawn by its author: a leak" in error
-    assert f"`facechain outbox drop {stage}`" in error
+    assert f"`facechain outbox drop {stage} --data-dir " in error
     assert run_quietly(capsys, "outbox", "drop", stage) == 0
     # The earlier batch keeps its receipt, and asking for it does not bring the forgotten stage back.
     assert (stages(output(capsys, *submit(old))), signed(node)) == (stages(first), before)

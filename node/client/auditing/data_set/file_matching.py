@@ -143,7 +143,8 @@ class BatchMatcher:
         `fetch` writes a row before it knows the file's format, so a killed run may leave the wrong suffix.
         """
         paths = (path for path, row in self.contents.tables.untied if row.table is self._table)
-        return {stem_of(path) for path in paths if posixpath.splitext(path)[1] in IMAGE_SUFFIXES}
+        rows = Counter(stem_of(path) for path in paths if posixpath.splitext(path)[1] in IMAGE_SUFFIXES)
+        return {stem for stem, count in rows.items() if count == 1}
 
     def _take(self, entry: Entry, image: AuditedImage) -> Match | None:
         member, is_in_place = self._member_of(entry, image)
