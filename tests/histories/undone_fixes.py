@@ -55,6 +55,8 @@ LIKELY_CAUSES = {
     "conflict-unverified": ("auditor-ignores-checkpoint",),
     "removed-stays-out": ("older-node-brings-image-back",),
     "removed-not-served": ("withdrawn-model-is-served", "serving-goes-by-file-hash", "erased-pixels-return"),
+    "node-as-model": ("withdrawn-model-is-served", "serving-goes-by-file-hash", "erased-pixels-return"),
+    "outcome-predicted": ("retract-takes-own-claim",),
     "removal-takes-effect": ("retract-takes-own-claim",),
     "loss-noticed": ("lost-final-blocks-unnoticed",),
     "repair-loses-nothing": ("restore-deletes-former-store",),
