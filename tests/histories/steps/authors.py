@@ -127,6 +127,10 @@ def grant_view(world, *, at, data):
     key, chain = world.key_of(data.author, at), world.chain(at)
     is_own = predictions.may_remove(chain, KEYS[key].public, data.own_claim(chain))
     succeeds = is_own and bool(world.keys_of("viewer", at))
+    if succeeds and not any(at.get(f"/v1/objects/{claim.file.hex()}") for claim in chain.sets[batch]):
+        succeeds = False  # the command first tries the key on one of the images
+    if succeeds and at.is_pruned:
+        succeeds = None
     if world.sign(f"view grant {world.name_of(batch, at)} {viewer}", key, at, succeeds=succeeds).code:
         return False
     folder, chain = Path(f"seen-{next(world.numbers)}"), world.chain(at)

@@ -193,6 +193,8 @@ class World:
         if at is self.lab and at.node:  # as its miner would, so that the node knows whether it mines alone
             self.call(at.node.mining_situation(self.public_key("miner", at)))
         answer = self.last_answer = facechain(line, data_dir or at.folder, at.url)
+        if line.startswith("submit --resume"):  # it may sign a batch anew
+            self._note(at.waiting)
         self.log(f"    {(data_dir or at.folder).name} at {at.name}$ facechain {line}\n      {answer}")
         self.check(
             "no-traceback", "this is a bug" not in answer.err and "Traceback" not in answer.err, line, answer
