@@ -32,7 +32,8 @@ def _is_alarm(row):
 
 def _is_predicted(world, at, home, row):
     name = row["name"]
-    lost = {item.kind for item in world.lost_statements(at)}
+    waiting = {item.id for item in at.waiting} if at.node else set()
+    lost = {item.kind for item in world.lost_statements(at) if item.id not in waiting}
     if name in {"store", "final blocks"}:
         return at.is_in_repair
     if name in {"lost batches", "lost images"}:

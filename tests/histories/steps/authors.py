@@ -3,6 +3,7 @@
 from dataclasses import replace
 from pathlib import Path
 
+from facechain.consensus.base.exit_codes import ExitCode
 from facechain.node.client import MarkingClient
 from facechain.node.client.base.errors import RefusedError
 from histories import predictions
@@ -182,5 +183,7 @@ def resume(world, *, at, repeats):
         if not (repeats and lost):
             return at.tip != before
         tried.add(lost[0])
-        world.run(lost[0].removeprefix("facechain ").replace("--wait 1", ""), at)
+        repeated = world.run(lost[0].removeprefix("facechain ").replace("--wait 1", ""), at)
+        world.check("advice-works", repeated.code != ExitCode.USAGE, repeated)
+        world.expect(repeated, succeeds=None)
         world.mine(at)

@@ -69,7 +69,7 @@ def _rejoin(world, at):
         findings(world, world.lab, world.witness)
         if _may_lack_final_blocks(world, world.lab):
             answer = world.run("db restore --abandon-final-blocks --yes", world.lab, world.witness.folder)
-            world.expect(answer, succeeds=True)
+            world.expect(answer, succeeds=(world.witness.folder / "votes").is_dir())
     return True
 
 
