@@ -53,6 +53,8 @@ class BodyRequester:
         owners, ready = self.downloads.owners, self.downloads.ready
         self._window = WindowStall(peers, self.paths, owners, ready, limits)
         self._budget = BodyBudget(self.downloads.assemblies, owners, limits.in_flight_bytes)
+        self._has_lost_source = False
+        """Whether a request was just taken from a silent peer. Other silent peers then get it last."""
 
     # Requests.
 
@@ -65,15 +67,17 @@ class BodyRequester:
         waiting = sum(ready.size_bytes for ready in self.downloads.ready.values())
         limit = self._limits.in_flight_per_peer
         free: dict[int, Iterator[HeaderNode]] = {}
-        candidates: list[tuple[int, int, PeerId, Iterator[HeaderNode]]] = []
+        candidates: list[tuple[tuple[int, bool], int, PeerId, Iterator[HeaderNode]]] = []
         for peer, state in self._peers.items():
             if len(state.in_flight) < limit and (path := self.paths.path(state)) is not None:
                 # Peers on the same chain share an iterator, so requested bodies are skipped only once.
                 free[id(path)], own = tee(free.get(id(path)) or self._unrequested(path))
-                candidates.append((state.stalls, len(state.in_flight), peer, own))
+                is_silent = self._has_lost_source and not state.clock.may_be_alive()
+                candidates.append(((state.stalls, is_silent), len(state.in_flight), peer, own))
+        self._has_lost_source = False
         actions: list[Action] = []
         while candidates and waiting <= self._limits.ready_bytes:
-            stalls, pending, peer, nodes = candidates.pop(
+            rank, pending, peer, nodes = candidates.pop(
                 candidates.index(min(candidates, key=lambda item: item[:3]))
             )
             node = next((item for item in nodes if self._may_ask(peer, item, now)), None)
@@ -83,7 +87,7 @@ class BodyRequester:
             if sealed.header.body_root == EMPTY_BODY_ROOT and sealed.hash not in self.downloads:
                 download = self.downloads[sealed.hash] = Download(assembly=None)
                 actions.append(self._emit_block(download, Block(sealed, EMPTY_BODY), peer, now))
-                candidates.append((stalls, pending, peer, nodes))
+                candidates.append((rank, pending, peer, nodes))
                 continue
             download = self.downloads.begun(sealed)
             if download.assembly is None or not self._budget.has_room(download.assembly):
@@ -91,7 +95,7 @@ class BodyRequester:
             self.downloads[sealed.hash] = download
             actions.append(self._ask(peer, download, download.assembly, now))
             if pending + 1 < limit:
-                candidates.append((stalls, pending + 1, peer, nodes))
+                candidates.append((rank, pending + 1, peer, nodes))
         self._drop_surplus()
         return actions
 
@@ -255,6 +259,7 @@ class BodyRequester:
             return None
         for block_hash in self._peers[stall[0]].in_flight:
             self._release(stall[0], block_hash)
+        self._has_lost_source = not self._peers[stall[0]].clock.may_be_alive()
         return stall[0]
 
     def _release(self, peer: PeerId, block_hash: bytes) -> None:

@@ -47,6 +47,14 @@ def test_each_silent_peer_delays_a_block_only_briefly(silent, leaves):
     assert not node.ended
 
 
+def test_request_skips_the_other_silent_peers():
+    node = cut_off(silent=7)
+    node.sync.clocks[8].may_be_alive = lambda: True
+    node.run(300.0)
+    assert node.is_done
+    assert node.now <= 2.0 + WAIT_SECONDS
+
+
 def test_block_arrives_over_a_connection_that_is_down_whenever_a_request_times_out():
     node = cut_off(silent=2)
     for _ in range(3):
