@@ -53,8 +53,8 @@ class BodyRequester:
         owners, ready = self.downloads.owners, self.downloads.ready
         self._window = WindowStall(peers, self.paths, owners, ready, limits)
         self._budget = BodyBudget(self.downloads.assemblies, owners, limits.in_flight_bytes)
-        self._has_lost_source = False
-        """Whether a request was just taken from a silent peer. Other silent peers then get it last."""
+        self._silent_work: int | None = None
+        """The chainwork of a silent peer that has just lost a request. Peers with more are asked first."""
 
     # Requests.
 
@@ -72,9 +72,9 @@ class BodyRequester:
             if len(state.in_flight) < limit and (path := self.paths.path(state)) is not None:
                 # Peers on the same chain share an iterator, so requested bodies are skipped only once.
                 free[id(path)], own = tee(free.get(id(path)) or self._unrequested(path))
-                is_silent = self._has_lost_source and not state.clock.may_be_alive()
-                candidates.append(((state.stalls, is_silent), len(state.in_flight), peer, own))
-        self._has_lost_source = False
+                is_behind = self._silent_work is not None and not state.has_work(self._silent_work + 1)
+                candidates.append(((state.stalls, is_behind), len(state.in_flight), peer, own))
+        self._silent_work = None
         actions: list[Action] = []
         while candidates and waiting <= self._limits.ready_bytes:
             rank, pending, peer, nodes = candidates.pop(
@@ -257,9 +257,11 @@ class BodyRequester:
         stall = self._window.find(now)
         if stall is None:
             return None
-        for block_hash in self._peers[stall[0]].in_flight:
+        state = self._peers[stall[0]]
+        for block_hash in state.in_flight:
             self._release(stall[0], block_hash)
-        self._has_lost_source = not self._peers[stall[0]].clock.may_be_alive()
+        if state.best is not None and not state.clock.may_be_alive():
+            self._silent_work = state.best.chainwork
         return stall[0]
 
     def _release(self, peer: PeerId, block_hash: bytes) -> None:

@@ -39,20 +39,12 @@ def cut_off(*, silent, height=3, leaves=False, statements=1):
 
 @pytest.mark.parametrize("leaves", [True, False])
 @pytest.mark.parametrize("silent", [1, 2, 6])
-def test_each_silent_peer_delays_a_block_only_briefly(silent, leaves):
+def test_any_number_of_silent_peers_delays_a_block_only_once(silent, leaves):
     node = cut_off(silent=silent, leaves=leaves)
     node.run(300.0)
     assert node.is_done
-    assert node.now <= 2.0 + silent * WAIT_SECONDS
-    assert not node.ended
-
-
-def test_request_skips_the_other_silent_peers():
-    node = cut_off(silent=7)
-    node.sync.clocks[8].may_be_alive = lambda: True
-    node.run(300.0)
-    assert node.is_done
     assert node.now <= 2.0 + WAIT_SECONDS
+    assert not node.ended
 
 
 def test_block_arrives_over_a_connection_that_is_down_whenever_a_request_times_out():
