@@ -182,7 +182,9 @@ class LeftOutReader:
         found = Removals([], [], [])
         for index in sorted({*named, *self._in_doubt(records, sharing)}):
             record, at = records[index], RecordPlace(place.height, place.index, index)
-            if self._revocations.in_list(at, record.pixel_hash) is Result.WITHDRAWN:
+            is_withdrawn = self._revocations.in_list(at, record.pixel_hash) is Result.WITHDRAWN
+            # `in_list` cannot read a deciding registration that was pruned.
+            if is_withdrawn or self._files.stays_withdrawn(chain, record.pixel_hash):
                 found.withdrawn.append(index)
             elif self._files.is_withdrawal_passed_over(chain, record.pixel_hash):
                 found.withdrawn_before.append(index)

@@ -60,6 +60,12 @@ class UnprovenErasure(CheckFailedError):
     exit_code = ExitCode.UNVOUCHED
 
 
+class PrunedWithdrawal(CheckFailedError):
+    """A node knows that an image is withdrawn, but has pruned the registration that would prove it."""
+
+    exit_code = ExitCode.UNVOUCHED
+
+
 class FetchNodes:
     """The nodes of one fetch, and the batch's registration as they report it. `run` sets the attributes."""
 
@@ -255,6 +261,11 @@ class FetchNodes:
                     f"the node says that image {image.stem} was erased, but does not prove it, so the fetch "
                     "stopped. A restore or a fork can take an erasure off the chain",
                     advice="ask another node, or fetch into a new folder to go on without the image",
+                )
+            if any(claim.batch is None for claim in await client.registrations(image.record.pixel_hash)):
+                raise PrunedWithdrawal(
+                    f"the node says that image {image.stem} was withdrawn, but has pruned the proof, so the fetch stopped",
+                    advice="ask a node that keeps all blocks, or fetch into a new folder to go on without the image",
                 )
             raise CheckFailedError(
                 f"the node says that image {image.stem} was withdrawn or erased, but does not prove it",

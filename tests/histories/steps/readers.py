@@ -171,6 +171,8 @@ def fetch(world, *, at, reader, data):
         return False
     folder, succeeds = folder_of(reader, batch), _predict_fetch(world, at, reader, data)
     before, removed = hashes_of(folder.rglob("*.png")), reader.removed[folder]
+    if data.has_attachments and data.kind != "labelled" and (folder / "metadata.jsonl").exists():
+        succeeds = None  # it was first fetched without the file list, and stays without the attachments
     line = f"fetch {world.name_of(batch, at)} --out {folder}"
     answer = _ask(world, at, reader, line)
     world.expect(answer, succeeds=succeeds)
