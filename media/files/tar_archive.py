@@ -40,12 +40,11 @@ def is_tar(head: bytes) -> bool:
 class _Header(tarfile.TarInfo):
     """Refuses a long name or an extended header that is too large, since `tarfile` would read all of it at once."""
 
-    @classmethod
-    def frombuf(cls, buf: bytes | bytearray, encoding: str, errors: str) -> Self:
-        header = super().frombuf(buf, encoding, errors)
-        if header.type in _EXTENSIONS and not 0 <= header.size <= _PIECE_BYTES:
+    # The source of `tarfile` names this hook for subclasses. Newer Pythons no longer call `frombuf`.
+    def _proc_member(self, archive: tarfile.TarFile) -> Self:
+        if self.type in _EXTENSIONS and not 0 <= self.size <= _PIECE_BYTES:
             raise tarfile.ReadError(f"a header has more than {_PIECE_BYTES:,} bytes")
-        return header
+        return cast("Self", super()._proc_member(archive))  # type: ignore[misc]
 
 
 class TarSource:
