@@ -190,8 +190,8 @@ class DetectedSet:
             notes=[
                 *notes,
                 *privacy_cautions(provenances),
-                *remark_lines(self._remarks),
                 *remark_lines(self._not_checked),
+                *remark_lines(self._remarks),
             ],
             problems={(label, _without_key(text, provenances)): names for (label, text), names in groups},
             rows=_rows(provenances, is_trusted=self._is_trusted),
