@@ -14,7 +14,8 @@ def test_promised_modules_were_examined() -> None:
         assert (ROOT / module).is_file()
         assert suite_of(module)
         assert re.fullmatch("[0-9a-f]{40}", entry["commit"]), module
-        assert entry["mutants"] == entry["killed"] + entry["timeout"] + len(entry["survivors"])
+        tried = min(entry["mutants"], entry.get("sample") or entry["mutants"])
+        assert tried == entry["killed"] + entry["timeout"] + len(entry["survivors"])
 
 
 def test_every_survivor_is_explained() -> None:

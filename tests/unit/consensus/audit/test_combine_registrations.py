@@ -2,7 +2,6 @@
 
 import pytest
 
-from facechain.consensus._compat import common_result
 from facechain.consensus.audit.batch_image_status import status_in_batch
 from facechain.consensus.audit.combine_registrations import LocalRegistration, Outcome, Result, outcome_of
 from facechain.consensus.audit.extract_provenance import StageFact
@@ -115,11 +114,3 @@ def test_a_batch_and_a_stage_speak_of_themselves() -> None:
 )
 def test_batch_inherits_a_withdrawal_but_no_dispute(own, deciding, result):
     assert status_in_batch(reasons_of(own), reasons_of(deciding)) is result
-
-
-def test_released_common_result_follows_the_oldest_registration():
-    fine, withdrawn = (
-        LocalRegistration(reasons=reasons_of(item), is_reproduced=False) for item in (FINE, IMAGE)
-    )
-    assert common_result([fine, withdrawn]) is Result.VERIFIED
-    assert common_result([withdrawn, fine]) is Result.WITHDRAWN

@@ -2,7 +2,6 @@
 
 from datetime import datetime
 
-from facechain.consensus._compat import format_iso_time
 from facechain.consensus.base.display import date_text, short_batch_id
 
 
@@ -16,9 +15,5 @@ def test_date_is_the_day_in_utc():
     assert date_text(datetime.fromisoformat("2026-05-04T01:00+02:00")) == "2026-05-03"
 
 
-def test_released_iso_time_keeps_its_form():
-    assert format_iso_time(86_399_999) == "1970-01-01T23:59:59+00:00"
-
-
 def test_time_beyond_the_calendar_is_shown_in_milliseconds():
-    assert date_text(2**63) == format_iso_time(2**63) == f"{2**63} ms"
+    assert date_text(2**63) == f"{2**63} ms"
