@@ -55,20 +55,19 @@ async def unasked_address_flood(arena: Arena) -> Seen:
 @attack(expects=HELD, covers=("source-buckets", "slots", "new-buckets"), without="source-buckets")
 async def address_book_poisoning(arena: Arena) -> Seen:
     """A peer that the victim asks answers with a thousand lies, five times: one source fills its share of the book."""
-    before = await arena.known_addresses()
     calls = iter(range(50))
 
     def answer(_: wire.GetAddresses) -> wire.Message:
         return wire.Addresses(addresses=lies(1_000 * next(calls), 1_000))
 
+    # Each listener has an address of its own, and so a share of its own. The victim's random secret decides how
+    # much of that share the lies fill, so only the whole share is a safe bound.
     for _ in range(5):
+        before = await arena.known_addresses()
         await answered(arena, {wire.GetAddresses: answer}, 3.0)
-    grown = await arena.known_addresses() - before
-    share = ADDRESS_SOURCE_BUCKETS * ADDRESS_SLOTS
-    # Each call comes from an address of its own, so each has a share of its own.
-    most = 5 * share
-    damage = "" if grown <= most * 0.8 else f"{grown} of 5,000 addresses were taken"
-    return Seen(reason=HELD, damage=damage)
+        if (grown := await arena.known_addresses() - before) > ADDRESS_SOURCE_BUCKETS * ADDRESS_SLOTS:
+            return Seen(reason=HELD, damage=f"{grown} of one source's 1,000 addresses were taken")
+    return Seen(reason=HELD)
 
 
 @attack(expects=IGNORED, covers=("horizon",), without="horizon")
