@@ -9,9 +9,12 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Callable
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 
-from facechain.consensus.base.steps import Command, Step
+from facechain.consensus.base.steps import Step
+
+from .repair_advice import command_in
 
 SETTLE_MS: Final = 60_000
 """After the system clock jumps, the node distrusts it and pauses mining for this many milliseconds."""
@@ -35,18 +38,19 @@ class ClockTrouble:
         return f"{self.reason}; {self.cure}"
 
 
-def future_tip_advice(chain: BlockTimes | None, latest_ms: int) -> str:
+def future_tip_advice(chain: BlockTimes | None, latest_ms: int, data_dir: Path | None = None) -> str:
     """Return advice for an operator whose newest block has a timestamp in the future.
 
     `latest_ms` is the latest timestamp that a block may have now. If `chain` is given, the advice names the
-    height to roll back to.
+    height to roll back to. Leave out `data_dir` if visitors can read the advice.
     """
     advice, target = f"{CLOCK_ADVICE}; if the clock is right, other nodes refuse the newest blocks", "HEIGHT"
     if chain is not None:
         tip_height, time_ms_at = chain
         target = str(bisect_right(range(1, tip_height + 1), latest_ms, key=time_ms_at))
         advice += f", and block {target} is the last with a possible time"
-    return Step(f"{advice}: stop the node and run ", Command(f"facechain db rollback --to {target} --refuse"))
+    rollback = command_in(data_dir, "db", "rollback", "--to", target, "--refuse")
+    return Step(f"{advice}: stop the node and run ", rollback)
 
 
 class ClockHealth:

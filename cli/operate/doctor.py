@@ -227,7 +227,7 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     yield good("node", f"{user} is running, at height {status['height']}, and answers at {api}")
     for description, remedy in status_problems(status):
         yield problem("node", description, remedy)
-    yield from examine_splits(peers["peers"])
+    yield from examine_splits(peers["peers"], settings.data_dir)
     for finding in examine_status(status, settings.data_dir):
         yield _with_backup(finding, settings.layout) if finding.name == "final blocks" else finding
     yield from ask_node(api, settings.layout, lambda client: _examine_outbox(client, settings.layout))

@@ -376,7 +376,8 @@ def _clock(config: NodeConfig, now_ms: int) -> DoctorFinding:
             tip = chain.sealed_header(chain.tip_hash())
             if tip is not None and tip.header.time_ms > now_ms:
                 behind = timedelta(seconds=(tip.header.time_ms - now_ms) // 1_000)
-                cure = future_tip_advice((tip.header.height, partial(_time_ms_at, chain)), now_ms)
+                times = (tip.header.height, partial(_time_ms_at, chain))
+                cure = future_tip_advice(times, now_ms, config.data_dir)
                 return problem("clock", f"the newest block is {behind} ahead of this machine's clock", cure)
     except MaintenanceRefused:
         return good("clock", "no block yet to compare it with")

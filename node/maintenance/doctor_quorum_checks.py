@@ -14,10 +14,12 @@ It never recommends a proposal that may have been made with a stolen key.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from pathlib import Path
 from typing import Any, Final
 
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind
 from facechain.media.system.role_advice import grant_advice
+from facechain.node.repair_advice import command_in
 from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.network_presets import RECOMMENDED_VERSION
 from facechain.node.settings.quorum_advice import (
@@ -99,7 +101,9 @@ def examine_mining(
         )
 
 
-def examine_splits(peers: Iterable[Mapping[str, Any]]) -> Iterator[DoctorFinding]:
+def examine_splits(
+    peers: Iterable[Mapping[str, Any]], data_dir: Path | None = None
+) -> Iterator[DoctorFinding]:
     """Report the peers in `GET /v1/peers` that follow another branch.
 
     Nodes up to release 0.8.0 do not provide this information.
@@ -109,12 +113,14 @@ def examine_splits(peers: Iterable[Mapping[str, Any]]) -> Iterator[DoctorFinding
             continue
         name, fork = f"peer {peer['address']} ({peer['node_key']})", split["fork_height"]
         branch = "another branch" if fork is None else f"a branch that forks off after block {fork}"
-        rollback = f"facechain db rollback --to {'HEIGHT' if fork is None else fork} --refuse"
-        command = Command(rollback if split["final_height"] is None else f"{rollback} --force")
+        height = "HEIGHT" if fork is None else str(fork)
+        force = () if split["final_height"] is None else ("--force",)
+        rollback = command_in(data_dir, "db", "rollback", "--to", height, "--refuse", *force)
         cure = Plan(
             "agree with its operator which chain is right",
             Step(Command("facechain doctor"), " on the peer names the height") if fork is None else None,
-            Step("stop the node that has the wrong chain, and run ", command, " there"),
+            Step("if this node has the wrong chain, stop it and run ", rollback),
+            "if the peer has the wrong chain, its operator does the same with the peer's data directory",
         )
         if split["final_height"] is None:
             yield warning("fork", f"{name} follows {branch}, too far back for this node to switch", cure)

@@ -1,16 +1,17 @@
 """Two nodes with conflicting final blocks both report it, and nothing but a quorum's signatures makes them do so."""
 
+import shlex
 from dataclasses import replace
 
 import pytest
 
+from facechain.cli.main import run
 from facechain.consensus.enums_and_permissions import Role, RoleAction
 from facechain.consensus.payloads import Checkpoint, ProtocolUpgrade, RoleProposal
 from facechain.node.api.views.node_status import peer_view
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.checkpoint_votes import VOTES_EACH
 from facechain.node.maintenance.doctor_quorum_checks import examine_splits
-from facechain.node.maintenance.rollback import roll_back
 from facechain.node.peers.split_watch import Split, SplitWatch
 from facechain.node.store.memory import MemoryStore
 from support.chain import STRANGER, ChainBuilder, keys, make_genesis, seed
@@ -47,8 +48,8 @@ def chain_with(genesis, blocks):
     return chain
 
 
-def findings(live):
-    return list(examine_splits(map(peer_view, live.node.peers())))
+def findings(live, data_dir=None):
+    return list(examine_splits(map(peer_view, live.node.peers()), data_dir))
 
 
 def has_conflict(live):
@@ -70,8 +71,9 @@ async def test_both_nodes_report_the_conflict_until_one_is_rolled_back(tmp_path,
         await server.node.submit_blocks(ours)
         async with live_node(tmp_path / "second", genesis, peers=[server]) as second:
             await server.until(lambda: has_conflict(server) and has_conflict(second))
-            assert findings(second)[0].cure.command == "facechain db rollback --to 1 --refuse --force"
-        roll_back(tmp_path / "second" / "store", 1, refuse=True, force=True)
+            advised = findings(second, tmp_path / "second")[0].cure.command
+        assert advised.startswith("facechain db rollback --to 1 --refuse --force --data-dir ")
+        assert run(shlex.split(advised)[1:]) == 0
         async with live_node(tmp_path / "second", genesis, peers=[server]) as second:
             await second.until(lambda: second.tip == server.tip)
             assert (findings(server), findings(second)) == ([], [])

@@ -1,6 +1,7 @@
 """What `facechain doctor` finds around a node that does not run, and the cure that it names."""
 
 import os
+import shlex
 import socket
 import subprocess
 import sys
@@ -10,6 +11,7 @@ from pathlib import Path
 import psutil
 import pytest
 
+from facechain.cli.main import run
 from facechain.node.maintenance import doctor_checks
 from facechain.node.maintenance.doctor_checks import examine_files, examine_start
 from facechain.node.maintenance.doctor_findings import CheckSeverity
@@ -86,6 +88,18 @@ def test_a_clock_behind_the_newest_block_is_found(config: NodeConfig) -> None:
     (clock,) = (item for item in examine_start(config, now_ms=0) if item.name == "clock")
     assert clock.state is CheckSeverity.PROBLEM
     assert "timedatectl" in clock.cure
+
+
+@pytest.mark.slow
+def test_advised_rollback_removes_the_future_blocks_of_the_examined_directory(config):
+    now_ms = make_genesis().time_ms + 5 * make_genesis().params.spacing_ms
+
+    def clock():
+        return next(item for item in examine_start(config, now_ms=now_ms) if item.name == "clock")
+
+    fill_store(config.layout.store)
+    assert run(shlex.split(clock().cure.command)[1:]) == 0
+    assert clock().state is CheckSeverity.GOOD
 
 
 def test_only_a_node_on_this_system_is_stopped(config: NodeConfig) -> None:
