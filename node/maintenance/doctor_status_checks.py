@@ -64,7 +64,10 @@ def _labels(
     """
     if lost := missing.get("lost_labels"):
         batches = missing["lost_label_batches"]
-        found = f"this node's attachments or published labels are lost or damaged for {lost:,} of its batches, such as {', '.join(batches)}"
+        found = (
+            f"this node lacks the attachments or the labels of {lost:,} of its own batches, such as {', '.join(batches)}; "
+            "they are lost or damaged, or were uploaded to another node"
+        )
         yield warning("lost labels", found, _labels_cure(batches, sets, data_dir))
     if others := missing.get("labels_elsewhere"):
         batches = missing["labels_elsewhere_batches"]
