@@ -5,6 +5,7 @@ The model is recomputed from the first block, so it knows no cache, index or reo
 
 from collections import defaultdict
 from dataclasses import dataclass
+from itertools import takewhile
 
 from facechain.consensus.enums_and_permissions import Role, RoleAction
 from facechain.consensus.payloads import (
@@ -181,10 +182,17 @@ class Chain:
         if self.is_removed(file) or self.is_withdrawn(first):
             return True
         older = [claim for claim in self.of_pixels(first.pixels) if claim.order < first.order]
-        if older and self.is_disputed(first) and self.is_withdrawn(older[0]):
+        if self.is_disputed(first) and any(map(self.is_withdrawn, self._decided_before_disputes(older))):
             return True
         erased = (self.first(claim.file) for claim in older if claim.file in self.erased)
         return any(first.author in self._with_successors(claim.author) for claim in erased)
+
+    def _decided_before_disputes(self, claims):
+        """Return the disputed registrations that may once have decided: the oldest of each key."""
+        oldest = {}
+        for claim in takewhile(self.is_disputed, claims):
+            oldest.setdefault(claim.author, claim)
+        return oldest.values()
 
     def _with_successors(self, key):
         yield key

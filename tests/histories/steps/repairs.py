@@ -208,4 +208,9 @@ def roll_back(world, *, at, depth):
     succeeds = before.height - depth >= before.final_height
     if succeeds and any(world.chain_to(tip).final in before.hashes - kept for tip in world.blocks):
         succeeds = None  # the node may remember a final block whose votes it has lost
-    return world.expect(answer, succeeds=succeeds) and _rejoin(world, at)
+    if not world.expect(answer, succeeds=succeeds):
+        return False
+    _rejoin(world, at)
+    for server in world.genuine:  # a node announces its mempool when it connects
+        world.pass_waiting(at, server)
+    return True

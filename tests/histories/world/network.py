@@ -256,14 +256,18 @@ class World:
             return self.lab if self.voting_side is None else None
         return server
 
+    def pass_waiting(self, source, target):
+        """Offer one server's mempool to another, as the relay would."""
+        if source is not target and (waiting := source.waiting):
+            self.call(target.node.submit(waiting))
+
     def mine(self, at):
         """Mine the statements that wait at all connected servers. Return False at a mirror that is cut off."""
         if (producer := self.producer_for(at)) is None:
             return False
         others = [server for server in self.reached_from(at) if server is not producer]
         for server in others:
-            if waiting := server.waiting:
-                self.call(producer.node.submit(waiting))
+            self.pass_waiting(server, producer)
         block = producer.mine(
             KEYS[self.key_of("partner" if producer.name == "second" else "miner", producer)]
         )
