@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import time
+
 import aiohttp
 import numpy as np
 import pytest
@@ -9,6 +11,7 @@ import pytest
 from facechain.consensus.payloads import Retract, RoleApproval
 from facechain.consensus.reinstatement import Target
 from facechain.node.service import clock_ms
+from facechain.node.sync.image_fetch_schedule import PAUSE_SECONDS_MAX
 from facechain.node.wire.errors import DisconnectReason
 from facechain.node.wire.length_prefixed_files import join_objects
 from facechain.node.wire.limits import MAX_FILE_CHUNK_BYTES
@@ -124,6 +127,12 @@ async def test_older_peers_are_asked_nothing_and_wrong_bytes_end_a_connection(tm
         assert await receive(old, Headers)
 
 
+def plans_a_search_soon(live):
+    """A count of the node's files that finds one missing plans a last search, which is due long after any test."""
+    seconds = live.node.hub.images.fetcher._agenda.seconds_until_next(time.monotonic())
+    return seconds is not None and seconds < PAUSE_SECONDS_MAX / 2
+
+
 @pytest.mark.parametrize("quorum", [1, 2], ids=["by the proposal", "by an approval"])
 async def test_reinstated_image_is_fetched_again(tmp_path, quorum):
     genesis = make_genesis(
@@ -152,8 +161,7 @@ async def test_reinstated_image_is_fetched_again(tmp_path, quorum):
                 payload, header = picture_batch([later])
                 await mine(SUBMITTER, payload, batch=header)
                 await upload(first, later)
-                plans = second.node.hub.images.fetcher._agenda
-                await second.until(lambda: holds(second, later) and plans.seconds_until_next(0) is None)
+                await second.until(lambda: holds(second, later) and not plans_a_search_soon(second))
                 assert not holds(second, picture)
                 await mine(STRANGER, RoleApproval(proposal=proposal.id))
             await second.until(lambda: holds(second, picture))
