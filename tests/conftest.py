@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+from facechain.cli.main import _GC_THRESHOLDS
 from facechain.node.keys import pkcs8
 from support import light_installation
 from support.warm_start import use_real_program, warm_facechain
@@ -84,12 +85,16 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Generator[None, object, object]:
-    """Keep the garbage collector away from the million objects that imports and collected tests leave for good."""
+    """Keep the garbage collector away from the million objects that imports and collected tests leave for good.
+
+    Afterwards it runs as seldom as in the program.
+    """
     gc.disable()
     try:
         return (yield)
     finally:
         gc.freeze()
+        gc.set_threshold(*_GC_THRESHOLDS)
         gc.enable()
 
 
@@ -100,6 +105,7 @@ def pytest_collection_finish() -> None:
             logger.propagate = True
 
 
+LONGEST = ("released/test_stored_data.py", "functional/manual/test_demo.py")
 MOSTLY_WAITING = ("browser", "functional", "hostile", "netns", "released")
 MOSTLY_COMPUTING = ("property", "simulation", "unit/gan", "unit/media")
 
@@ -108,7 +114,7 @@ MOSTLY_COMPUTING = ("property", "simulation", "unit/gan", "unit/media")
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """With several workers, spread the files that wait for processes among those that compute.
 
-    The remaining files are short, and fill the end.
+    The longest files start first, so that no worker is left alone with one. The remaining files are short, and fill the end.
     """
     if not hasattr(config, "workerinput"):
         return
@@ -117,6 +123,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         folders = [Path(__file__).parent / name for name in names]
         group = [path for path in paths if any(map(path.is_relative_to, folders))]
         places |= {path: number / len(group) for number, path in enumerate(group)}
+    places |= {Path(__file__).parent / name: -1 for name in LONGEST}
     items.sort(key=lambda item: places.get(item.path, 1))
 
 
