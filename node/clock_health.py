@@ -50,7 +50,8 @@ def future_tip_advice(chain: BlockTimes | None, latest_ms: int, data_dir: Path |
         target = str(bisect_right(range(1, tip_height + 1), latest_ms, key=time_ms_at))
         advice += f", and block {target} is the last with a possible time"
     rollback = command_in(data_dir, "db", "rollback", "--to", target, "--refuse")
-    return Step(f"{advice}: stop the node and run ", rollback)
+    where = " with the node's --data-dir" if data_dir is None else ""
+    return Step(f"{advice}: stop the node and run ", rollback, where)
 
 
 class ClockHealth:

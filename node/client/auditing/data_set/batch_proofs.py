@@ -281,8 +281,8 @@ async def fetch_batch_proof(client: NodeApi, found: BatchAudit | DataSetAudit) -
         )
     if not all(audit.is_list_true for audit in audits):
         raise NoProof(
-            "the node lists an image as withdrawn or erased, but does not prove it. Its list may have changed meanwhile, "
-            "or it may have pruned the proof; try again, or ask a node that keeps all blocks"
+            "the node's list of withdrawn and erased images does not match its proofs. The list may be wrong or have "
+            "changed meanwhile, or the node may have pruned a proof; try again, or ask a node that keeps all blocks"
         )
     if batches[0].result is Result.UNVOUCHED and batches[0].seen is not None:
         raise NoProof("the node's chain does not lead to the checkpoint that you have seen; ask another node")
