@@ -1,6 +1,7 @@
 """Draws the steps of a seed one at a time, each from the state that the earlier ones have left.
 
 As in swarm testing, a seed leaves out many kinds of steps and sets, so that the remaining ones meet often.
+Between those steps, it follows two of the plots in `plots.py`.
 """
 
 import inspect
@@ -9,18 +10,21 @@ from collections import Counter
 from dataclasses import dataclass
 
 from histories.history import format_step
+from histories.plots import PLOTS
 from histories.steps import administrators, authors, operators, readers, removals, repairs  # noqa: F401 - they fill the table
 from histories.steps.table import STEPS
 from histories.targets import suitability
 from histories.world.network import NETWORKS
 
-LENGTH = 26
+LENGTH = 32
+PLOT_STARTS = (range(8), range(12, 22))
+"""For each plot of a seed, after how many steps it may begin."""
 CANDIDATES = 16
 """How many targets are drawn for a step, of which one is chosen by its suitability."""
 ALWAYS = ("publish_version", "vote", "audit", "fetch", "heal", "mirror_files")
 USUAL_KINDS = ("plain", "model", "model", "folder")
 UPLOADED_KINDS = ("plain", "parts", "folder-in-parts", "attaching", "attaching")
-KEPT_BACK_KINDS = ("unpublished", "private", "encrypted") * 2 + ("gated", "shards")
+KEPT_BACK_KINDS = ("unpublished", "private") * 2 + ("encrypted", "encrypted-in-parts", "gated", "shards")
 SEQUEL_SHARE = 0.5
 AFTER_WITHDRAWAL = ("reinstate", "fetch", "audit", "publish_version", "restore", "recover_from_theft")
 AFTER_ERASURE = ("publish_version", "fetch", "read_status", "rotate_key", "restore", "check_folder")
@@ -79,13 +83,21 @@ class _Drawing:
         for name in ("mirror_files", "split", "start_old_copy"):
             if name in self.weights and chance.random() < 0.4:
                 yield from self._draw(name)
-        while len(self.taken) < LENGTH:
+        for plot, starts in zip(chance.sample(PLOTS, len(PLOT_STARTS)), PLOT_STARTS, strict=True):
+            yield from self._steps_until(chance.choice(starts))
+            for name, fixed in plot(chance, len(self.touched) + 1):
+                yield from self._draw(name, **fixed)
+        yield from self._steps_until(LENGTH)
+        yield from self._last_steps()
+
+    def _steps_until(self, length):
+        chance = self.chance
+        while len(self.taken) < length:
             sequels = [name for name in SEQUELS.get(self.taken[-1][0], ()) if name in self.weights]
             if sequels and chance.random() < SEQUEL_SHARE:
                 yield from self._draw(chance.choice(sequels), data=self.last_set)
             else:
                 yield from self._draw(chance.choices(list(self.weights), self.weights.values())[0])
-        yield from self._last_steps()
 
     def _last_steps(self):
         """Put the state to the test: a server moves to a new disk, and a reader returns to every server."""

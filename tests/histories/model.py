@@ -141,6 +141,9 @@ class Chain:
     def first(self, file):
         return next((claim for claim in self.claims if claim.file == file), None)
 
+    def parts_with(self, file):
+        return {claim.batch for claim in self.claims if claim.file == file}
+
     def of_pixels(self, pixels):
         return [claim for claim in self.claims if claim.pixels == pixels]
 

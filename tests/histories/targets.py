@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 
 from histories import predictions
-from histories.steps.administrators import quorum_at, withdrawal_of
+from histories.steps.administrators import claim_for_a_thief, quorum_at, withdrawal_of
 from histories.steps.readers import folder_of
 from histories.steps.repairs import can_damage, can_rejoin
 from histories.world.data_sets import PUBLIC, UPLOADED, hashes_of
@@ -11,7 +11,7 @@ from histories.world.data_sets import PUBLIC, UPLOADED, hashes_of
 PREFERRED = 4
 REFUSED = 0.25
 """The rating of a command that the model expects to be refused. Refusals are checked too, but change nothing."""
-SETS_MAX = 6
+SETS_MAX = 8
 
 
 class Target(SimpleNamespace):
@@ -115,7 +115,7 @@ def _fetch(target):
 RATINGS = {
     **dict.fromkeys(("publish", "produce", "mark"), _has_room),
     "publish_version": _publish_version,
-    "grant_view": lambda it: it.data.kind == "encrypted" and it.batch and it.has_quorum,
+    "grant_view": lambda it: it.data.is_encrypted and it.batch and it.has_quorum,
     "rotate_key": lambda it: bool(it.world.spare_key(it.author)),
     "resume": lambda it: any(
         act.home is it.at and act.statement.id not in it.chain.statements for act in it.world.acts
@@ -132,6 +132,7 @@ RATINGS = {
     "recover_from_theft": lambda it: (
         it.has_quorum and it.batch and it.world.spare_key(it.data.author) and _prefer(it.is_shared)
     ),
+    "undo_thiefs_withdrawal": lambda it: bool(claim_for_a_thief(it.world, it.at, it.data, it.image)),
     "move_witness": lambda it: not it.world.witness and not it.world.lab.backup,
     "mine": lambda it: bool(it.world.producer_for(it.at)),
     "split": lambda it: len(it.world.reached_from(it.at)) > 1,

@@ -1,11 +1,13 @@
 """A few seeds, the shortest history of each fault that seeds have found, and the harness itself."""
 
 from pathlib import Path
+from random import Random
 
 import pytest
 
 from histories.drawing import SEQUELS, Seed
 from histories.history import NO_EFFECT, History
+from histories.plots import PLOTS
 from histories.running import run, shrink
 from histories.steps.table import STEPS
 from histories.targets import RATINGS
@@ -33,7 +35,8 @@ def test_each_seed_has_a_subset_of_the_steps_and_twenty_have_all():
 
 
 def test_the_drawing_names_only_steps_that_exist():
-    assert set(RATINGS).union(SEQUELS, *SEQUELS.values()) <= set(STEPS)
+    in_plots = {name for plot in PLOTS for seed in range(20) for name, _ in plot(Random(seed), 1)}
+    assert in_plots.union(RATINGS, SEQUELS, *SEQUELS.values()) <= set(STEPS)
 
 
 def test_a_saved_history_fails_if_a_step_has_no_effect():

@@ -72,6 +72,11 @@ def _check_disk(world, server):
         world.check("erased-leaves-disk", not is_left, server.name, file.hex())
     for file in server.stored:
         is_kept = file in stored or file in chain.erased or may_be_erased(world, chain, file)
+        parts = chain.parts_with(file)
+        if (
+            not is_kept and parts and parts <= server.deleted
+        ):  # the operator has deleted every set that has it
+            server.deleted.add(file)
         world.check("upload-stays", is_kept or file in server.deleted, server.name, file.hex())
     server.stored = stored
 

@@ -4,6 +4,7 @@ import shutil
 from pathlib import Path
 
 from histories.promises.alarms import findings
+from histories.steps.removals import withdraw_images
 from histories.steps.table import step
 from histories.world.data_sets import path_of
 from histories.world.network import KEYS, Witness
@@ -96,6 +97,34 @@ def recover_from_theft(world, *, at, data):
     is_revoked = agree(world, at, f"role revoke-stolen {claim.author.hex()} --suspect-since {claim.height}")
     world.check("act-takes-effect", world.chain(at).is_disputed(claim), world.last_answer)
     return is_revoked and decide(world, at, f"role propose submitter {KEYS[new].public.hex()} --grant")
+
+
+def claim_for_a_thief(world, at, data, image):
+    """Return the image's deciding registration, if its key can withdraw it and the administrators can replace that key."""
+    chain = world.chain(at)
+    claim = chain.deciding(data.images[image].pixel_hash)
+    if claim is None or chain.result(claim.pixels) != "verified" or at.is_pruned:
+        return None
+    if any(server.waiting for server in world.reached_from(at)):  # another withdrawal may be among them
+        return None
+    if not (quorum_at(world, at) and world.spare_key(data.author)):
+        return None
+    return claim if claim.author == world.public_key(data.author, at) else None
+
+
+@step(1)
+def undo_thiefs_withdrawal(world, *, at, data, image):
+    """Let a thief withdraw an image with the author's key. Then revoke that key, and reinstate what it has withdrawn."""
+    if (claim := claim_for_a_thief(world, at, data, image)) is None:
+        return False
+    if not (chain := withdraw_images(world, at=at, data=data, image=image, count=1, signer="author")):
+        return False
+    key, since, new = claim.author.hex(), f"--suspect-since {chain.height}", world.new_key(data.author)
+    if not agree(world, at, f"role revoke-stolen {key} {since}"):
+        return False
+    agree(world, at, f"reinstate --withdrawn-by {key} {since}")
+    world.check("advice-works", world.chain(at).result(claim.pixels) == "verified", world.last_answer)
+    return decide(world, at, f"role propose submitter {KEYS[new].public.hex()} --grant")
 
 
 @step(0.5)

@@ -4,6 +4,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from facechain.consensus.base.exit_codes import ExitCode
+from facechain.consensus.enums_and_permissions import Kind
 from facechain.node.client import MarkingClient
 from facechain.node.client.base.errors import RefusedError
 from histories import predictions
@@ -113,11 +114,7 @@ def mark(world, *, at, new, author):
 @step(3)
 def grant_view(world, *, at, data):
     """Let a viewer open an encrypted batch."""
-    if (
-        data.kind != "encrypted"
-        or not (batch := data.batch_on(world.chain(at)))
-        or not world.producer_for(at)
-    ):
+    if not data.is_encrypted or not (batch := data.batch_on(world.chain(at))) or not world.producer_for(at):
         return False
     viewer, public = KEYS["viewer-0"].public.hex(), Path("viewer.txt")
     if not public.exists():
@@ -165,6 +162,11 @@ def _resumable(world, at):
     ]
 
 
+def _withdrawn_in_whole(statements):
+    withdrawals = (item.decode_payload() for item in statements if item.kind is Kind.RETRACT)
+    return {item.target for item in withdrawals if item.record is None}
+
+
 @step(4, repeats=(0, 1))
 def resume(world, *, at, repeats):
     """Send lost batches again. With `repeats`, also run the printed command for each lost decision."""
@@ -186,4 +188,7 @@ def resume(world, *, at, repeats):
         repeated = world.run(lost[0].removeprefix("facechain ").replace("--wait 1", ""), at)
         world.check("advice-works", repeated.code != ExitCode.USAGE, repeated)
         world.expect(repeated, succeeds=None)
+        if whole := _withdrawn_in_whole(at.waiting):
+            is_as_before = whole <= _withdrawn_in_whole(world.statements.values())
+            world.check("advice-works", is_as_before, "only single images had been withdrawn", lost[0])
         world.mine(at)

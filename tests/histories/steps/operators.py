@@ -184,13 +184,22 @@ def hide(world, *, at, data, image, undoes=0, deletes=0):
     return True
 
 
-@step(1.5)
-def hide_set(world, *, at, data):
+@step(1.5, deletes=(0, 0, 1))
+def hide_set(world, *, at, data, deletes=0):
     chain = world.chain(at)
     if at.is_pruned or not (batch := data.batch_on(chain)):
         return False
-    world.expect(world.run(f"node picture hide {batch.hex()}", at), succeeds=True)
-    at.hidden = at.hidden.adding([claim.batch for claim in chain.sets[batch]])
+    parts = [claim.batch for claim in chain.sets[batch]]
+    deletes = deletes and not data.has_attachments  # the model does not follow deleted attachments
+    answer = world.run(f"node picture hide {batch.hex()} {'--delete --yes' if deletes else ''}", at)
+    world.expect(answer, succeeds=True)
+    at.hidden = at.hidden.adding(parts)
+    if deletes:
+        at.deleted.update(parts)
+        at.given.clear()
+        at.settle()
+        own = {claim.file for claim in chain.sets[batch] if set(parts) >= chain.parts_with(claim.file)}
+        world.check("erased-leaves-disk", at.images_on_disk.isdisjoint(own), answer)
     world.check("hidden-not-served", batch.hex() not in _listed_parts(at), "the set is still listed")
     check_serving(world, at)
     return True

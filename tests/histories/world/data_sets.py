@@ -23,12 +23,14 @@ OPTIONS = {
     "unpublished": "--unpublished",
     "private": "--private",
     "encrypted": "--encrypt",
+    "encrypted-in-parts": "--encrypt",
 }
 PRODUCED = {
     "portraits": "--generator portraits --count 3 --seed {number}",
     "labelled": "--images {source} --folders-are-people --model labeller --publish-labels",
 }
-UPLOADED = ("plain", "model", "folder", "parts", "folder-in-parts", "attaching", *PRODUCED)
+UPLOADED_FOLDERS = ("plain", "model", "folder", "parts", "folder-in-parts", "attaching")
+UPLOADED = (*UPLOADED_FOLDERS, *PRODUCED)
 PUBLIC = (*UPLOADED, "gated", "shards")
 
 
@@ -48,6 +50,10 @@ class DataSet:
     def attached(self):
         """The images that the set has, but does not register."""
         return self.images[:1] if self.kind == "attaching" else ()
+
+    @property
+    def is_encrypted(self):
+        return OPTIONS.get(self.kind) == "--encrypt"
 
     @property
     def has_attachments(self):
