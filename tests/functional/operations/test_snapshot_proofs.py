@@ -13,7 +13,7 @@ from facechain.node.settings.genesis_file import read_genesis
 from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder, keys, make_genesis
 from support.file_requests import Authors
 from support.live import live_node
-from support.node_processes import WarmNodeProcess, run_command
+from support.node_processes import NodeProcess, run_command
 from support.pictures import make_picture
 
 PICTURE = make_picture(1)
@@ -64,7 +64,7 @@ def role(action, key):
 
 
 def new_node(tmp_path, *options):
-    return WarmNodeProcess(tmp_path / "new", tmp_path / "new" / "genesis.json", *options)
+    return NodeProcess(tmp_path / "new", tmp_path / "new" / "genesis.json", *options)
 
 
 def stranger_audits(node):
