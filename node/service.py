@@ -182,6 +182,8 @@ class Node:
         self.hub.work.equivocations.tell = self.events.publish
         if self.miner is not None:
             self.hub.work.on_admitted = self.miner.on_statements
+        if self.hub.images.upkeep is not None:
+            self.hub.images.upkeep.may_lack_blocks = self._may_lack_blocks
 
     @classmethod
     @contextlib.contextmanager
@@ -239,6 +241,9 @@ class Node:
             has_lost_blocks=self._lost_final_block is not None,
             data_dir=self.config.data_dir,
         )
+
+    def _may_lack_blocks(self) -> bool:
+        return self._catch_up.may_lack_blocks()
 
     def _build_miner(self) -> MinerController | None:
         if self.workers is None or self._keys.mining is None:

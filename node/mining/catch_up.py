@@ -74,10 +74,18 @@ class CatchUp:
         `data_dir` is named in the commands that the log advises.
         """
         self._marker, self._progress, self._has_blocks = marker, progress, has_blocks
-        self._data_dir = data_dir
+        self._data_dir, self._started = data_dir, time.monotonic()
         self._has_forgotten = has_lost_blocks or marker.exists()
         self.is_waiting = holds_miner and self._has_forgotten
         """Whether a miner is being held back. It is set before the API opens, because witnesses wait too."""
+
+    def may_lack_blocks(self) -> bool:
+        """Return whether the node is behind, or has forgotten blocks that a peer may still bring back."""
+        found = self._progress()
+        if found.is_behind or found.lacks_final_block or self.is_waiting:
+            return True
+        may_get_answer = found.has_peers or time.monotonic() < self._started + REDIAL_SECONDS
+        return self._has_forgotten and not found.is_answered and may_get_answer
 
     async def before_mining(self, *, is_enabled: bool) -> None:
         """Return once the miner may start. `is_enabled` is the setting `mining_catch_up`."""
@@ -140,6 +148,7 @@ class CatchUp:
     def _remove_marker(self) -> None:
         try:
             if self._has_forgotten:
+                self._has_forgotten = False
                 self._marker.unlink(missing_ok=True)
         except OSError as error:
             _log.warning("cannot delete %s, so the next start waits again: %s", self._marker, error.strerror)

@@ -1,11 +1,13 @@
 """Fixtures and steps for a lab and its mirrors, as real nodes in this process."""
 
+import asyncio
 import json
 import random
 from contextlib import suppress
 
 import pytest
 
+from facechain.cli.main import run
 from facechain.consensus.base.hashing import sha256
 from facechain.node.image_store.exchange import on_demand, upkeep
 from facechain.node.image_store.exchange.sets import mirror
@@ -63,6 +65,11 @@ async def publish(node, authors, pictures, *attachments, key=SUBMITTER, **option
     assert {await offer(node, picture) for picture in pictures} == {200}
     assert all([await put(node, batch, data) == 200 for data in attachments])
     return batch
+
+
+async def picture_command(node, *words):
+    options = ["--data-dir", str(node.node.config.data_dir), "--api", f"http://{node.addresses.api}"]
+    assert await asyncio.to_thread(run, ["node", "picture", *words, *options]) == 0
 
 
 def folder_of(node):

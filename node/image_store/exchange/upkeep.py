@@ -101,6 +101,9 @@ class ImageUpkeep:
         self, runner: ChainWriter, folders: ImageFolders, fetcher: ImageFetcher, mirror: SetMirror
     ) -> None:
         self._folders, self._fetcher, self._mirror = folders, fetcher, mirror
+        self._runner = runner
+        self.may_lack_blocks: Callable[[], bool] = lambda: False
+        """Returns whether the node is still catching up. The node sets this."""
         self._catalogue, self._tally = SetCatalogue(runner.chain), SetTally()
         self._reading, self._counting = asyncio.Lock(), asyncio.Lock()
         self._rounds = itertools.count()
@@ -175,7 +178,8 @@ class ImageUpkeep:
 
     async def delete_hidden(self) -> None:
         """Delete what the operator has hidden with `--delete`."""
-        steps = delete_marked(self._mirror.contents)
+        mempool = list(self._runner.mempool.pool)
+        steps = delete_marked(self._mirror.contents, mempool=mempool, may_lack_blocks=self.may_lack_blocks())
         while await asyncio.to_thread(_advance, steps):
             pass
 

@@ -33,7 +33,18 @@ from facechain.node.wire.messages import IMAGES, GetSetFiles, SetFiles
 from support import mirrors
 from support.chain import ADMIN, STRANGER, SUBMITTER, keys
 from support.file_requests import ask, offer, on_disk, path, put, register
-from support.mirrors import LARGE, PICTURES, TABLE, counted, findings, folder_of, kept, publish, read
+from support.mirrors import (
+    LARGE,
+    PICTURES,
+    TABLE,
+    counted,
+    findings,
+    folder_of,
+    kept,
+    picture_command,
+    publish,
+    read,
+)
 from support.peer import gone, peer_of, receive
 from support.pictures import noise_picture
 from support.statements import revoke, rotation
@@ -413,11 +424,6 @@ async def test_node_says_who_gets_its_files_and_warns_of_an_open_peer_port(
             rows = [item.name for item in examine_files(node.node.config)]
     assert audience in caplog.text
     assert ("closes only the API" in caplog.text, "access" in rows) == (warns, warns)
-
-
-async def picture_command(node, *words):
-    options = ["--data-dir", str(node.node.config.data_dir), "--api", f"http://{node.addresses.api}"]
-    assert await asyncio.to_thread(run, ["node", "picture", *words, *options]) == 0
 
 
 async def test_shared_files_do_not_make_a_set_that_is_hosted_elsewhere_incomplete(lab, authors, start):

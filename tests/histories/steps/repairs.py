@@ -49,8 +49,6 @@ def _may_lack_final_blocks(world, server):
 
 def _rejoin(world, at):
     """Take the blocks of the peer, and give up the final blocks that no server has."""
-    claims = (claim for branch in world.branches for claim in branch.claims)
-    at.deleted |= {claim.file for claim in claims if claim.batch in at.deleted}  # see "What the checks allow"
     world.heal()
     for server in world.genuine:
         server.is_in_repair = _may_lack_final_blocks(world, server)

@@ -15,6 +15,7 @@ from unittest.mock import patch
 from facechain.consensus.block import Block, seal_header
 from facechain.node.image_store.exchange import on_demand, upkeep
 from facechain.node.image_store.exchange.sets import mirror
+from facechain.node.mining import catch_up
 from facechain.node.peers import dialer
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.last_start import note_start
@@ -28,6 +29,7 @@ PAUSES = {
     upkeep: {"POLL_SECONDS": 3_600, "REHASH_DELAY_SECONDS": 3_600, "REST_FACTOR": 0},
     mirror: {"FIRST_PAUSE_SECONDS": 3_600, "BEHIND_SECONDS": 0.01, "REST_FACTOR": 0},
     on_demand: {"ROUND_PAUSES_SECONDS": (0.0,)},
+    catch_up: {"REDIAL_SECONDS": 3_600},
     dialer: {"POLL_SECONDS": 0.02},
 }
 

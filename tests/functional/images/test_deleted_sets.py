@@ -1,0 +1,82 @@
+"""`hide BATCH --delete` spares the images of a later set, also while the node's chain lacks that set."""
+
+import asyncio
+import logging
+
+import pytest
+
+from facechain.cli.main import run
+from facechain.node.mining import catch_up
+from facechain.node.settings.value_types import Endpoint
+from support import mirrors
+from support.mirrors import PICTURES, kept, picture_command, publish
+from support.ports import free_ports
+
+authors, short_pauses, start = mirrors.authors, mirrors.short_pauses, mirrors.start
+OWN, SHARED, LATER = PICTURES[:3]
+
+
+async def command(*words):
+    assert await asyncio.to_thread(run, [str(word) for word in words]) == 0
+
+
+async def left_after_deleting(node):
+    await node.node.hub.images.upkeep.delete_hidden()
+    return {picture for picture in PICTURES if picture.data in kept(node).values()}
+
+
+@pytest.fixture
+async def lab_folder(tmp_path, authors, start):
+    """Return the folder of a stopped lab that has deleted the first of two sets. `backup` lacks the second set."""
+    folder = tmp_path / "lab"
+    async with start(name="lab", mirror=False) as lab:
+        first = await publish(lab, authors, [OWN, SHARED])
+    await command("db", "backup", "--out", tmp_path / "backup", "--data-dir", folder)
+    async with start(name="lab", mirror=False) as lab:
+        await publish(lab, authors, [SHARED, LATER])
+        async with start(lab) as library:
+            await library.until(lambda: library.tip == lab.tip)
+        await picture_command(lab, "hide", first.id.hex(), "--delete")
+        assert await left_after_deleting(lab) == {SHARED, LATER}
+    return folder
+
+
+@pytest.fixture
+async def restored(tmp_path, lab_folder):
+    await command("db", "restore", tmp_path / "backup", "--replace", "--data-dir", lab_folder)
+
+
+async def test_set_that_a_rollback_returns_to_the_mempool_keeps_its_images(lab_folder, start):
+    await command("db", "rollback", "--to", 1, "--data-dir", lab_folder)
+    async with start(name="lab", mirror=False) as lab:
+        assert lab.height == 1
+        assert await left_after_deleting(lab) == {SHARED, LATER}
+
+
+@pytest.mark.usefixtures("restored")
+async def test_restored_node_deletes_only_after_it_has_caught_up(start, monkeypatch, caplog):
+    monkeypatch.setattr(catch_up, "REDIAL_SECONDS", 0)
+    caplog.set_level(logging.INFO)
+    absent = Endpoint(host="127.0.0.1", port=free_ports(1)[0])
+    async with start(absent, name="lab", mirror=False) as lab:
+        assert await left_after_deleting(lab) == {OWN, SHARED, LATER}
+        assert "stay until this node has caught up" in caplog.text
+    async with start() as library, start(library, name="lab", mirror=False) as lab:
+        await lab.until(lambda: lab.tip == library.tip and not lab.node.status().syncing)
+        assert await left_after_deleting(lab) == {SHARED, LATER}
+
+
+@pytest.mark.usefixtures("restored")
+async def test_restored_node_without_peers_waits_only_for_a_node_that_may_dial_it(start, monkeypatch):
+    monkeypatch.setattr(catch_up, "REDIAL_SECONDS", 3_600)
+    async with start(name="lab", mirror=False) as lab:
+        assert await left_after_deleting(lab) == {OWN, SHARED, LATER}
+        monkeypatch.setattr(catch_up, "REDIAL_SECONDS", 0)
+        assert await left_after_deleting(lab) == {LATER}
+
+
+@pytest.mark.usefixtures("restored")
+async def test_giving_the_blocks_up_ends_the_wait_for_a_peer_that_is_gone(lab_folder, start):
+    await command("db", "restore", "--abandon-final-blocks", "--yes", "--data-dir", lab_folder)
+    async with start(Endpoint(host="127.0.0.1", port=free_ports(1)[0]), name="lab", mirror=False) as lab:
+        assert await left_after_deleting(lab) == {LATER}
