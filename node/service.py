@@ -243,7 +243,12 @@ class Node:
         )
 
     def _may_lack_blocks(self) -> bool:
-        return self._catch_up.may_lack_blocks()
+        """Return whether blocks are still to come.
+
+        A peer's claimed height counts only after a restore, so that no stranger can keep this true.
+        """
+        is_behind = self._lost_final_block is not None or self.hub.sync.is_behind()
+        return is_behind or self._catch_up.awaits_forgotten_blocks()
 
     def _build_miner(self) -> MinerController | None:
         if self.workers is None or self._keys.mining is None:

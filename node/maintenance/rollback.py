@@ -11,13 +11,11 @@ names, and the administrators' decisions in a block that is marked invalid.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Final
 
-from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.block import SealedHeader
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.state import StateView
@@ -30,6 +28,7 @@ from facechain.node.index.block_store import (
     write_operator_refusal,
 )
 from facechain.node.index.chain_index import HEADER_FLAG_INVALID, ChainReader
+from facechain.node.mempool.persistence import stored_statements
 from facechain.node.repair_advice import DAMAGED_STORE, UNUSABLE_STORE
 from facechain.node.store.interface import Reader, Store, Writer
 from facechain.node.store.lmdb_store import LmdbStore
@@ -143,7 +142,7 @@ def _checked_ids(reader: Reader, heights: Iterable[int], wanted: Collection[byte
     """
     missing = set(wanted)
     if missing:
-        missing -= {item.id for _, item in _mempool_rows(reader)}
+        missing -= {item.id for _, item in stored_statements(reader)}
     for height in heights if missing else ():
         missing -= {item.id for item in _statements(reader, height)}
     if missing:
@@ -162,16 +161,9 @@ def _statements(reader: Reader, height: int) -> tuple[Statement, ...]:
     return stored_block(reader, reader.get(Table.ACTIVE, height_key(height)) or b"").body.statements
 
 
-def _mempool_rows(reader: Reader) -> Iterator[tuple[bytes, Statement]]:
-    """Yield the stored mempool statements, skipping undecodable rows, which the node deletes at start-up."""
-    for leaf, row in reader.scan(Table.MEMPOOL):
-        with suppress(DecodeError):
-            yield leaf, Statement.decode(row)
-
-
 def _drop_rows(writer: Writer, dropped: Collection[bytes]) -> None:
     if dropped:
-        for leaf in [leaf for leaf, item in _mempool_rows(writer) if item.id in dropped]:
+        for leaf in [leaf for leaf, item in stored_statements(writer) if item.id in dropped]:
             writer.delete(Table.MEMPOOL, leaf)
 
 

@@ -21,8 +21,8 @@ the chain state may call these methods, so the tip cannot move between the read 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Sequence
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
 from itertools import takewhile
 from typing import Final, Self
@@ -333,6 +333,13 @@ class DurableMempool:
     def _read_block(self, block_hash: bytes) -> Block:
         with self._store.read() as reader:
             return stored_block(reader, block_hash)
+
+
+def stored_statements(reader: Reader) -> Iterator[tuple[bytes, Statement]]:
+    """Yield the leaf hash and the statement of each row. Skip damaged rows, which the node deletes at start-up."""
+    for leaf, row in reader.scan(Table.MEMPOOL):
+        with suppress(DecodeError):
+            yield leaf, Statement.decode(row)
 
 
 def _left_branch(reader: Reader, read: ReadBlock) -> tuple[Block, ...]:

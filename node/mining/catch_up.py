@@ -9,6 +9,8 @@ The miner waits for one configured peer. Without any, it waits for the nodes tha
 stranger's that is no further than the backup. If the miner knows of no peer, it waits a few seconds, in case a node
 dials it that joined after the backup was made. While the store lacks a final block (`chain.final_block`), it waits
 in any case.
+
+The deletion of hidden batches waits in the same way, also on a node that does not mine.
 """
 
 from __future__ import annotations
@@ -56,7 +58,7 @@ class PeerProgress:
 
 
 class CatchUp:
-    """Decides when a starting node may mine."""
+    """Decides when a starting node may mine, and may trust that its chain has every batch."""
 
     def __init__(
         self,
@@ -79,13 +81,13 @@ class CatchUp:
         self.is_waiting = holds_miner and self._has_forgotten
         """Whether a miner is being held back. It is set before the API opens, because witnesses wait too."""
 
-    def may_lack_blocks(self) -> bool:
-        """Return whether the node is behind, or has forgotten blocks that a peer may still bring back."""
+    def awaits_forgotten_blocks(self) -> bool:
+        """Return whether the node may have forgotten blocks, and a peer may still bring them back."""
+        if not self._has_forgotten:
+            return False
         found = self._progress()
-        if found.is_behind or found.lacks_final_block or self.is_waiting:
-            return True
         may_get_answer = found.has_peers or time.monotonic() < self._started + REDIAL_SECONDS
-        return self._has_forgotten and not found.is_answered and may_get_answer
+        return self.is_waiting or (may_get_answer and not _is_level(found))
 
     async def before_mining(self, *, is_enabled: bool) -> None:
         """Return once the miner may start. `is_enabled` is the setting `mining_catch_up`."""

@@ -1,4 +1,4 @@
-"""Writes the marker file that makes a miner wait for its peers, as after a restore. `mining.catch_up` reads it.
+"""Writes the marker file that makes a node wait for its peers, as after a restore. `mining.catch_up` reads it.
 
 A store with this marker may lack blocks that its node has signed, and the miner must not sign those heights again.
 """

@@ -127,11 +127,13 @@ class FileRule:
         """Return the mined batch that has this part, or None if its first part is not on the chain."""
         return AttachingBatch.read(self.chain, parts_of(self.chain, self.groups, part))
 
-    def sets_registering(self, digest: bytes) -> dict[bytes, bytes]:
-        """Return the author of each set that registers an image file, by the set's id."""
-        headers = (
-            self.chain.header_at(claim.place) for claim in self.chain.claims_of_file(digest, limit=CLAIMS_MAX)
-        )
+    def sets_registering(self, digest: bytes, *, limit: int = CLAIMS_MAX) -> dict[bytes, bytes]:
+        """Return the author of each set that registers an image file, by the set's id.
+
+        Only the oldest `limit` registrations are read.
+        """
+        claims = self.chain.claims_of_file(digest, limit=limit)
+        headers = (self.chain.header_at(claim.place) for claim in claims)
         return {parts_of(self.chain, self.groups, part)[0]: header.author for part, header in headers}
 
     def hides(self, digest: bytes, attached_to: AttachingBatch | None = None) -> bool:

@@ -7,10 +7,12 @@ to time, because a restore or an upload may bring them back. Calls block, so mak
 from __future__ import annotations
 
 import logging
+import sys
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final
 
 from facechain.consensus.statement import Statement
+from facechain.node.mempool.persistence import stored_statements
 
 from .block_images import batch_files
 from .contents import SetContents
@@ -57,8 +59,11 @@ def _unshared_images(
     contents: SetContents, parts: set[bytes], mempool: Iterable[Statement]
 ) -> Iterator[Collection[bytes]]:
     """Yield the stored images that only `parts` register, a few or none in each step."""
+    with contents.rule() as rule:  # after a rollback, a batch may be stored that the mempool cannot take yet
+        rows = stored_statements(rule.chain.reader)
+        saved = [item for _, item in rows if rule.chain.place_of(item.id) is None]
     waiting = set[bytes]()
-    for statement in mempool:
+    for statement in {item.id: item for item in (*mempool, *saved)}.values():
         if statement.id not in parts:
             waiting.update(batch_files(statement))
             yield ()
@@ -69,5 +74,5 @@ def _unshared_images(
         for start in range(0, len(images), FILES_PER_STEP):
             stored = contents.folders.among(images[start : start + FILES_PER_STEP]) - waiting
             with contents.rule() as rule:
-                unshared = [digest for digest in stored if parts.issuperset(rule.sets_registering(digest))]
-            yield unshared
+                sets = {digest: rule.sets_registering(digest, limit=sys.maxsize) for digest in stored}
+            yield [digest for digest in stored if parts.issuperset(sets[digest])]

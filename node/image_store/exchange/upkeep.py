@@ -178,7 +178,9 @@ class ImageUpkeep:
 
     async def delete_hidden(self) -> None:
         """Delete what the operator has hidden with `--delete`."""
-        mempool = list(self._runner.mempool.pool)
+        if not await asyncio.to_thread(self._folders.hidden.to_delete):
+            return
+        mempool = await self._runner.call(lambda: list(self._runner.mempool.pool))
         steps = delete_marked(self._mirror.contents, mempool=mempool, may_lack_blocks=self.may_lack_blocks())
         while await asyncio.to_thread(_advance, steps):
             pass
