@@ -66,8 +66,10 @@ def find_centroids(points: Floats, clusters: int, *, backend: KMeansBackend, ran
         return _faiss(points, clusters, random_state)
     from sklearn.cluster import MiniBatchKMeans
 
+    # Given a number, `partial_fit` would seed a new generator in every call, and use only the first.
+    state = np.random.RandomState(random_state)
     means = MiniBatchKMeans(
-        n_clusters=clusters, batch_size=MINI_BATCH, n_init=1, random_state=random_state, compute_labels=False
+        n_clusters=clusters, batch_size=MINI_BATCH, n_init=1, random_state=state, compute_labels=False
     )
     draw = np.random.Generator(np.random.Philox(random_state))
     size = max(min(len(points), MINI_BATCH), clusters)

@@ -183,7 +183,7 @@ PLANTED: Final = (
         "checkpoints-bind-nobody",
         any_candidate,
         "left the checkpoint",
-        seed=8,
+        seed=10,
         storm_seconds=900,
         fault_seconds=100,
         submit_seconds=60,

@@ -156,20 +156,8 @@ def least_noise(config: PrivacyConfig, *, rate: float, steps: int) -> float:
     Raises:
         PrivacyError: no noise is enough.
     """
-    with _quiet_accountants():
-        try:
-            enough = get_noise_multiplier(
-                target_epsilon=config.epsilon,
-                target_delta=config.delta,
-                sample_rate=rate,
-                steps=steps,
-                accountant="rdp",
-            )
-        except ValueError as error:
-            raise PrivacyError(
-                f"no noise level meets the privacy budget ({error})", advice="raise --dp-epsilon"
-            ).with_values(got=str(error)) from error
-    high, low = float(enough), float(enough) * RDP_LOOSENESS
+    high = _noise_by_rdp(config.epsilon, config.delta, rate, steps)
+    low = high * RDP_LOOSENESS
     for _ in range(NOISE_HALVINGS):
         middle = (low + high) / 2
         tried = Mechanism(noise_multiplier=middle, sample_rate=rate, delta=config.delta)
@@ -178,6 +166,20 @@ def least_noise(config: PrivacyConfig, *, rate: float, steps: int) -> float:
         else:
             low = middle
     return high
+
+
+@cache
+def _noise_by_rdp(epsilon: float, delta: float, rate: float, steps: int) -> float:
+    with _quiet_accountants():
+        try:
+            enough = get_noise_multiplier(
+                target_epsilon=epsilon, target_delta=delta, sample_rate=rate, steps=steps, accountant="rdp"
+            )
+        except ValueError as error:
+            raise PrivacyError(
+                f"no noise level meets the privacy budget ({error})", advice="raise --dp-epsilon"
+            ).with_values(got=str(error)) from error
+    return float(enough)
 
 
 def single_release_noise(*, epsilon: float, delta: float) -> float:
