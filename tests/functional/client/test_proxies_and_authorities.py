@@ -7,12 +7,14 @@ import ssl
 import subprocess
 from contextlib import ExitStack
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 import truststore
 
 from facechain.media.system.authorities import client_context
 from facechain.node.client.base import node_requests, proxy_tunnel
+from facechain.node.client.base.connecting import Connector
 from facechain.node.client.base.proxy_tunnel import proxy_for
 from support.commands import failure, output
 from support.deadline import wait_until
@@ -79,6 +81,8 @@ def proxy(start, monkeypatch):
 @needs_nginx
 @needs_tinyproxy
 def test_submit_and_fetch_go_through_the_proxy_despite_drops(secure, proxy, monkeypatch, capsys):
+    """Direct connections fail here. After a drop while a tunnel opens, the client would otherwise avoid the proxy."""
+    monkeypatch.setattr(Connector, "_directly", AsyncMock(side_effect=ConnectionRefusedError))
     monkeypatch.setattr(node_requests, "DROP_DELAYS_SECONDS", (0.0,) * 8)
     with SlowLine(proxy(), mean_bytes_between_drops=600_000) as line:
         monkeypatch.setenv("HTTPS_PROXY", f"http://ann:s3cret%2Ex@127.0.0.1:{line.port}")
