@@ -226,10 +226,12 @@ PIP := PIP_CONSTRAINT=constraints.txt PIP_BUILD_CONSTRAINT=constraints.txt $(BIN
 endif
 
 # The make of macOS ignores .SHELLFLAGS, so the recipe sets pipefail itself.
+# Commands ask git for their version. Until `git status` has renewed a new clone's index, git reads the files for that each time.
 define install
 	@echo 'make: installing facechain-node[$(1)] into $(VENV); the first time this takes $(if $(findstring producer,$(1)),minutes (torch is large),about a minute)' >&2
 	@set -o pipefail; $(PIP) install --progress-bar off --no-compile $(PIP_ARGS) -e '.[$(1)]' \
 	  | sed -u -n 's/^Collecting /  resolving /p; s/^Installing collected.*/  unpacking (this is the slow part)/p; s/^Successfully installed.*/  installed/p' >&2
+	@git status >/dev/null 2>&1 || true
 endef
 
 $(VENV)/.generate: pyproject.toml constraints.txt | $(VENV)/bin/python
