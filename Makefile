@@ -226,7 +226,7 @@ PIP := PIP_CONSTRAINT=constraints.txt PIP_BUILD_CONSTRAINT=constraints.txt $(BIN
 endif
 
 # The make of macOS ignores .SHELLFLAGS, so the recipe sets pipefail itself.
-# Commands ask git for their version. Until `git status` has renewed a new clone's index, git reads the files for that each time.
+# Commands ask git for their version. Until `git status` has refreshed a new clone's index, git reads every file on each call.
 define install
 	@echo 'make: installing facechain-node[$(1)] into $(VENV); the first time this takes $(if $(findstring producer,$(1)),minutes (torch is large),about a minute)' >&2
 	@set -o pipefail; $(PIP) install --progress-bar off --no-compile $(PIP_ARGS) -e '.[$(1)]' \

@@ -60,7 +60,9 @@ def hide_command(*, image: str, api: str, data_dir: DataDir, delete: bool = Fals
         hide(data_dir.hidden_pictures / DELETED, name)
     _report("hidden", target)
     if delete:
-        say("the node deletes its copies as soon as it has all blocks; earlier backups keep theirs")
+        say(
+            "the node now deletes its copies, but keeps a batch's images while it catches up; earlier backups keep theirs"
+        )
 
 
 def _warn_of_other_sets(target: HidingTarget, api: str, data_dir: DataDir) -> None:

@@ -335,9 +335,12 @@ class DurableMempool:
             return stored_block(reader, block_hash)
 
 
-def stored_statements(reader: Reader) -> Iterator[tuple[bytes, Statement]]:
-    """Yield the leaf hash and the statement of each row. Skip damaged rows, which the node deletes at start-up."""
-    for leaf, row in reader.scan(Table.MEMPOOL):
+def stored_statements(reader: Reader, start: bytes = b"") -> Iterator[tuple[bytes, Statement]]:
+    """Yield the leaf hash and the statement of each row, from the hash `start` on.
+
+    Damaged rows are skipped, because the node deletes them at start-up.
+    """
+    for leaf, row in reader.scan(Table.MEMPOOL, start=start):
         with suppress(DecodeError):
             yield leaf, Statement.decode(row)
 

@@ -10,7 +10,7 @@ stranger's that is no further than the backup. If the miner knows of no peer, it
 dials it that joined after the backup was made. While the store lacks a final block (`chain.final_block`), it waits
 in any case.
 
-The deletion of hidden batches waits in the same way, also on a node that does not mine.
+The deletion of hidden batches waits too. On a node that does not mine, one configured peer ends that wait.
 """
 
 from __future__ import annotations

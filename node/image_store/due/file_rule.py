@@ -7,7 +7,8 @@ Calls read the store and the disk, so make them in an executor.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+import sys
+from collections.abc import Callable, Collection, Container
 from dataclasses import dataclass, field
 from enum import Enum, StrEnum, auto
 from functools import cache
@@ -127,14 +128,18 @@ class FileRule:
         """Return the mined batch that has this part, or None if its first part is not on the chain."""
         return AttachingBatch.read(self.chain, parts_of(self.chain, self.groups, part))
 
-    def sets_registering(self, digest: bytes, *, limit: int = CLAIMS_MAX) -> dict[bytes, bytes]:
-        """Return the author of each set that registers an image file, by the set's id.
-
-        Only the oldest `limit` registrations are read.
-        """
-        claims = self.chain.claims_of_file(digest, limit=limit)
-        headers = (self.chain.header_at(claim.place) for claim in claims)
+    def sets_registering(self, digest: bytes) -> dict[bytes, bytes]:
+        """Return the author of each set that registers an image file, by the set's id."""
+        headers = (
+            self.chain.header_at(claim.place) for claim in self.chain.claims_of_file(digest, limit=CLAIMS_MAX)
+        )
         return {parts_of(self.chain, self.groups, part)[0]: header.author for part, header in headers}
+
+    def is_only_in(self, digest: bytes, sets: Container[bytes]) -> bool:
+        """Return whether every registration of an image file, however many it has, belongs to one of these sets."""
+        claims = reversed(self.chain.claims_of_file(digest, limit=sys.maxsize))  # old sets are deleted first
+        parts = (self.chain.header_at(claim.place)[0] for claim in claims)
+        return all(parts_of(self.chain, self.groups, part)[0] in sets for part in parts)
 
     def hides(self, digest: bytes, attached_to: AttachingBatch | None = None) -> bool:
         """Return whether the operator has hidden a file, singly or with its batch.

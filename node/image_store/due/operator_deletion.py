@@ -7,8 +7,8 @@ to time, because a restore or an upload may bring them back. Calls block, so mak
 from __future__ import annotations
 
 import logging
-import sys
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator
+from itertools import chain, islice
 from typing import Final
 
 from facechain.consensus.statement import Statement
@@ -18,6 +18,7 @@ from .block_images import batch_files
 from .contents import SetContents
 
 FILES_PER_STEP: Final = 256
+ROWS_PER_STEP: Final = 16
 
 _log = logging.getLogger(__name__)
 
@@ -43,36 +44,59 @@ def delete_marked(
         ]:
             deleted += attached.remove_files(batch, here)
         yield
-    for unshared in _unshared_images(contents, parts, mempool) if parts else ():
+    waiting, kept_by = None, set[bytes]()
+    for unshared in _unshared_images(contents, parts):
         if unshared and may_lack_blocks:
             _log.info("the images of deleted batches stay until this node has caught up with its peers")
             break
-        deleted += folders.erase(unshared) if unshared else 0
+        if unshared:
+            if waiting is None:
+                waiting = yield from _waiting_images(contents, parts, mempool)
+            kept_by.update(waiting[digest] for digest in unshared if digest in waiting)
+            deleted += folders.erase([digest for digest in unshared if digest not in waiting])
         yield
+    if kept_by:
+        _log.info(
+            "images of deleted batches stay, because the waiting batch %s has them too", min(kept_by).hex()
+        )
     if deleted:
         _log.info(
             "deleted hidden files, which frees %.1f MiB", max(before - folders.uploaded.size_bytes, 0) / 2**20
         )
 
 
-def _unshared_images(
-    contents: SetContents, parts: set[bytes], mempool: Iterable[Statement]
-) -> Iterator[Collection[bytes]]:
-    """Yield the stored images that only `parts` register, a few or none in each step."""
-    with contents.rule() as rule:  # after a rollback, a batch may be stored that the mempool cannot take yet
-        rows = stored_statements(rule.chain.reader)
-        saved = [item for _, item in rows if rule.chain.place_of(item.id) is None]
-    waiting = set[bytes]()
-    for statement in {item.id: item for item in (*mempool, *saved)}.values():
-        if statement.id not in parts:
-            waiting.update(batch_files(statement))
-            yield ()
+def _unshared_images(contents: SetContents, parts: set[bytes]) -> Iterator[list[bytes]]:
+    """Yield the stored images that only `parts` register on the chain, a few or none in each step."""
     for part in parts:
         with contents.rule() as rule:
             found = rule.chain.statement(part)
         images = [] if found is None else batch_files(found[1])
         for start in range(0, len(images), FILES_PER_STEP):
-            stored = contents.folders.among(images[start : start + FILES_PER_STEP]) - waiting
+            stored = contents.folders.among(images[start : start + FILES_PER_STEP])
             with contents.rule() as rule:
-                sets = {digest: rule.sets_registering(digest, limit=sys.maxsize) for digest in stored}
-            yield [digest for digest in stored if parts.issuperset(sets[digest])]
+                unshared = [digest for digest in stored if rule.is_only_in(digest, parts)]
+            yield unshared
+
+
+def _waiting_images(
+    contents: SetContents, parts: set[bytes], mempool: Iterable[Statement]
+) -> Generator[None, None, dict[bytes, bytes]]:
+    """Return the id of a waiting batch, other than `parts`, for each image that such a batch has."""
+    found: dict[bytes, bytes] = {}
+    for statement in chain(mempool, _stored_mempool(contents)):
+        if statement.id not in parts:
+            found |= dict.fromkeys(batch_files(statement), statement.id)
+        yield
+    return found
+
+
+def _stored_mempool(contents: SetContents) -> Iterator[Statement]:
+    """Yield the mempool's rows. After a rollback they may have a batch that the mempool cannot take yet."""
+    start = b""
+    while True:
+        with contents.rule() as rule:
+            page = list(islice(stored_statements(rule.chain.reader, start), ROWS_PER_STEP))
+        if not page:
+            return
+        yield from (statement for _, statement in page)
+        start = page[-1][0] + b"\0"

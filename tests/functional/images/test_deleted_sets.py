@@ -98,7 +98,8 @@ async def test_restored_miner_deletes_nothing_while_it_may_not_mine(start):
         assert await left_after_deleting(lab) == {OWN, SHARED, LATER}
 
 
-async def test_set_whose_authors_role_was_rolled_back_keeps_its_images(tmp_path, authors, start):
+async def test_set_whose_authors_role_was_rolled_back_keeps_its_images(tmp_path, authors, start, caplog):
+    caplog.set_level(logging.INFO)
     (newcomer,) = keys(1, start=70)
     async with start(name="lab", mirror=False) as lab:
         first = await publish(lab, authors, [OWN, SHARED])
@@ -109,6 +110,10 @@ async def test_set_whose_authors_role_was_rolled_back_keeps_its_images(tmp_path,
     async with start(name="lab", mirror=False) as lab:
         assert lab.node.pool.get_by_id(later.id) is None
         assert await left_after_deleting(lab) == {SHARED}
+    assert f"the waiting batch {later.id.hex()}" in caplog.text
+    await command("db", "rollback", "--to", 1, "--drop", later.id.hex(), "--data-dir", tmp_path / "lab")
+    async with start(name="lab", mirror=False) as lab:
+        assert await left_after_deleting(lab) == set()
 
 
 async def test_newest_of_many_versions_keeps_its_images(authors, start):
