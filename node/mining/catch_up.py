@@ -10,7 +10,8 @@ stranger's that is no further than the backup. If the miner knows of no peer, it
 dials it that joined after the backup was made. While the store lacks a final block (`chain.final_block`), it waits
 in any case.
 
-The deletion of hidden batches waits too. On a node that does not mine, one configured peer ends that wait.
+The deletion of hidden batches waits too. On a node that does not mine, one configured peer ends that wait, once
+the store has its final blocks.
 """
 
 from __future__ import annotations

@@ -53,7 +53,9 @@ def delete_marked(
             if waiting is None:
                 waiting = yield from _waiting_images(contents, parts, mempool)
             kept_by.update(waiting[digest] for digest in unshared if digest in waiting)
-            deleted += folders.erase([digest for digest in unshared if digest not in waiting])
+            with contents.rule() as rule:  # blocks may have come while the mempool was read
+                due = [item for item in unshared if item not in waiting and rule.is_only_in(item, parts)]
+            deleted += folders.erase(due)
         yield
     if kept_by:
         _log.info(
