@@ -2,11 +2,13 @@
 
 import asyncio
 import logging
+from operator import length_hint
 
 import pytest
 
 from facechain.cli.main import run
 from facechain.consensus.enums_and_permissions import Role
+from facechain.node.image_store.due.operator_deletion import delete_marked
 from facechain.node.image_store.storage.hashed_files import HashedFiles
 from facechain.node.image_store.storage.operator_hidden import DELETED, hide, hide_statement
 from facechain.node.mining import catch_up
@@ -15,7 +17,7 @@ from facechain.node.settings.value_types import Endpoint
 from support import mirrors
 from support.chain import ADMIN, PRODUCER, SUBMITTER, keys
 from support.file_requests import offer
-from support.mirrors import PICTURES, kept, picture_command, publish
+from support.mirrors import PICTURES, counted, kept, picture_command, publish
 from support.pictures import make_picture
 from support.ports import free_ports
 from support.statements import grant
@@ -136,3 +138,29 @@ def test_height_that_a_peer_only_claims_counts_only_after_a_restore(tmp_path, is
     claims_more = catch_up.PeerProgress(has_peers=True, is_answered=True, is_behind=True)
     waiting = catch_up.CatchUp(tmp_path / "marker", lambda: claims_more, has_blocks=True)
     assert waiting.awaits_forgotten_blocks() == is_restored
+
+
+async def test_set_that_waits_only_in_a_mirrors_memory_keeps_its_images(authors, start):
+    async with start(name="lab", mirror=False) as lab, start(lab) as library:
+        first = await publish(lab, authors, [OWN, SHARED])
+        await counted(library, 1)
+        later = authors.batch(SUBMITTER, [SHARED])
+        await lab.node.submit([later])
+        await library.until(lambda: library.node.pool.get_by_id(later.id))
+        await picture_command(library, "hide", first.id.hex(), "--delete")
+        assert await left_after_deleting(library) == {SHARED}
+
+
+async def test_set_that_is_mined_while_the_mempool_is_read_keeps_its_images(authors, start):
+    async with start(name="lab", mirror=False) as lab:
+        first = await publish(lab, authors, [OWN, SHARED])
+        images = lab.node.hub.images
+        images.upkeep.may_lack_blocks = lambda: True  # so only this test's steps delete
+        await picture_command(lab, "hide", first.id.hex(), "--delete")
+        mempool = iter([first])
+        steps = delete_marked(images.mirror.contents, mempool=mempool)
+        while length_hint(mempool):
+            next(steps)
+        await authors.mine(lab, authors.batch(SUBMITTER, [SHARED]))
+        list(steps)
+        assert await left_after_deleting(lab) == {SHARED}
