@@ -77,8 +77,8 @@ class _Situation:
             return self._create_mining_key()
         if isinstance(error, NodeRefused) and error.code == NO_ROLE and self._command in _WRITERS:
             usual = self._use_usual_key()
-            can_be_granted = StepKind.GRANTS_ROLE in kind_of(error.advice)
-            return joined("; or, ", usual, error.advice) if usual and can_be_granted else usual
+            can_be_granted = StepKind.GRANTS_ROLE in kind_of(advice_of(error))
+            return joined("; or, ", usual, advice_of(error)) if usual and can_be_granted else usual
         if isinstance(error, ClientError) and error.code == TOKEN_CODE:
             return self._get_token()
         return None

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from typing import Final, Literal
 
-from facechain.consensus.base.steps import Step
+from facechain.consensus.base.steps import AdviceText, Step
 
 Interface = Literal["python", "http"]
 
 
-class OptionWords(str):  # noqa: SLOT000 - a subclass of str cannot have slots with values
+class OptionWords(AdviceText):
     """The part of a step that names an option. `spellings` has its words for the other interfaces."""
 
     spellings: dict[Interface, str]

@@ -15,6 +15,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.hashing import sha256
 from facechain.media.built_in_generators import (
     PORTRAITS,
@@ -45,7 +46,7 @@ def load_portraits(*, optimize: bool = False) -> OnnxNetwork:
             raise ValueError("its file is damaged")
         return OnnxNetwork(content, threads=1, optimize=optimize)
     except MissingPackageError as error:
-        raise CannotRegenerate("ONNX Runtime is not installed", advice=error.advice) from error
+        raise CannotRegenerate("ONNX Runtime is not installed", advice=advice_of(error) or "") from error
     except (ImportError, OSError, ValueError) as error:
         raise CannotRegenerate(
             f"the built-in generator cannot be loaded: {error!s:.200}", advice="install facechain again"

@@ -15,6 +15,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Plan, Step, StepKind
 from facechain.media.files.atomic_write import sync_folder
 from facechain.media.files.synced import sync_files
@@ -173,7 +174,7 @@ def stored_refusals(layout: DataDir, reader: Reader) -> list[Notice]:
     try:
         lost = _lost_votes(layout, chain)
     except CheckFailedError as error:
-        return [Notice(error.message, error.advice or "")]
+        return [Notice(error.message, advice_of(error) or "")]
     describe = partial(describe_refusal, tip=chain.height, administrators=chain.administrators)
     return [
         Notice(*refusal)

@@ -21,6 +21,7 @@ from io import BytesIO
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Command, Step, joined
 from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.media.errors import CertificateError, SigningError, WatermarkSizeError
@@ -396,7 +397,7 @@ def _write_archive(content: bytes, file: Path) -> None:
 
 def _problem(error: ClientError, folder: str) -> ApiProblem:
     """Convert a client error to an HTTP error, removing the local path `folder` from its message."""
-    message = joined("; ", error.without_advice(), spelled_for("http", error.advice or "")).replace(
+    message = joined("; ", error.without_advice(), spelled_for("http", advice_of(error) or "")).replace(
         f"{folder}/", ""
     )
     if isinstance(error, NodeRefused):

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from facechain.cli.errors import UsageError
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.media.errors import ExplainedError
 from facechain.node.client.base.errors import ClientError
 
@@ -28,7 +29,7 @@ def with_file_name(source: str, error: Any) -> Exception:
     """Return an error whose message starts with the file name `source`, with the exit code of `error`."""
     line = error.without_advice()
     named = UsageError(
-        line if line.startswith(f"{source}: ") else f"{source}: {line}", advice=error.advice or None
+        line if line.startswith(f"{source}: ") else f"{source}: {line}", advice=advice_of(error)
     )
     if isinstance(error, ClientError | ExplainedError):  # any other error means that the file is invalid
         named.exit_code = error.exit_code

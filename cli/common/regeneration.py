@@ -16,6 +16,7 @@ import click
 
 from facechain.cli.errors import CheckFailedError, RefusedError, UsageError
 from facechain.consensus.audit.model_terms import generation_details
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Command, Step
 from facechain.media.system.install_advice import install_advice
 from facechain.media.watermark.trustmark_reader import TrustMarkReader
@@ -269,7 +270,7 @@ def _seed(provenance: Provenance, given: str | None, *, api: str, data_dir: Data
     try:
         return checked_seed(provenance, seed)
     except CannotRegenerate as error:
-        raise UsageError(f"{error.message}; {CANNOT_REGENERATE}", advice=error.advice) from error
+        raise UsageError(f"{error.message}; {CANNOT_REGENERATE}", advice=advice_of(error)) from error
 
 
 def _parsed_seed(text: str | None) -> bytes | None:

@@ -15,7 +15,7 @@ import click
 from facechain.cli.common.options import examples, json_option, node_settings_options
 from facechain.cli.common.output import columns, emit
 from facechain.cli.errors import CommandError, ExitCode, NotFoundError
-from facechain.consensus.base.exit_codes import ReportedError
+from facechain.consensus.base.exit_codes import ReportedError, advice_of
 from facechain.consensus.base.steps import Step, step_lines
 from facechain.node.client.base.node_url import API_VARIABLE
 
@@ -86,7 +86,7 @@ def _examine_client(settings: NodeConfig) -> list[DoctorFinding]:
                 *findings,
                 good("node", f"{error.without_advice()}, but fetching and verifying need none"),
             ]
-        cure = error.advice or f"check the node, and its address in {API_VARIABLE}"
+        cure = advice_of(error) or f"check the node, and its address in {API_VARIABLE}"
         findings.append(warning("node", error.without_advice(), cure))
     return findings
 

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from facechain.cli.errors import RefusedError, changed_command
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Command, Step, joined
 from facechain.media.system.command_lines import join_words
 from facechain.media.system.gpus import GPU_OUT_OF_MEMORY, GPU_OUTAGE
@@ -194,7 +195,7 @@ def advising_to_resume(out: Path) -> Iterator[None]:
         command = changed_command({"--resume": None}, () if "RANK" in os.environ else None)
         advice = Step(f"when {when} again, continue from the last checkpoint: ", command)
         if isinstance(error, RefusedError):
-            advice = joined(". Only if that fails too, ", advice, error.advice)
+            advice = joined(". Only if that fails too, ", advice, advice_of(error))
         raise RefusedError(cause, advice=advice) from error
 
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Final, Self
+from typing import TYPE_CHECKING, Final, Self
 
-from .steps import Step, steps_of
+from .steps import AdviceText, Step, steps_of
 
 GOT_CHARACTERS_MAX: Final = 300
 """Maximum length of an error's `got`, the offending value, which may quote an untrusted file."""
@@ -57,11 +57,26 @@ class ReportedError(Exception):
     """The exit code of a command that ends with this error."""
     advice: str | None = None
     """What the user can do about the error. `steps` has the same as values."""
+    _advice_step: AdviceText | None = None
+    """The `Step` that was assigned to `advice`. That attribute keeps only its words, as a plain string, because
+    serialisers such as `yaml.safe_dump` refuse a subclass of `str`."""
 
     def __init__(self, *args: object, advice: str | None = None) -> None:
         super().__init__(*args)
         if advice is not None:
             self.advice = advice
+
+    def __init_subclass__(cls, **options: object) -> None:
+        super().__init_subclass__(**options)
+        if isinstance(step := vars(cls).get("advice"), AdviceText):
+            cls.advice, cls._advice_step = str(step), step
+
+    if not TYPE_CHECKING:  # with a __setattr__, type checkers would accept any misspelt attribute
+
+        def __setattr__(self, name: str, value: object) -> None:
+            if name == "advice" and isinstance(value, AdviceText):
+                self._advice_step, value = value, str(value)
+            super().__setattr__(name, value)
 
     def __str__(self) -> str:
         text, advice = super().__str__(), advice_of(self)
@@ -130,9 +145,15 @@ class ErrorWithValues(ReportedError):
 
 
 def advice_of(error: BaseException) -> str | None:
-    """Return the advice of any exception that has some, as text."""
+    """Return the advice of any exception that has some, with its commands and kinds.
+
+    Use this to pass advice on to another error or a finding, because the attribute `advice` has only the words.
+    """
     advice = getattr(error, "advice", None)
-    return advice if isinstance(advice, str) and advice else None
+    if not isinstance(advice, str) or not advice:
+        return None
+    step: AdviceText | None = getattr(error, "_advice_step", None)
+    return step if step == advice else advice
 
 
 def cause_of(error: BaseException) -> str:

@@ -4,8 +4,9 @@ A `Step` is one sentence that tells the user what to do. It knows the commands t
 is several steps, to be tried in order. Code decides by these values and never by the words, so any sentence may be
 reworded.
 
-Both are also strings, because the released attributes `advice` and `cure` are. To extend a step, make it a part of a
-new one: an f-string would keep only its words.
+Both are also strings, so they fit wherever advice is text. To extend a step, make it a part of a new one: an f-string
+would keep only its words. So does an error's attribute `advice`, which is always a plain string; `advice_of(error)`
+returns the step that was assigned to it.
 """
 
 from __future__ import annotations
@@ -36,13 +37,19 @@ class StepKind(Flag):
     """Deletes the unfinished work, so that nothing is left to continue."""
 
 
-class Command(str):
+class AdviceText(str):
+    """Base class of the strings that carry more than their words: a step, and the parts of one."""
+
+    __slots__ = ()
+
+
+class Command(AdviceText):
     """A command line that the user can run as it is printed. Its words are already quoted for the shell."""
 
     __slots__ = ()
 
 
-class Step(str):  # noqa: SLOT000 - a subclass of str cannot have slots with values
+class Step(AdviceText):
     """One sentence of advice, joined from text, commands and other steps.
 
     `Step("stop the node and run ", Command("facechain db reindex"))` shows its command in backticks. A step has

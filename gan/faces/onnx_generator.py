@@ -21,6 +21,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from facechain.consensus.audit.model_terms import TRAINED_FROM
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Step, joined
 from facechain.gan.data.datasets import HALF_RANGE, Pixels
 from facechain.gan.data.identities import PeopleRule
@@ -349,7 +350,7 @@ def _gpu_refusal(error: BaseException) -> ConfigError:
         reason, cure = _CUDA_TOO_NEW[sign]
         remedy = f"{cure}; for CUDA 12, {_CUDA_12_ADVICE}"
     elif isinstance(error, CudaUnavailableError):
-        remedy, may_pass = error.advice, error.may_pass
+        remedy, may_pass = advice_of(error) or "", error.may_pass
     elif isinstance(error, MemoryError) or re.search(GPU_OUT_OF_MEMORY, reason):
         return GpuFullError(
             "ONNX Runtime cannot use a GPU: it is out of memory",

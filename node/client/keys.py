@@ -9,6 +9,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
+from facechain.consensus.base.exit_codes import advice_of
+
 from .base.errors import NotFoundError, RefusedError, UsageError
 
 if TYPE_CHECKING:
@@ -76,4 +78,4 @@ def _load_key(read: Callable[[Callable[[str], bytes]], _Key], passphrase: str | 
     except KeystoreError as error:
         kinds = {KeyNotFound: NotFoundError, KeyFileInvalid: UsageError}
         kind = kinds.get(type(error), RefusedError)
-        raise kind(error.what, advice=error.advice or None).with_values_of(error) from error
+        raise kind(error.what, advice=advice_of(error)).with_values_of(error) from error

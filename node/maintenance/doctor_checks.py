@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from facechain.consensus.base.errors import ConsensusError
-from facechain.consensus.base.exit_codes import ReportedError
+from facechain.consensus.base.exit_codes import ReportedError, advice_of
 from facechain.consensus.base.steps import Command, Plan, Step
 from facechain.media.files.image_finder import join_names
 from facechain.media.files.permissions import how_to_close
@@ -361,7 +361,7 @@ def _certificate(
     try:
         certificates, _ = find_files().read()
     except (OSError, ReportedError) as error:
-        advice = getattr(error, "advice", "") or "correct the files, or the settings that name them"
+        advice = advice_of(error) or "correct the files, or the settings that name them"
         return failure(name, getattr(error, "message", str(error)), advice)
     if certificates.expires_soon:
         return warning(name, certificates.validity, RENEW_ADVICE)

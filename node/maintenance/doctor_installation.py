@@ -11,6 +11,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import Final
 
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.media.errors import MissingPackageError
 from facechain.media.system.install_advice import installed_onnx_runtimes, reinstall_advice
 from facechain.media.system.platforms import IS_POSIX
@@ -93,5 +94,5 @@ def _onnx_runtime() -> DoctorFinding:
         return report(
             "ONNX Runtime",
             "it cannot be loaded, so portraits cannot be generated or proven",
-            error.advice or "",
+            advice_of(error) or "",
         )

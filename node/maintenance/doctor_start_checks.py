@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import NoReturn, cast
 
 from facechain.consensus.base.errors import ConsensusError
-from facechain.consensus.base.exit_codes import ReportedError
+from facechain.consensus.base.exit_codes import ReportedError, advice_of
 from facechain.consensus.base.signing import LedgerKey, NodeKey
 from facechain.consensus.base.steps import Step
 from facechain.consensus.params import Genesis
@@ -48,7 +48,7 @@ def examine_reading(name: str, read: Callable[[], object]) -> Iterator[DoctorFin
 def _problem_of(name: str, error: Exception) -> DoctorFinding:
     fallback = "check that file, its owner and its disk"
     if isinstance(error, ReportedError):
-        return problem(name, error.without_advice(), error.advice or fallback)
+        return problem(name, error.without_advice(), advice_of(error) or fallback)
     return problem(name, str(error), fallback)
 
 

@@ -10,6 +10,7 @@ import re
 import ssl
 from typing import Final
 
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Step, StepKind, kind_of
 from facechain.node.wire.stall_limit import LOWEST_BYTES_PER_SECOND, Stalled
 
@@ -100,7 +101,7 @@ def has_local_remedy(error: ClientError) -> bool:
 
     Callers must not replace such advice with their own.
     """
-    return StepKind.CHECKS_CONNECTION in kind_of(error.advice) or isinstance(
+    return StepKind.CHECKS_CONNECTION in kind_of(advice_of(error)) or isinstance(
         error.__cause__, ssl.SSLCertVerificationError | NoRoute
     )
 

@@ -11,6 +11,7 @@ from itertools import groupby
 from pathlib import Path
 from typing import Final
 
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Step, joined
 from facechain.media.dataset.image_groups import group_images
 from facechain.media.files.file_sources import COPY_WITHOUT_LINKS, LINK, Source
@@ -152,12 +153,12 @@ def _combined_error(damaged: Sequence[BatchRejected], count: int, patterns: Sequ
         steps.append(SKIPPED)
     if len(damaged) == 1:
         (only,) = damaged
-        only.advice = joined("; ", only.advice, *steps)
+        only.advice = joined("; ", advice_of(only), *steps)
         return only
     if has_links:
         steps.insert(0, Step("submit a copy: ", COPY_WITHOUT_LINKS))
     reasons = "; ".join(map(str, damaged[:REASONS_MAX]))
     if len(damaged) > REASONS_MAX:
         reasons += f"; and {len(damaged) - REASONS_MAX:,} more"
-    advice = joined("; ", *steps) or next((error.advice for error in damaged if error.advice), None)
+    advice = joined("; ", *steps) or next((advice_of(error) for error in damaged if advice_of(error)), None)
     return BatchRejected(f"{len(damaged)} of {count} images cannot be registered: {reasons}", advice=advice)

@@ -9,6 +9,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import joined
 from facechain.media.dataset.attachment_contents import why_not_attached
 from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX, RecordedFile, pieces_of
@@ -152,7 +153,7 @@ def _advising_on_shards(tree: FolderSource | ZipSource, names: Sequence[str]) ->
     except BatchRejected as error:
         if find_shards(tree, names):
             advice = "nodes keep no shards: if you host the set elsewhere, add --no-objects to publish them as they are"
-            error.advice = joined("; ", error.advice, advice)
+            error.advice = joined("; ", advice_of(error), advice)
         raise
 
 

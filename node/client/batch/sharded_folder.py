@@ -12,6 +12,7 @@ from pathlib import Path
 from tempfile import SpooledTemporaryFile
 from typing import IO, Final
 
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.media.anonymization.anonymization_json import RECORD_FILE
 from facechain.media.dataset import crop_folders
 from facechain.media.dataset.attachment_contents import why_not_attached
@@ -79,7 +80,7 @@ def open_shards(
             except BatchRejected:
                 raise
             except (FileRejected, MissingPackageError) as error:
-                raise BatchRejected(error.message, advice=error.advice or None) from error
+                raise BatchRejected(error.message, advice=advice_of(error)) from error
             on_progress(done, len(shards))
         folder.names = tuple(sorted((*tree.names, *folder.packed, *folder.own_files)))
         yield folder

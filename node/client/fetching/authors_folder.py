@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.media.dataset.attachments import RecordedFile, recorded_list
 from facechain.media.dataset.fetched_texts import listed_registration
 from facechain.media.dataset.file_list import LIST_BYTES_MAX, FileList, ListedFile, shard_holding
@@ -113,7 +114,7 @@ async def find_authors_folder(
         return await in_thread(AuthorsFolder, folder, batch, data, written)
     except FileRejected as error:
         raise CheckFailedError(
-            f"nothing is fetched, because {error.message}", advice=error.advice or None
+            f"nothing is fetched, because {error.message}", advice=advice_of(error)
         ) from error
 
 

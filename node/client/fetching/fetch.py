@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 from facechain.consensus.audit.combine_registrations import Result, result_of
 from facechain.consensus.audit.judgement import UNVOUCHED_TEXT
 from facechain.consensus.audit.revocation import Cause
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind, joined
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.chain_labels import ChainLabels
@@ -130,7 +131,7 @@ async def fetch_and_remember(
             fetched = await nodes.run(partial(_fetch, nodes, trust, candidates.origin, request))
     except UnreachableError as error:
         if nodes.answered and has_local_remedy(error):
-            error.advice = joined(", and ", error.advice, _CONTINUE)
+            error.advice = joined(", and ", advice_of(error), _CONTINUE)
         elif nodes.answered and type(error) is UnreachableError:
             error.advice = Step(_CONTINUE, ", or name another node with --api")
         raise
@@ -321,7 +322,7 @@ def _naming_bad_files() -> Iterator[None]:
     try:
         yield
     except FileRejected as error:
-        raise UsageError(error.message, advice=error.advice or "repair or delete that file") from error
+        raise UsageError(error.message, advice=advice_of(error) or "repair or delete that file") from error
 
 
 async def _fill(

@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Step
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.errors import (
@@ -432,7 +433,7 @@ def _client_errors() -> Iterator[None]:
     except (SigningError, CertificateError) as error:
         raise _converted(RefusedError, error) from error
     except WatermarkImpossibleError as error:
-        advice = Step(error.advice, ", or ", OPTIONAL_WATERMARK)
+        advice = Step(advice_of(error) or "", ", or ", OPTIONAL_WATERMARK)
         raise NoWatermarkError(error.message, advice=advice).with_values_of(error) from error
     except MarkError as error:
         raise _converted(UsageError, error) from error
@@ -441,4 +442,6 @@ def _client_errors() -> Iterator[None]:
 
 
 def _converted(kind: type[UsageError | RefusedError], error: MarkError) -> UsageError | RefusedError:
-    return kind(error.message, advice=spelled_for("python", error.advice) or None).with_values_of(error)
+    return kind(error.message, advice=spelled_for("python", advice_of(error) or "") or None).with_values_of(
+        error
+    )

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from facechain.consensus.audit.declared_image_kind import COMPOSITE_DETAIL
 from facechain.consensus.audit.model_terms import TERMS
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Plan, Step, StepKind
 from facechain.media.dataset.title import TITLE_STAGE_NAME
 from facechain.node.client.base.asyncio_bridge import ResultT, in_thread
@@ -212,7 +213,7 @@ class Submitter:
                 resume = command_in(self.outbox.data_dir, "submit", "--resume")
                 kept = Step(f"the batch from {group.draft().source} is kept for ", resume)
                 error.advice = Plan(
-                    error.advice, Step(kept, "; to give it up or to change its model, ", drop)
+                    advice_of(error), Step(kept, "; to give it up or to change its model, ", drop)
                 )
             raise
 
@@ -232,7 +233,7 @@ class Submitter:
         try:
             await check_produced_batch(self.client, self.outbox, group.draft(), group.records())
         except UsageError as error:
-            error.advice = Step(f"delete {group.path}; then ", error.advice or "", kind=StepKind.DISCARDS)
+            error.advice = Step(f"delete {group.path}; then ", advice_of(error) or "", kind=StepKind.DISCARDS)
             raise
 
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Plan
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import CheckFailedError, RefusedError, UnreachableError
@@ -107,7 +108,7 @@ class UnattendedSubmitter:
                 receipt = await submitter.send(replace(request, images=folder))
         except ModelWithdrawnError as error:
             error.advice = Plan(
-                error.advice, f"before you start the producer with another model, move {path} away"
+                advice_of(error), f"before you start the producer with another model, move {path} away"
             )
             raise
         upload = receipt.upload

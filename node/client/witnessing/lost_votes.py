@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Plan, Step
 from facechain.node.client.base.errors import CheckFailedError
 from facechain.node.repair_advice import lost_vote
@@ -99,7 +100,7 @@ async def find_refusals(client: NodeApi, data_dir: DataDir, network_id: bytes) -
         try:
             highest = max(file.read(), key=lambda vote: vote.height, default=None)
         except CheckFailedError as error:
-            found.append((error.message, error.advice or ""))
+            found.append((error.message, advice_of(error) or ""))
             continue
         except OSError:  # the witness may run as another user
             continue

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
 from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Step
 from facechain.media.dataset.card_check import Listing
 from facechain.media.dataset.forms import holds_many
@@ -367,7 +368,7 @@ async def _opened(path: Path) -> AsyncIterator[DataSet]:
             opening = open_data_set(path, error=BatchRejected) if shard is None else nullcontext(shard)
             yield await in_thread(stack.enter_context, opening)
         except MissingPackageError as error:
-            raise RefusedError(error.message, advice=error.advice) from error
+            raise RefusedError(error.message, advice=advice_of(error)) from error
 
 
 def _check_limits(data_set: DataSet, *, is_strict: bool) -> None:

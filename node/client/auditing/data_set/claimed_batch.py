@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from facechain.consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES, BatchEvidence
 from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.hashing import HASH_BYTES
 from facechain.consensus.image_records import RECORD_BYTES
 from facechain.media.dataset.layout import RECORDS_FILE, REGISTRATION_FILE
@@ -96,7 +97,7 @@ def named_in(folder: Contents) -> FolderRegistration | None:
     try:
         return None if text is None else parse_registration(text, folder.subject_prefix + name)
     except FileRejected as error:
-        raise UsageError(error.message, advice=error.advice) from error
+        raise UsageError(error.message, advice=advice_of(error)) from error
 
 
 def own_proof_in(folder: Contents) -> BatchEvidence | None:

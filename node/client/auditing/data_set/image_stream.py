@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.media.errors import FileRejected
 from facechain.media.pixels.png_batch_decoder import is_bare
 from facechain.media.verdict.examine_group import examine_plain, hash_group
@@ -96,7 +97,7 @@ def _read(entry: Entry) -> bytes | UsageError | None:
     except UsageError as error:  # the reader's own, which has its advice
         return error
     except FileRejected as error:
-        return UsageError(error.message, advice=error.advice or None)
+        return UsageError(error.message, advice=advice_of(error))
 
 
 def _named_files(prefix: str, group: _Group) -> list[tuple[str, bytes]]:

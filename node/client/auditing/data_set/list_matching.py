@@ -17,6 +17,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import RecordedFile, pieces_of, recorded_list
 from facechain.media.dataset.file_kinds import FileKind, kind_of
@@ -84,9 +85,7 @@ async def open_list_matcher(
         if data is not None:
             return await in_thread(partial(ListMatcher, contents, batch, FileList.of(data), subset=subset))
     except FileRejected as error:
-        raise CheckFailedError(
-            f"{name} cannot be used: {error.message}", advice=error.advice or None
-        ) from error
+        raise CheckFailedError(f"{name} cannot be used: {error.message}", advice=advice_of(error)) from error
     if _is_pointer(contents, OWN_LIST):
         raise UsageError(f"{name}: {POINTER}")
     fault = "is not the file list that the author signed" if OWN_LIST in contents.names else "is missing"

@@ -18,6 +18,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeAlias
 
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.media.dataset.link import is_web_address
 from facechain.node.client.base.errors import (
     ClientError,
@@ -109,7 +110,7 @@ class BatchSubject:
         """
         if is_alone and parse_short_id(self.text):
             what = f"{self.text!r} is neither an existing file nor a hash of 64 hex digits"
-            raise UsageError(f"{what}; {error.message}", advice=error.advice) from error
+            raise UsageError(f"{what}; {error.message}", advice=advice_of(error)) from error
 
 
 Subject: TypeAlias = ImageSubject | DataSetSubject | BatchSubject

@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Any, Final, Self, TypeAlias, TypeVar
 
 from facechain.consensus.audit.model_terms import has_declared_origin
 from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.hashing import sha256
 from facechain.media.errors import ExplainedError, FileRejected
 from facechain.media.portraits.recipe import (
@@ -304,7 +305,7 @@ class Regenerator:
         try:
             load_portraits()
         except CannotRegenerate as error:
-            raise RefusedError(error.message, advice=error.advice) from error
+            raise RefusedError(error.message, advice=advice_of(error)) from error
         return recipe
 
     async def _published_seed(self, provenance: Provenance) -> bytes | None:
@@ -323,9 +324,7 @@ class Regenerator:
         The error's exit code is never `ExitCode.FAILED`, which would indicate a forgery.
         """
         error = (
-            cause
-            if isinstance(cause, ClientError)
-            else UsageError(cause.message, advice=cause.advice or None)
+            cause if isinstance(cause, ClientError) else UsageError(cause.message, advice=advice_of(cause))
         )
         error.exit_code = ExitCode.UNVOUCHED if cause.exit_code == ExitCode.FAILED else cause.exit_code
         return Reproduction(

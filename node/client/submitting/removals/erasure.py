@@ -16,6 +16,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.audit.combine_registrations import oldest_undisputed
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Step
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.image_records import RECORD_BYTES, Records
@@ -256,7 +257,7 @@ async def _plan(
             return []
         error.advice = Step(
             "if it still waits in an outbox, name that data directory with --data-dir; else ",
-            error.advice or "",
+            advice_of(error) or "",
         )
         raise
     if claims or waiting:

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Any, Final, Self
 
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.node.client.base.errors import CheckFailedError, ClientError, RefusedError, UnreachableError
 from facechain.node.client.base.failures import LASTING_REFUSALS, LINE_FAILURES, Failure, failure_of
 
@@ -120,7 +121,7 @@ class UploadResult:
         if self.transfer_error is not None and (self.is_line_down or failure not in LINE_FAILURES):
             return self
         return replace(
-            self, transfer_error=error.message, transfer_advice=error.advice, transfer_failure=failure
+            self, transfer_error=error.message, transfer_advice=advice_of(error), transfer_failure=failure
         )
 
     def failure(self) -> ClientError | None:

@@ -2,7 +2,7 @@
 
 import pickle
 
-from facechain.consensus.base.exit_codes import ReportedError
+from facechain.consensus.base.exit_codes import ReportedError, advice_of
 from facechain.consensus.base.steps import (
     Command,
     Plan,
@@ -56,6 +56,33 @@ def test_error_keeps_its_steps_through_pickle():
         ("facechain node start", StepKind.STARTS_NODE),
         (None, StepKind.REPEATS),
     ]
+
+
+def test_advice_is_a_plain_string_however_it_was_given():
+    class NodeDownError(ReportedError):
+        advice = START
+
+    assigned = ReportedError("no node")
+    assigned.advice = Plan(START)
+    for error in (ReportedError("no node", advice=START), assigned, NodeDownError("no node")):
+        assert type(error.advice) is str
+        assert error.advice == START
+        passed_on = ReportedError("cannot submit", advice=advice_of(error))
+        for (step,) in (error.steps, passed_on.steps):
+            assert (step.command, step.kind) == ("facechain node start", StepKind.STARTS_NODE)
+
+
+def test_advice_that_is_only_a_command_is_a_plain_string_too():
+    error = ReportedError("no node", advice=Command("facechain doctor"))
+    assert (type(error.advice), error.steps[0].command) == (str, "facechain doctor")
+
+
+def test_new_advice_replaces_the_steps_of_the_old():
+    error = ReportedError("no node", advice=START)
+    error.advice = "wait"
+    assert [(step, step.command, step.kind) for step in error.steps] == [("wait", None, StepKind.PLAIN)]
+    error.advice = None
+    assert error.steps == ()
 
 
 def test_subclass_may_use_the_names_steps_and_advice_for_its_own_values():
