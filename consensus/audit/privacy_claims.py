@@ -63,6 +63,16 @@ Releases up to 0.8.0 did not record it.
 """
 REFERENCE_LACKS: Final = "reference_does_not_cover"
 START_DATA: Final = "the data of the model that training started from"
+COMPARISON: Final = "comparison"
+UNRELIABLE: Final = "unreliable"
+"""The value of the detail `COMPARISON` if the real and the generated faces were not found to be framed alike.
+
+Releases up to 0.12.0 did not check that, so a stage without this detail proves nothing about the framing.
+"""
+UNRELIABLE_COMPARISON: Final = (
+    "the comparison with real faces was unreliable, because they were not framed like the generated ones, so copies "
+    "may have been missed"
+)
 
 
 class FilterReference(StrEnum):
@@ -95,6 +105,11 @@ def epsilon_warning(details: Mapping[str, str]) -> str | None:
     None in that case, or if they state no ε.
     """
     return NOT_ESTABLISHED if "dp_epsilon" in details and details.get(DRAWS) != PER_RECORD else None
+
+
+def stage_warning(details: Mapping[str, str]) -> str | None:
+    """Return a warning if a stage with these details promises more privacy than its author could establish."""
+    return UNRELIABLE_COMPARISON if details.get(COMPARISON) == UNRELIABLE else epsilon_warning(details)
 
 
 class StageLike(Protocol):

@@ -7,7 +7,7 @@ from enum import StrEnum
 from typing import Final
 
 from facechain.consensus.audit.key_names import name_in
-from facechain.consensus.audit.privacy_claims import epsilon_warning
+from facechain.consensus.audit.privacy_claims import stage_warning
 from facechain.consensus.enums_and_permissions import RoleAction
 from facechain.consensus.payloads import (
     AnyPayload,
@@ -185,7 +185,7 @@ def stage_view(stage: Stage) -> JsonObject:
         "artifact": reference(stage.artifact),
         "inputs": [item.hex() for item in stage.inputs],
         "details": dict(stage.details),
-        "warning": epsilon_warning(dict(stage.details)),
+        "warning": stage_warning(dict(stage.details)),
     }
 
 
