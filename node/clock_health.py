@@ -19,6 +19,9 @@ from .repair_advice import command_in
 SETTLE_MS: Final = 60_000
 """After the system clock jumps, the node distrusts it and pauses mining for this many milliseconds."""
 
+WATCH_SECONDS: Final = 1.0
+"""How often a node checks its clock, so that the time of distrust begins at a jump and not at the next request."""
+
 CLOCK_ADVICE: Final = "correct this machine's clock, for example with: timedatectl set-ntp true"
 
 BlockTimes = tuple[int, Callable[[int], int]]
@@ -66,8 +69,9 @@ class ClockHealth:
         self._limit_ms = limit_ms
         self._wall_ms = wall_ms
         self._steady_ms = steady_ms
-        self._offset_ms = wall_ms() - steady_ms()
-        self._jumped_at_ms: int | None = None
+        self._jumped_at_ms = steady_ms()
+        self._offset_ms = self._trusted_offset_ms = wall_ms() - self._jumped_at_ms
+        """The wall clock less the monotonic clock: since the last jump, and when the wall clock was last trusted."""
 
     def trouble(
         self,
@@ -86,19 +90,14 @@ class ClockHealth:
             peers_ahead_ms: the median offset of the peers' clocks; None if no peer has reported its time.
             chain: the times of all blocks, so that the advice can name the height to go back to.
         """
-        if blocks_ahead_ms:
-            alone = peers_ahead_ms is not None and peers_ahead_ms <= self._limit_ms // 2
-            return ClockTrouble(
-                reason=f"blocks of the network are {_seconds(blocks_ahead_ms)} ahead of this machine's clock, so they "
-                "have to wait",
-                cure="the peers agree with this clock, so the clock of those blocks' producer is wrong"
-                if alone
-                else CLOCK_ADVICE,
-                pauses_mining=peers_ahead_ms is not None and not alone,
-            )
         jump, ahead = self._jump_ms(), tip_ms - self._wall_ms()
+        set_back = f", which was set back by {_seconds(-jump)}" if jump < 0 else ""
+        waiting = f"blocks of the network are {_seconds(blocks_ahead_ms)} ahead of this machine's clock{set_back}, so they have to wait"
+        peers_agree = peers_ahead_ms is not None and peers_ahead_ms <= self._limit_ms // 2
+        if blocks_ahead_ms and not peers_agree:
+            is_confirmed = peers_ahead_ms is not None or jump != 0 or ahead > self._limit_ms
+            return ClockTrouble(reason=waiting, cure=CLOCK_ADVICE, pauses_mining=is_confirmed)
         if ahead > self._limit_ms:
-            set_back = f", which was set back by {_seconds(-jump)}" if jump < 0 else ""
             return ClockTrouble(
                 reason=f"the tip of the chain is {_seconds(ahead)} ahead of this machine's clock{set_back}",
                 cure=future_tip_advice(chain, self._wall_ms() + self._limit_ms),
@@ -111,6 +110,9 @@ class ClockHealth:
                 cure=f"if that was wrong, {CLOCK_ADVICE}; otherwise the node accepts the new time after a minute",
                 pauses_mining=True,
             )
+        if blocks_ahead_ms:
+            cure = "the peers agree with this clock, so the clock of those blocks' producer is wrong"
+            return ClockTrouble(reason=waiting, cure=cure, pauses_mining=False)
         return None
 
     def _jump_ms(self) -> int:
@@ -119,16 +121,13 @@ class ClockHealth:
         Return 0 for a small change, and once the new time has lasted long enough (a minute) to be accepted.
         """
         steady = self._steady_ms()
-        jump = self._wall_ms() - steady - self._offset_ms
-        if abs(jump) <= self._limit_ms:
-            self._jumped_at_ms = None
-            return 0
-        if self._jumped_at_ms is None:
-            self._jumped_at_ms = steady
-        if steady - self._jumped_at_ms < SETTLE_MS:
-            return jump
-        self._offset_ms, self._jumped_at_ms = self._offset_ms + jump, None
-        return 0
+        offset = self._wall_ms() - steady
+        if abs(offset - self._offset_ms) > self._limit_ms:
+            self._offset_ms, self._jumped_at_ms = offset, steady
+        if steady - self._jumped_at_ms >= SETTLE_MS:
+            self._trusted_offset_ms = self._offset_ms
+        jump = self._offset_ms - self._trusted_offset_ms
+        return jump if abs(jump) > self._limit_ms else 0
 
 
 def _seconds(milliseconds: int) -> str:

@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
+from facechain.node.clocks import monotonic_ms
 from facechain.node.sync.actions import Action, PeerId, Send
 from facechain.node.wire.address_groups import may_advertise
 from facechain.node.wire.messages import BY_TYPE, Address, Addresses, Clock, GetAddresses, ShareAddresses
@@ -131,9 +132,8 @@ class AddressGossip:
         """Compare an outbound peer's clock with this node's, and log a warning if the local clock seems wrong."""
         if link.dialed is None:
             return []
-        now_ms = self._clock_ms()
-        self._clocks.add(link.node_key, message.time_ms, now_ms)
-        warning = self._clocks.warning()
+        self._clocks.add(link.node_key, message.time_ms, self._clock_ms())
+        warning, now_ms = self._clocks.warning(), monotonic_ms()
         if warning is not None and (
             self._warned_ms is None or now_ms - self._warned_ms >= CLOCK_WARNING_INTERVAL_MS
         ):

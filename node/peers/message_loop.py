@@ -21,6 +21,7 @@ from facechain.consensus.statement import Statement
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.chain.tip_change_types import ChainUpdate
+from facechain.node.clocks import monotonic_ms
 from facechain.node.image_store.exchange.peer_message_dispatch import ImageExchange
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.sync.actions import Action, BlockReady, DropPeer, PeerId, Punish, Send, StatementReceived
@@ -97,7 +98,9 @@ class MessageLoop:
         )
         self.links: dict[PeerId, PeerLink] = {}
         self._clones = CloneWatch()
-        self.clocks = ClockOffsets(runner.chain.params.future_limit_ms // 2)
+        self.clocks = ClockOffsets(
+            runner.chain.params.future_limit_ms // 2, setting_ms=lambda: clock_ms() - monotonic_ms()
+        )
         self._gossip = AddressGossip(
             book=door.book, clocks=self.clocks, links=self.links, clock_ms=clock_ms, own_address=own_address
         )

@@ -97,7 +97,7 @@ class ManifestIndex:
                 if len(new) > remaining:
                     return False
                 remaining -= len(new)
-                if time.time_ns() - changed > SETTLED_NS:
+                if abs(time.time_ns() - changed) > SETTLED_NS:
                     self._seen[folder] = changed
             return self._remote is None or self._catch_up_remote(self._remote)
 

@@ -52,6 +52,28 @@ def test_a_short_jump_leaves_nothing_behind() -> None:
     assert clocks.trouble() is None
 
 
+def test_a_second_jump_gets_a_minute_of_its_own() -> None:
+    clocks = Clocks()
+    for _ in range(2):
+        clocks.set_by += HOUR_MS
+        assert clocks.trouble().pauses_mining
+        clocks.steady += SETTLE_MS - 1
+    assert clocks.trouble().pauses_mining
+    clocks.steady += 1
+    assert clocks.trouble() is None
+
+
+@pytest.mark.parametrize("peers", [None, 0, HOUR_MS])
+@pytest.mark.parametrize("tip_ms", [START_MS, START_MS - 2 * HOUR_MS])
+def test_a_node_whose_clock_has_jumped_back_does_not_blame_the_producer(peers, tip_ms) -> None:
+    clocks = Clocks()
+    clocks.set_by = -HOUR_MS
+    found = clocks.trouble(tip_ms=tip_ms, blocks_ahead_ms=HOUR_MS, peers_ahead_ms=peers)
+    assert "set back by 3,600 s" in found.reason
+    assert "producer" not in found.cure
+    assert found.pauses_mining
+
+
 def test_a_tip_of_the_future_is_told_with_its_cure() -> None:
     found = Clocks().trouble(tip_ms=START_MS + HOUR_MS)
     assert "3,600 s ahead" in found.reason

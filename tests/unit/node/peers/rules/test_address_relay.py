@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from facechain.node.peers.rules.address_relay import (
     RELAY_FRESH_MS,
     RELAY_TURN_MS,
@@ -59,3 +61,15 @@ def test_the_operator_is_told_when_most_clocks_differ() -> None:
         clock.add(bytes([number]) * 32, NOW_MS - 90_000, NOW_MS)
     assert "ahead of" in (clock.warning() or "")
     assert len(clock._offsets) == CLOCK_PEERS_MAX
+
+
+@pytest.mark.parametrize(
+    "measured, step, expected",
+    [(0, -90_000, 90_000), (90_000, 90_000, 0), (-90_000, -90_000, 0), (0, 90_000, 0)],
+    ids=["set back", "corrected forwards", "corrected backwards", "sleep"],
+)
+def test_a_peers_offset_follows_a_step_of_the_local_clock(measured, step, expected) -> None:
+    settings = iter([NOW_MS, NOW_MS + step])
+    clock = ClockOffsets(warn_ms=1_000, setting_ms=lambda: next(settings))
+    clock.add(bytes(32), NOW_MS + measured, NOW_MS)
+    assert clock.median_ms(at_least=1) == expected
