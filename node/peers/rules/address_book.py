@@ -12,9 +12,11 @@ Manual addresses, which the operator adds, need no slot. They are retried foreve
 
 from __future__ import annotations
 
+import heapq
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 
+from facechain.node.saved_times import is_recent
 from facechain.node.wire.address_groups import canonical_host, may_advertise, network_group
 from facechain.node.wire.limits import MAX_ADDRESSES
 from facechain.node.wire.messages import Address
@@ -268,11 +270,19 @@ class AddressBook:
             del self._entries[entry.endpoint]
 
     def drop_terrible(self, now_ms: int) -> int:
-        """Remove the addresses that are stale or keep failing, and return how many were removed.
+        """Remove the useless addresses that have failed while this node was online, and return their number.
 
-        Addresses that the operator added are kept.
+        Age alone removes none, because the node may have been off, or its clock may be wrong. The last addresses
+        that worked are always kept, and so are those that the operator added.
         """
-        terrible = [endpoint for endpoint in self._entries if self._is_terrible(endpoint, now_ms)]
+        worked = (entry for entry in self._entries.values() if entry.last_success_ms and not entry.manual)
+        last_known = heapq.nlargest(self.policy.last_known, worked, key=lambda entry: entry.last_success_ms)
+        failing = (entry for entry in self._entries.values() if entry.failures >= self.policy.retries)
+        terrible = [
+            entry.endpoint
+            for entry in failing
+            if self._is_terrible(entry.endpoint, now_ms) and entry not in last_known
+        ]
         for endpoint in terrible:
             self.forget(*endpoint)
         return len(terrible)
@@ -289,7 +299,7 @@ class AddressBook:
             occupant = self._occupant(newcomer)
             if occupant is None or occupant.endpoint in exclude:
                 continue
-            if not occupant.last_try_ms or now_ms - occupant.last_try_ms >= self.policy.test_ms:
+            if not occupant.last_try_ms or not is_recent(occupant.last_try_ms, now_ms, self.policy.test_ms):
                 return occupant
         return None
 
@@ -302,8 +312,10 @@ class AddressBook:
             elif occupant is None:
                 del self._tests[newcomer]
                 self._promote(entry, now_ms)
-            elif occupant.last_success_ms and now_ms - occupant.last_success_ms < policy.replace_ms:
+            elif occupant.last_success_ms and is_recent(occupant.last_success_ms, now_ms, policy.replace_ms):
                 del self._tests[newcomer]  # the occupant works, so the newcomer stays in the new table
+            elif since_ms > now_ms:
+                self._tests[newcomer] = now_ms  # the clock was set back, so the test starts again
             elif (
                 occupant.last_try_ms > since_ms and now_ms - occupant.last_try_ms > policy.test_ms
             ) or now_ms - since_ms > policy.test_window_ms:
@@ -350,7 +362,7 @@ class AddressBook:
         ready = [
             entry
             for entry in self._entries.values()
-            if entry.manual and entry.endpoint not in exclude and entry.due_ms(self.policy) <= now_ms
+            if entry.manual and entry.endpoint not in exclude and entry.is_due(now_ms, self.policy)
         ]
         return min(ready, key=lambda entry: (entry.failures, entry.last_try_ms, entry.endpoint), default=None)
 
@@ -373,7 +385,7 @@ class AddressBook:
             if endpoint is None or endpoint in unsuitable:
                 continue
             entry = self._entries[endpoint]
-            if entry.due_ms(self.policy) > now_ms or not suits(entry):
+            if not entry.is_due(now_ms, self.policy) or not suits(entry):
                 unsuitable.add(endpoint)
                 continue
             if self._random.random() < patience * FAILURE_WEIGHT ** min(entry.failures, 8):

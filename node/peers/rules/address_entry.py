@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Final, Protocol
 
 from facechain.consensus.base.encoding import U16, U64, as_array, as_bool, as_text, as_uint, pack, unpack
+from facechain.node.saved_times import is_recent
 from facechain.node.wire.limits import (
     ADDRESS_HORIZON_SECONDS,
     ADDRESS_SLOTS,
@@ -63,7 +64,9 @@ class PeerPolicy:
     manual_backoff_ms: int = 5_000
     """Longest delay between attempts to connect to a manually added peer."""
     horizon_ms: int = ADDRESS_HORIZON_SECONDS * 1_000
-    """An address that has not been seen for this long is dropped."""
+    """An address that has not been seen for this long is stale. It is not passed on, and is dropped if it fails."""
+    last_known: int = 16
+    """How many of the addresses that worked most recently are kept, however long ago that was."""
     retries: int = 3
     """A peer address that has never worked is dropped after this many failed attempts to connect to it."""
     failures: int = 10
@@ -133,7 +136,7 @@ class AddressEntry:
         return self.host, self.port
 
     def is_terrible(self, now_ms: int, policy: PeerPolicy) -> bool:
-        """Return whether the address should be dropped: not seen for long, never reachable, or failing for long."""
+        """Return whether the address is of little use: not seen for long, never reachable, or failing for long."""
         if now_ms - self.last_seen_ms > policy.horizon_ms:
             return True
         if not self.last_success_ms:
@@ -146,6 +149,10 @@ class AddressEntry:
             return self.last_try_ms
         ceiling = policy.manual_backoff_ms if self.manual else policy.max_backoff_ms
         return self.last_try_ms + min(policy.first_backoff_ms << min(self.failures, 20), ceiling)
+
+    def is_due(self, now_ms: int, policy: PeerPolicy) -> bool:
+        """Return whether the address may be dialed again."""
+        return not is_recent(self.last_try_ms, now_ms, self.due_ms(policy) - self.last_try_ms)
 
     def encode(self) -> bytes:
         """Serialise the entry for the store."""

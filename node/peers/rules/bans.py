@@ -12,12 +12,13 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from types import MappingProxyType
 from typing import Final
 
 from facechain.consensus.base.encoding import U64, as_array, as_bool, as_text, as_uint, pack, unpack
 from facechain.node.bounded_dict import put_bounded
+from facechain.node.saved_times import is_recent
 from facechain.node.settings.value_types import PeerPattern
 from facechain.node.wire.errors import DisconnectReason
 from facechain.node.wire.limits import (
@@ -101,7 +102,7 @@ class BanList:
         self._bans: dict[PeerPattern, Ban] = {}
         self._networks: set[PeerPattern] = set()
         self._offences: OrderedDict[bytes, list[tuple[int, int]]] = OrderedDict()
-        """The recent offences of each peer, by its public key. Each is (time at which it expires, penalty points)."""
+        """The recent offences of each peer, by its public key. Each is (Unix time in milliseconds, penalty points)."""
         self._discouraged: OrderedDict[str, int] = OrderedDict()
         """The IP addresses from which a peer has misbehaved recently, each with an expiry time in Unix milliseconds.
 
@@ -114,7 +115,16 @@ class BanList:
         return len(self._bans)
 
     def active(self, now_ms: int) -> dict[PeerPattern, Ban]:
-        """Remove expired bans, and return those still in force."""
+        """Remove expired bans, and return those still in force.
+
+        An automatic ban that began in the future starts again now, so that it lasts only its own length. The
+        operator's bans keep their dates, because it may be the present time that is wrong.
+        """
+        for pattern, ban in self._bans.items():
+            if ban.since_ms > now_ms and not ban.by_operator:
+                self._bans[pattern] = replace(
+                    ban, since_ms=now_ms, until_ms=now_ms + ban.until_ms - ban.since_ms
+                )
         for pattern in [item for item, ban in self._bans.items() if ban.until_ms <= now_ms]:
             self.unban(pattern)
         return dict(self._bans)
@@ -164,8 +174,7 @@ class BanList:
         Returns the ban, or None if the peer's points are still below the threshold.
         """
         offence = OFFENCES.get(reason, RULE_BROKEN)
-        lapses = [item for item in self._offences.pop(node_key, []) if item[0] > now_ms]
-        lapses.append((now_ms + OFFENCE_SECONDS * 1_000, offence.points))
+        lapses = [*_unexpired(self._offences.pop(node_key, []), now_ms), (now_ms, offence.points)]
         if sum(points for _, points in lapses) < BAN_SCORE:
             put_bounded(self._offences, node_key, lapses, self._scored_max)
             return None
@@ -176,7 +185,7 @@ class BanList:
 
     def score(self, node_key: bytes, now_ms: int) -> int:
         """Return a peer's misbehaviour score: the points of its unexpired offences."""
-        return sum(points for lapses, points in self._offences.get(node_key, []) if lapses > now_ms)
+        return sum(points for _, points in _unexpired(self._offences.get(node_key, []), now_ms))
 
     def is_discouraged(self, host: str, now_ms: int) -> bool:
         """Return whether a peer at this address misbehaved recently, so that its connections are evicted first."""
@@ -197,6 +206,10 @@ class BanList:
             )
             del self._bans[first]
             self._networks.discard(first)
+
+
+def _unexpired(offences: list[tuple[int, int]], now_ms: int) -> list[tuple[int, int]]:
+    return [item for item in offences if is_recent(item[0], now_ms, OFFENCE_SECONDS * 1_000)]
 
 
 def _cut(text: str) -> str:

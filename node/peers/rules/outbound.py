@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from functools import partial
 
+from facechain.node.saved_times import is_recent
 from facechain.node.wire.address_groups import Reach, network_group, reach_of
 from facechain.node.wire.limits import (
     FEELER_SECONDS,
@@ -110,7 +111,8 @@ class OutboundPlan:
         self._random = random
         self._policy = policy
         self._anchors = list(anchors)[: policy.anchors]
-        self._feeler_at_ms: int | None = None
+        self._feeler_pause: tuple[int, int] | None = None
+        """The Unix time at which the pause before the next feeler began, and its length, in milliseconds."""
 
     def next(self, outbound: Sequence[Outbound], exclude: Collection[Endpoint], now_ms: int) -> Dial | None:
         """Return the next address to dial, given the current connections and attempts, or None if there is none.
@@ -170,23 +172,24 @@ class OutboundPlan:
         If a new address needs the slot of an older one in the address book, the older one is tested first, to
         see whether it still works. Otherwise an untested address is chosen at random.
         """
-        if self._feeler_at_ms is None:
-            self._feeler_at_ms = self._later(now_ms)
-        if now_ms < self._feeler_at_ms or any(item.kind is DialKind.FEELER for item in outbound):
+        if self._feeler_pause is None:
+            self._feeler_pause = now_ms, self._pause_ms()
+        since_ms, pause_ms = self._feeler_pause
+        if is_recent(since_ms, now_ms, pause_ms) or any(item.kind is DialKind.FEELER for item in outbound):
             return None
-        self._feeler_at_ms = self._later(now_ms)
+        self._feeler_pause = now_ms, self._pause_ms()
         entry = self._book.to_test(taken, now_ms) or self._book.pick(
             lambda entry: entry.endpoint not in taken and not entry.manual, now_ms, new_only=True
         )
         return None if entry is None else Dial(endpoint=entry.endpoint, kind=DialKind.FEELER)
 
-    def _later(self, now_ms: int) -> int:
-        """Return the Unix time in milliseconds of the next connection that tests an address.
+    def _pause_ms(self) -> int:
+        """Return how long to wait before the next connection that tests an address.
 
         The delay is randomised to between 0.5 and 1.5 times the usual interval, so that it cannot be
         predicted.
         """
-        return now_ms + self._policy.feeler_ms // 2 + self._random.randrange(self._policy.feeler_ms)
+        return self._policy.feeler_ms // 2 + self._random.randrange(self._policy.feeler_ms)
 
     def anchors(self, outbound: Iterable[Outbound]) -> tuple[Endpoint, ...]:
         """Return the peers on blocks-only connections that the node should redial after a restart.

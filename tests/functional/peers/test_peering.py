@@ -135,7 +135,7 @@ async def test_feeler_to_a_connected_peer_keeps_the_existing_connection(
         await first.until(lambda: first.node.hub.links)
         (link,), (there,) = first.node.hub.links.values(), second.node.hub.links.values()
         plan = first.node.peering._plan
-        plan._policy, plan._feeler_at_ms = (
+        plan._policy, plan._feeler_pause = (
             dataclasses.replace(plan._policy, feeler_ms=2, named_only=False),
             None,
         )

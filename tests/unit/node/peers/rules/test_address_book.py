@@ -67,22 +67,40 @@ def test_failures_of_a_node_that_reaches_nobody_lose_no_address() -> None:
     assert book.drop_terrible(NOW_MS) == 0
 
 
-def test_an_address_that_worked_is_kept_for_a_week_of_failures() -> None:
-    book = make_book()
-    tell(book, ["20.1.0.1"], SOURCE)
-    book.on_success("20.1.0.1", PORT, NOW_MS)
-    for _ in range(20):
-        book.on_failure("20.1.0.1", PORT)
+def test_an_address_that_worked_is_kept_for_a_week_of_failures_and_the_last_one_for_ever() -> None:
+    book = make_book(last_known=1)
+    for age_ms, host in enumerate(["20.1.0.1", "20.2.0.1"]):
+        tell(book, [host], SOURCE)
+        book.on_success(host, PORT, NOW_MS - age_ms)
+        for _ in range(20):
+            book.on_failure(host, PORT)
     assert book.drop_terrible(NOW_MS + 6 * DAY_MS) == 0
     assert book.drop_terrible(NOW_MS + 8 * DAY_MS) == 1
+    assert book.drop_terrible(NOW_MS + 900 * DAY_MS) == 0
+    assert [entry.host for entry in book.entries()] == ["20.1.0.1"]
 
 
-def test_an_address_that_nobody_saw_for_a_month_is_dropped_and_not_taken() -> None:
+def test_an_attempt_that_is_dated_in_the_future_does_not_delay_the_next() -> None:
     book = make_book()
     tell(book, ["20.1.0.1"], SOURCE)
-    assert book.drop_terrible(NOW_MS + 29 * DAY_MS) == 0
-    assert book.drop_terrible(NOW_MS + 31 * DAY_MS) == 1
-    stale = heard("20.1.0.1", seen_ms=NOW_MS - 31 * DAY_MS)
+    book.add_manual("20.2.0.1", PORT)
+    for tried_ms, is_due in ((NOW_MS + DAY_MS, True), (NOW_MS, False)):
+        for host in ("20.1.0.1", "20.2.0.1"):
+            book.on_tried(host, PORT, tried_ms)
+            book.on_failure(host, PORT)
+        assert (book.due_manual((), NOW_MS) is not None) == is_due
+        assert (book.pick(lambda _: True, NOW_MS) is not None) == is_due
+
+
+def test_an_address_that_nobody_saw_for_a_month_is_kept_but_not_passed_on_or_taken() -> None:
+    book = make_book()
+    tell(book, ["20.1.0.1"], SOURCE)
+    for _ in range(20):
+        book.on_failure("20.1.0.1", PORT, is_online=False)
+    tell(book, ["20.2.0.1"], SOURCE)
+    assert book.drop_terrible(NOW_MS + 31 * DAY_MS) == 0
+    assert book.answer(SOURCE, NOW_MS + 31 * DAY_MS) == ()
+    stale = heard("20.3.0.1", seen_ms=NOW_MS - 31 * DAY_MS)
     assert book.add_heard(stale, source_host=SOURCE, now_ms=NOW_MS) == ()
 
 

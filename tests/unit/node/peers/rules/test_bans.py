@@ -28,6 +28,15 @@ def test_a_ban_ends() -> None:
     assert len(bans) == 0
 
 
+@pytest.mark.parametrize("by_operator", [False, True])
+def test_only_an_automatic_ban_from_the_future_ends_after_its_own_length(by_operator) -> None:
+    bans = BanList()
+    bans.ban(MINE, "for the test", now_ms=2 * NOW_MS, ban_ms=1_000, by_operator=by_operator)
+    assert MINE in bans.active(NOW_MS)
+    assert bans.find(HOST, KEY, NOW_MS + 999) is not None
+    assert (bans.find(HOST, KEY, NOW_MS + 1_000) is not None) == by_operator
+
+
 def test_a_banned_network_keeps_every_key_out_before_and_after_its_proof() -> None:
     bans = BanList()
     bans.ban(NET, "for the test", now_ms=NOW_MS, ban_ms=1_000, by_operator=True)
