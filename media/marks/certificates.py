@@ -62,6 +62,10 @@ class CertificateExpiredError(CertificateError):
     """The certificate that signs C2PA manifests has expired."""
 
 
+class CertificateNotYetValidError(CertificateError):
+    """The validity of a signing certificate has not begun, which usually means that the clock is wrong."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Certificates:
     """A certificate chain that is fit to sign C2PA manifests, with the signer's certificate first."""
@@ -161,6 +165,12 @@ def read_certificates(pem: bytes, source: str) -> Certificates:
     if len(missing) == 1 and _has_expired(chain[0]):
         raise CertificateExpiredError(
             f"{source}: {_validity(chain[0])}, so it lacks {missing[0]}", advice=RENEW_ADVICE
+        ).with_values(expected=missing[0], got="one without")
+    if len(missing) == 1 and (start := chain[0].not_valid_before_utc) > (now := dt.datetime.now(dt.UTC)):
+        raise CertificateNotYetValidError(
+            f"{source}: the certificate of {name_of(chain[0])} is not valid until {time_text(start)}, and this "
+            f"machine's clock shows {time_text(now)}",
+            advice="correct the clock if it is wrong, or else wait until then",
         ).with_values(expected=missing[0], got="one without")
     if missing:
         raise CertificateError(

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from facechain.consensus.base.signing import NodeKey
 from facechain.media.errors import CertificateError
-from facechain.media.marks.certificates import CertificateExpiredError
+from facechain.media.marks.certificates import CertificateExpiredError, CertificateNotYetValidError
 from facechain.media.verdict.signed_result import (
     CertifiedKey,
     Detector,
@@ -30,7 +30,8 @@ if TYPE_CHECKING:
     from facechain.node.settings.config import NodeConfig
 
 _NOT_VALID: Final = (
-    "detector_certificate is not valid now; results are signed with the node key until it is renewed"
+    "detector_certificate is not valid now; results are signed with the node key until it is renewed, "
+    "or this machine's clock is corrected"
 )
 
 _log = logging.getLogger(__name__)
@@ -52,12 +53,13 @@ class ResultSigner:
     _files: CertificateFiles | None = field(default=None, init=False, repr=False)
     _lock: threading.Lock = field(default_factory=threading.Lock, init=False, repr=False)
     _certified: CertifiedKey | None = field(default=None, init=False, repr=False)
+    _has_warned: bool = field(default=False, init=False, repr=False)
 
     @classmethod
     def open(cls, config: NodeConfig, key: NodeKey) -> Self:
         """Create the signer of detection results from a node's settings. It uses their certificate if they name one.
 
-        If that certificate has expired, the node's own `key` signs instead, so that the node still starts.
+        Outside that certificate's validity period, the node's own `key` signs instead, so that the node still starts.
 
         Raises:
             CertificateError, UnsafePermissions, OSError: the certificate is unusable for another reason.
@@ -70,7 +72,7 @@ class ResultSigner:
             signer._files = private_certificate_files(chain, secret)
             try:
                 signer._certified = _certified_key(*signer._files.read())
-            except CertificateExpiredError:
+            except (CertificateExpiredError, CertificateNotYetValidError):
                 _log.warning(_NOT_VALID)
         return signer
 
@@ -97,15 +99,18 @@ class ResultSigner:
     def _current(self, now: dt.datetime) -> NodeKey | CertifiedKey:
         """Return the key that signs detection results: that of the operator's certificate if valid, else the node's.
 
-        If the certificate's files have been replaced, they are loaded again first.
+        If the certificate's files have been replaced, or could not be used before, they are loaded first.
         """
         with self._lock:
             if self._files is not None and (renewed := self._files.read_if_renewed()) is not None:
                 self._certified = _certified_key(*renewed)
-            if self._certified is not None and not is_valid_at(self._certified.chain, now):
+            if self._certified is None:
+                return self.key
+            is_valid = is_valid_at(self._certified.chain, now)
+            if not is_valid and not self._has_warned:
                 _log.warning(_NOT_VALID)
-                self._certified = None
-            return self._certified or self.key
+            self._has_warned = not is_valid
+            return self._certified if is_valid else self.key
 
 
 def _certified_key(certificates: Certificates, key: bytes | None) -> CertifiedKey:

@@ -6,6 +6,7 @@ import hashlib
 import json
 import re
 from pathlib import Path
+from types import SimpleNamespace
 
 import aiohttp
 import pytest
@@ -16,6 +17,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from facechain.cli.main import run
 from facechain.consensus.base.signing import NodeKey, Purpose, verify_signature
 from facechain.media.errors import CertificateError
+from facechain.media.marks import certificates
 from facechain.media.marks.trial_certificates import TrialChain, make_trial_chain
 from facechain.media.verdict.results import Detection, Finding
 from facechain.media.verdict.signed_result import CertifiedKey, Detector, sign_result, verify_result
@@ -182,6 +184,26 @@ def test_a_node_starts_with_an_expired_certificate_and_takes_up_its_renewal(tmp_
     assert verify_result(signed_by(signer)).distrust(node_keys=[KEY.public]) is None
     signer_files(tmp_path)
     assert verify_result(signed_by(signer)).distrust(roots=chain().root) is None
+
+
+@pytest.mark.parametrize("days", [-20_000, 20_000])
+@pytest.mark.parametrize("is_wrong_at_start", [True, False])
+def test_the_certificate_signs_again_once_the_clock_is_corrected(
+    tmp_path, monkeypatch, days, is_wrong_at_start
+):
+    class WrongClock(dt.datetime):
+        @classmethod
+        def now(cls, tz=None):
+            return dt.datetime.now(tz) + dt.timedelta(days=days)
+
+    root = chain().root
+    signer = None if is_wrong_at_start else certified(tmp_path)
+    with monkeypatch.context() as patch:
+        for module in (sign_detection_results, certificates):
+            patch.setattr(module, "dt", SimpleNamespace(**vars(dt) | {"datetime": WrongClock}))
+        signer = signer or certified(tmp_path)
+        assert verify_result(signed_by(signer)).distrust(node_keys=[KEY.public]) is None
+    assert verify_result(signed_by(signer)).distrust(roots=root) is None
 
 
 def test_another_json_file_is_a_wrong_argument(tmp_path, capsys):
