@@ -38,6 +38,8 @@ from .client.witnessing.lost_votes import (
     read_votes,
 )
 from .client.witnessing.vote_file import FOLDER
+from .index.block_store import operator_refusals
+from .index.chain_index import ChainReader
 from .maintenance.backups.backup import Backup
 from .maintenance.backups.loss_plan import backups_near, describe_loss, find_backup
 from .maintenance.errors import MaintenanceRefused
@@ -45,7 +47,7 @@ from .maintenance.lost_blocks import empty_chain, reading_store, record_of
 from .maintenance.open_store import check_mounted, exclusive_access
 from .maintenance.stored_chain import StoredChain, chain_in
 from .mining.recent_peers import RecentPeers
-from .repair_advice import DOCTOR, Notice, absent_peers, command_in, restore_store
+from .repair_advice import DOCTOR, Notice, abandon_command, absent_peers, command_in, restore_store
 from .settings.data_dir import DataDir
 from .settings.genesis_file import read_genesis
 from .settings.last_start import belongs_to_node, running_api
@@ -63,6 +65,8 @@ class Loss:
     votes: tuple[KeyVotes, ...] = ()
     """Each key's votes for blocks that the chain lacks, lowest first."""
     waits_for_peers: bool = False
+    is_refused: bool = False
+    """Whether the operator has refused the next block with `db rollback --refuse`, so that the loss is intended."""
     node: str | None = None
     """In a witness's directory, the URL of the node whose chain the votes were compared with."""
     notes: tuple[str, ...] = ()
@@ -114,10 +118,11 @@ def give_up(layout: DataDir, confirm: Confirm | None = None) -> Loss:
             block=record.lost_in(reader),
             votes=_lost_votes(layout, chain),
             waits_for_peers=marker.exists(),
+            is_refused=_has_refused_next_block(reader, chain.height),
         )
         if confirm is not None:
-            if not loss:
-                return loss
+            if not loss:  # a forced rollback leaves nothing to give up on a node without votes
+                return replace(loss, notes=_forget_audits(layout, chain)) if loss.is_refused else loss
             _check_backups(layout, loss.block, reader)
             confirm(loss)
         forget_finality(Outbox.of(layout))
@@ -159,6 +164,11 @@ def _check_stopped(layout: DataDir) -> None:
         )
 
 
+def _has_refused_next_block(reader: Reader, tip: int) -> bool:
+    refused = map(ChainReader(reader).sealed_header, operator_refusals(reader))
+    return any(header is not None and header.height == tip + 1 for header in refused)
+
+
 def _lost_votes(layout: DataDir, chain: StoredChain) -> tuple[KeyVotes, ...]:
     return tuple(lost_votes(read_votes(layout, chain.network_id), chain.final_height, chain.block_hash))
 
@@ -175,6 +185,15 @@ def stored_refusals(layout: DataDir, reader: Reader) -> list[Notice]:
         lost = _lost_votes(layout, chain)
     except CheckFailedError as error:
         return [Notice(error.message, advice_of(error) or "")]
+    if lost and _has_refused_next_block(reader, chain.height):
+        release = Step("release the key with ", abandon_command(layout.root))
+        return [
+            Notice(
+                f"key {file.key_prefix} votes for no new block, because it voted for the removed block {vote.height}",
+                release,
+            )
+            for file, (*_, vote) in lost
+        ]
     describe = partial(describe_refusal, tip=chain.height, administrators=chain.administrators)
     return [
         Notice(*refusal)

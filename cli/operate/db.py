@@ -327,8 +327,9 @@ def restore(
     them, unless you give --abandon-final-blocks. A miner that had peers also waits until it has caught up.
 
     Without BACKUP, --abandon-final-blocks restores nothing, and keeps the chain as it is. It names the blocks and votes,
-    and needs your yes or --yes. It refuses if it finds a backup that has some of the blocks. In a witness's own
-    data directory, it compares the votes with the running node that your other commands use.
+    and needs your yes or --yes. It refuses if it finds a backup that has some of the blocks, unless you have
+    removed them with `db rollback --refuse`. In a witness's own data directory, it compares the votes with the
+    running node that your other commands use.
     """
     from facechain.node.maintenance.backups.restore import restore as put_back
     from facechain.node.maintenance.backups.restore import restore_only_uploads
@@ -375,18 +376,17 @@ def _give_up(data_dir: DataDir, *, is_waived: bool, as_json: bool) -> None:
     def ask(loss: Loss) -> None:
         compared = f", which the node at {loss.node} lacks" if loss.node else ""
         say_warning(f"this gives up {', and '.join(loss.describe())}{compared}")
-        if loss.node is None and not loss.height:
+        if loss.node is None and not loss.height and not loss.is_refused:
             say_warning(
                 "the store has no block, so the whole chain is given up; if its disk is only unmounted, mount it instead"
             )
-        if not is_waived and not confirm(
-            "Go on only if no other node and no backup has these blocks. Give them up for good?"
-        ):
+        condition = "no other node and no backup has these blocks"
+        if loss.is_refused:
+            condition = "you do not want to undo your rollback"
+        if not is_waived and not confirm(f"Go on only if {condition}. Give the blocks up for good?"):
             raise RefusedError(
                 "nothing was given up, because that needs your yes",
-                advice=Step(
-                    "if no other node and no backup has these blocks, ", changed_command({"--yes": None})
-                ),
+                advice=Step(f"if {condition}, ", changed_command({"--yes": None})),
             )
 
     loss = give_up(data_dir, ask)
@@ -467,7 +467,7 @@ def rollback(
         _say_what_follows_a_refusal(done.height)
     elif refuse:
         say(f"note: block {done.height} was already the tip, so no block was refused")
-    if force:
+    if force or refused:
         _warn_of_votes(data_dir)
 
 

@@ -209,8 +209,6 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     from facechain.node.maintenance.find_and_stop_node import api_address
     from facechain.node.mining.single_server import is_single_server
 
-    from .node_status_and_stop import status_problems
-
     async def ask(client: NodeApi) -> list[dict[str, Any]]:
         others = [await client.get(f"/v1/{name}") for name in ("peers", "bans", "proposals")]
         with suppress(NotFoundError):  # release 0.1.0 lacks this route
@@ -225,8 +223,7 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
         yield problem("node", f"{user} uses the store, but {error.without_advice()}", "see node.log")
         return
     yield good("node", f"{user} is running, at height {status['height']}, and answers at {api}")
-    for description, remedy in status_problems(status):
-        yield problem("node", description, remedy)
+    yield from _examine_problems(settings, status)
     yield from examine_splits(peers["peers"], settings.data_dir)
     for finding in examine_status(status, settings.data_dir):
         yield _with_backup(finding, settings.layout) if finding.name == "final blocks" else finding
@@ -253,6 +250,22 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
         mines_alone=bool(status.get("mined_recent_blocks")),
         data_dir=settings.data_dir,
     )
+
+
+def _examine_problems(settings: NodeConfig, status: dict[str, Any]) -> Iterator[DoctorFinding]:
+    """Yield the problems that a running node reports. The plan for its own blocks from the future comes from its store."""
+    from facechain.node.maintenance.doctor_findings import CheckSeverity, problem
+    from facechain.node.maintenance.future_blocks import examine_clock
+
+    from .node_status_and_stop import status_problems
+
+    if (status.get("clock") or {}).get("state", "ok") != "ok":
+        clock = examine_clock(settings, time.time_ns() // 1_000_000)
+        if clock.state is CheckSeverity.PROBLEM:
+            yield clock
+            status = status | {"clock": None}
+    for description, remedy in status_problems(status):
+        yield problem("node", description, remedy)
 
 
 def _with_backup(finding: DoctorFinding, layout: DataDir) -> DoctorFinding:

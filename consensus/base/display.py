@@ -26,6 +26,14 @@ def time_text(time: int | datetime) -> str:
     return _in_utc(time, "%Y-%m-%d %H:%M:%S UTC")
 
 
+def duration_text(seconds: float) -> str:
+    """Return a length of time, rounded to the largest unit that fits twice, such as "70 minutes"."""
+    for unit, length in (("days", 86_400), ("hours", 3_600), ("minutes", 60)):
+        if seconds >= 2 * length:
+            return f"{seconds / length:,.0f} {unit}"
+    return f"{seconds:.0f} seconds"
+
+
 def _in_utc(time: int | datetime, pattern: str) -> str:
     try:
         moment = time if isinstance(time, datetime) else datetime.fromtimestamp(time / 1_000, UTC)

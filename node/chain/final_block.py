@@ -98,6 +98,10 @@ class FinalBlockRecord:
         votes = (vote for _, vote in _highest_votes(self.layout, self._network_id))
         return any(vote.height > final and not vote.is_in(reader) for vote in votes)
 
+    def highest_vote(self) -> int:
+        """Return the height of the highest block for which a key in `votes/` has voted, or 0."""
+        return max((vote.height for _, vote in _highest_votes(self.layout, self._network_id)), default=0)
+
     def height_in(self, reader: Reader) -> int:
         """Return the height of a store's newest final block. A restored store may have that block without its votes."""
         recorded = self._recorded.height if self._recorded and self._recorded.is_in(reader) else 0

@@ -10,8 +10,6 @@ import shlex
 import shutil
 import socket
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from datetime import timedelta
-from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final
@@ -30,8 +28,6 @@ from facechain.media.system.install_advice import (
 )
 from facechain.media.system.resources import free_inodes
 from facechain.media.system.users import is_root
-from facechain.node.clock_health import future_tip_advice
-from facechain.node.index.chain_index import ChainReader
 from facechain.node.keys.keystore import SUFFIX, Keystore
 from facechain.node.open_file_limit import RESERVED_DESCRIPTORS, raise_limit
 from facechain.node.repair_advice import add_peer_command, command_in, copy_from_backup, damaged_key
@@ -48,14 +44,12 @@ from facechain.node.settings.signing_certificates import (
     private_certificate_files,
 )
 from facechain.node.settings.value_types import Endpoint
-from facechain.node.store.errors import StoreError
 from facechain.node.store.instance_lock import LOCK_NAME
 from facechain.node.store.lmdb_file_check import DATA_NAME
 
 from .doctor_findings import DoctorFinding, good, problem, warning
-from .errors import MaintenanceRefused
 from .find_and_stop_node import process_using_store
-from .open_store import ReadOnlyStore
+from .future_blocks import examine_clock
 
 FREE_DISK_BYTES_MIN: Final = 2**30
 """Free disk space that `facechain doctor` recommends for the chain to grow.
@@ -148,7 +142,7 @@ def examine_owner(config: NodeConfig) -> Iterator[DoctorFinding]:
 
 def examine_start(config: NodeConfig, *, now_ms: int) -> Iterator[DoctorFinding]:
     """Check the clock, the ports and the configured peers of a node that is not running."""
-    yield _clock(config, now_ms)
+    yield examine_clock(config, now_ms)
     for name, endpoint in (("port for peers", config.listen), ("port for the API", config.api)):
         yield _port(name, endpoint)
     for peer in config.peers:
@@ -366,29 +360,6 @@ def _certificate(
     if certificates.expires_soon:
         return warning(name, certificates.validity, RENEW_ADVICE)
     return good(name, certificates.validity)
-
-
-def _clock(config: NodeConfig, now_ms: int) -> DoctorFinding:
-    """Check that the local clock is not behind the newest stored block."""
-    try:
-        with ReadOnlyStore.open(config.layout.store) as store, store.read() as reader:
-            chain = ChainReader(reader)
-            tip = chain.sealed_header(chain.tip_hash())
-            if tip is not None and tip.header.time_ms > now_ms:
-                behind = timedelta(seconds=(tip.header.time_ms - now_ms) // 1_000)
-                times = (tip.header.height, partial(_time_ms_at, chain))
-                cure = future_tip_advice(times, now_ms, config.data_dir)
-                return problem("clock", f"the newest block is {behind} ahead of this machine's clock", cure)
-    except MaintenanceRefused:
-        return good("clock", "no block yet to compare it with")
-    except (StoreError, ConsensusError):
-        return good("clock", "not compared with the newest block, which cannot be read")
-    return good("clock", "not behind the newest block")
-
-
-def _time_ms_at(chain: ChainReader, height: int) -> int:
-    sealed = chain.sealed_header(chain.block_hash(height) or b"")
-    return 0 if sealed is None else sealed.header.time_ms
 
 
 def _port(name: str, endpoint: Endpoint) -> DoctorFinding:

@@ -180,11 +180,16 @@ def _off_chain(reader: Reader, height: int) -> Iterator[bytes]:
             yield key
 
 
+def lowest_target(reader: Reader) -> int:
+    """Return the lowest height to which a store can be rolled back. Pruning and snapshots leave no undo data below it."""
+    return max(stored_number(reader, PRUNED_KEY) - 1, stored_number(reader, BASE_KEY))
+
+
 def _check_height(reader: Reader, height: int, checkpoint: int, *, force: bool) -> None:
     top = reader.count(Table.ACTIVE) - 1
     if not 0 <= height <= top:
         raise MaintenanceRefused(f"--to must be a height from 0 to {top}, not {height}")
-    lowest = max(stored_number(reader, PRUNED_KEY) - 1, stored_number(reader, BASE_KEY))
+    lowest = lowest_target(reader)
     if height < lowest:
         raise MaintenanceRefused(
             f"cannot roll back to {height}: this store has no undo data below height {lowest}",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from facechain.consensus.base.display import duration_text
 from facechain.consensus.base.steps import Step
 from facechain.consensus.proof_of_work import block_work
 from facechain.node.api.base.node_interface import NodePort, RuntimeStatus
@@ -28,7 +29,7 @@ def stale_tip_view(node: NodePort, status: RuntimeStatus) -> JsonObject | None:
     if age_ms <= max(params.heartbeat_ms + intervals * params.spacing_ms, STALE_MS_MIN):
         return None
     cause, cure = _own_fault(node, status) or _mining_fault(node, status)
-    return {"reason": f"the newest block is {_duration(age_ms / 1_000)} old: {cause}", "cure": cure}
+    return {"reason": f"the newest block is {duration_text(age_ms / 1_000)} old: {cause}", "cure": cure}
 
 
 def waiting_cure(node: NodePort, status: RuntimeStatus) -> Step:
@@ -72,16 +73,9 @@ def _mining_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str]:
     if 1_000 * seconds > HARD_INTERVALS * node.chain.params.spacing_ms:
         miner = "this node" if status.hash_rate else "one plain core"
         return (
-            f"the difficulty is so high that {miner} needs about {_duration(seconds)} for a block",
+            f"the difficulty is so high that {miner} needs about {duration_text(seconds)} for a block",
             "bring the fastest miner back, or install the extra 'mining' on a producer and raise mining_workers",
         )
     if status.mining:
         return "this node mines, but has not found a block yet", "if none follows, see node.log"
     return "no connected producer seems to mine", "start a producer's node with --mine, or add one as a peer"
-
-
-def _duration(seconds: float) -> str:
-    for unit, length in (("days", 86_400), ("hours", 3_600), ("minutes", 60)):
-        if seconds >= 2 * length:
-            return f"{seconds / length:,.0f} {unit}"
-    return f"{seconds:.0f} seconds"

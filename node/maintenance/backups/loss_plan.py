@@ -12,6 +12,7 @@ from typing import Final
 
 from facechain.consensus.base.steps import Plan
 from facechain.node.chain.final_block import LostBlock
+from facechain.node.index.block_store import operator_refusals
 from facechain.node.maintenance.lost_blocks import UNREADABLE, heights_missing, reading_store, record_of
 from facechain.node.repair_advice import Notice, lost_blocks
 from facechain.node.settings.data_dir import DataDir
@@ -19,7 +20,7 @@ from facechain.node.settings.run_as_data_dir_owner import access_to
 from facechain.node.settings.shipped_units import SERVICE_BACKUPS
 from facechain.node.store.interface import Reader
 from facechain.node.store.meta_keys import CHECKPOINT_KEY, NETWORK_KEY, stored_number
-from facechain.node.store.schema import Table
+from facechain.node.store.schema import Table, height_key
 
 from .contents import is_backup_of
 
@@ -63,14 +64,18 @@ def find_backup(lost: LostBlock, own: Reader, backups: Iterable[Path]) -> Path |
     """Return the one of `backups` that has the most of the final blocks which the store `own` has lost, if any has some.
 
     A backup that contradicts the store's checkpoint has blocks that were given up earlier. It counts only if it has `lost`.
+    A backup never counts if the operator has refused the first block that it would bring back, with `db rollback --refuse`.
     """
     final = stored_number(own, CHECKPOINT_KEY)
-    tops: dict[Path, int] = {}
+    refused = operator_refusals(own)
+    ranks: dict[Path, tuple[bool, int]] = {}
     for folder in backups:
         with suppress(*UNREADABLE), access_to(folder)(), reading_store(DataDir(root=folder).store) as saved:
             if saved.get(Table.META, NETWORK_KEY) != own.get(Table.META, NETWORK_KEY):
                 continue
             heights = heights_missing(saved, own)
-            if heights and (lost.is_in(saved) or final < heights[0] <= lost.height):
-                tops[folder] = heights[-1]
-    return max(tops, key=tops.__getitem__, default=None)
+            if not heights or saved.get(Table.ACTIVE, height_key(heights[0])) in refused:
+                continue
+            if lost.is_in(saved) or final < heights[0] <= lost.height:
+                ranks[folder] = lost.is_in(saved), heights[-1]
+    return max(ranks, key=ranks.__getitem__, default=None)

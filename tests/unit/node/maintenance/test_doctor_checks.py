@@ -92,13 +92,15 @@ def test_a_clock_behind_the_newest_block_is_found(config: NodeConfig) -> None:
 
 @pytest.mark.slow
 def test_advised_rollback_removes_the_future_blocks_of_the_examined_directory(config):
-    now_ms = make_genesis().time_ms + 5 * make_genesis().params.spacing_ms
+    params = make_genesis().params
+    now_ms = make_genesis().time_ms + 5 * params.spacing_ms - params.future_limit_ms
 
     def clock():
         return next(item for item in examine_start(config, now_ms=now_ms) if item.name == "clock")
 
     fill_store(config.layout.store)
-    assert run(shlex.split(clock().cure.command)[1:]) == 0
+    for command in clock().cure.commands[:2]:
+        assert run(shlex.split(command)[1:]) == 0
     assert clock().state is CheckSeverity.GOOD
 
 
