@@ -93,7 +93,11 @@ def run(history, log=lambda _: None, *, is_saved=False):
 
 def _take(world, name, values):
     arguments = world.resolve(values)
-    return arguments is not None and STEPS[name](world, **arguments)
+    has_effect = arguments is not None and STEPS[name](world, **arguments)
+    for server in world.servers.values():
+        if server.node:
+            server.end_wait_for_peers()
+    return has_effect
 
 
 def _finish(world):

@@ -29,7 +29,7 @@ PAUSES = {
     upkeep: {"POLL_SECONDS": 3_600, "REHASH_DELAY_SECONDS": 3_600, "REST_FACTOR": 0},
     mirror: {"FIRST_PAUSE_SECONDS": 3_600, "BEHIND_SECONDS": 0.01, "REST_FACTOR": 0},
     on_demand: {"ROUND_PAUSES_SECONDS": (0.0,)},
-    catch_up: {"REDIAL_SECONDS": 3_600},
+    catch_up: {"REDIAL_SECONDS": 3_600},  # until `end_wait_for_peers`
     dialer: {"POLL_SECONDS": 0.02},
 }
 
@@ -90,6 +90,10 @@ class Server:
             self.layout.store / "instance.lock",
         ):  # they name a process that lives on
             path.unlink(missing_ok=True)
+
+    def end_wait_for_peers(self):
+        """Let the seconds pass in which a restored node expects a peer to bring its blocks back."""
+        self.node._catch_up._started -= catch_up.REDIAL_SECONDS
 
     @contextmanager
     def stopped(self):
