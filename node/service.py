@@ -159,6 +159,8 @@ class Node:
         """The height of the last block with a registration or a removal that was connected since the start."""
         self._is_sole_producer = False
         """Whether this node's mining key was the only key allowed to mine, when the miner last checked the chain."""
+        self._key_without_role: bytes | None = None
+        """The mining key, if it did not have the producer role at that check."""
         self._has_mined_recent_blocks = False
         self._first_producers = frozenset(
             grant.subject for grant in chain.genesis.grants if grant.role is SEALING_ROLE
@@ -429,7 +431,8 @@ class Node:
                 tip.hash.hex(),
             )
         else:
-            _log.info("tip %d %s (%d statements)", tip.height, tip.hash.hex()[:16], statements)
+            noun = "statement" if statements == 1 else "statements"
+            _log.info("tip %d %s (%d %s)", tip.height, tip.hash.hex()[:16], statements, noun)
         self.version_watch.on_tip()
         if self._final_blocks is not None:
             self._final_blocks.on_tip()
@@ -501,6 +504,7 @@ class Node:
             with self.chain.snapshot() as reader:
                 producers = producers_at(reader, self.chain.tree.tip.height + 1)
             self._is_sole_producer = producers == {producer}
+            self._key_without_role = None if producer in producers else producer
             self._has_mined_recent_blocks = has_mined_recent_blocks(self.chain.tree.tip, producer, producers)
             with self.chain.view() as view:
                 return mining_situation(
@@ -569,13 +573,16 @@ class Node:
             data_sets=None if self.hub.images.upkeep is None else self.hub.images.upkeep.data_sets,
             mining=self.miner is not None,
             may_mine=self.miner is None or not self.miner.is_barred,
+            mining_key_without_role=self._key_without_role,
             mining_waits=self._catch_up.is_waiting,
             peer_address=self.config.advertise or self._listening,
             sole_producer=self._is_sole_producer,
             mined_recent_blocks=self._has_mined_recent_blocks,
             recent_peers=len(self._recent_peers.keys),
             witness=None if self._witness is None else self._witness.status,
-            hash_rate=0.0 if self.workers is None else self.workers.hashes_per_second,
+            hash_rate=0.0
+            if self.workers is None or self._key_without_role
+            else self.workers.hashes_per_second,
             mining_failure=None if self.workers is None else self.workers.backend_failure,
         )
 

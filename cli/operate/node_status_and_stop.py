@@ -33,11 +33,11 @@ def status(*, api: str, data_dir: DataDir, as_json: bool, verbose: bool = False)
     """Show the state of a running node.
 
     If something is wrong with the node, the command says what to do and exits with 2. It only warns of an old
-    newest block and of missing files.
+    newest block, of a mining key without the producer role, and of missing files.
     """
     from facechain.node.client.base.api_tokens import ask_node
     from facechain.node.client.base.newest_blocks import newest_blocks
-    from facechain.node.maintenance.doctor_status_checks import examine_status
+    from facechain.node.maintenance.doctor_status_checks import examine_miner, examine_status
     from facechain.node.settings.last_start import is_own_api
 
     if is_default("api"):
@@ -50,7 +50,8 @@ def status(*, api: str, data_dir: DataDir, as_json: bool, verbose: bool = False)
     problems = status_problems(content)
     problems_json = [{"found": problem, "cure": remedy} for problem, remedy in problems]
     own_directory = data_dir.root if is_own_api(data_dir, api) else None
-    warnings = [item for item in examine_status(content, own_directory) if item.cure]
+    findings = (*examine_miner(content), *examine_status(content, own_directory))
+    warnings = [item for item in findings if item.cure]
     lines = [
         *facts([("node", without_credentials(api)), *_status_rows(content)]),
         *(line for found, cure in problems for line in (f"problem: {found}", *next_lines(cure))),
@@ -151,11 +152,17 @@ def _status_rows(content: dict[str, Any]) -> list[tuple[str, object]]:
         ),
         ("published images", "not counted" if missing is None else f"{missing['count']:,} missing"),
         *set_rows(content.get("data_sets")),
-        ("mining", f"{content['hash_rate']:,.0f} hashes per second" if content["mining"] else "no"),
+        ("mining", _mining_text(content)),
         *([] if witness is None else [("witness", f"{witness['state']}: {witness['text']}")]),
         ("running for", timedelta(seconds=int(content["uptime_seconds"]))),
         ("version", content["version"]),
     ]
+
+
+def _mining_text(content: dict[str, Any]) -> str:
+    if paused := content.get("mining_paused"):
+        return f"paused: {paused['reason']}"
+    return f"{content['hash_rate']:,.0f} hashes per second" if content["mining"] else "no"
 
 
 @click.command(epilog=examples("facechain node stop", "facechain node stop --data-dir /srv/facechain"))

@@ -167,7 +167,7 @@ COMPONENTS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
 ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
     {
         "get_status": record(
-            "stale_tip", "missing_files", "data_sets", "mining_waits", "lost_final_blocks",
+            "stale_tip", "missing_files", "data_sets", "mining_waits", "mining_paused", "lost_final_blocks",
             "sole_producer", "public_url", "mirror_urls", "mined_recent_blocks", "recent_peers", "witness",
             network_id=HEX,
             name=TEXT,
@@ -193,6 +193,7 @@ batches_waiting=FLAG,
             witness=maybe(record(state=TEXT, text=TEXT)),
             hash_rate=REAL,
             mining_waits=maybe(record(reason=TEXT, cure=TEXT)),
+            mining_paused=maybe(record(reason=TEXT, cure=TEXT)),
             lost_final_blocks=maybe(record(height=NUMBER, replaced=FLAG, reason=TEXT, cure=TEXT)),
             mining_failure=maybe(TEXT),
             uptime_seconds=REAL,

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind
-from facechain.media.system.role_advice import grant_advice
+from facechain.media.system.role_advice import mining_role_advice
 from facechain.node.repair_advice import command_in
 from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.network_presets import RECOMMENDED_VERSION
@@ -87,11 +87,8 @@ def examine_mining(
     if key is not None and key not in producers:
         yield warning(
             "mining role",
-            f"key {config.mining_key} is no producer on this node's chain, so the node mines no block",
-            Plan(
-                "if the key was rotated or stolen, change mining_key",
-                Step("otherwise, ", grant_advice("producer", key)),
-            ),
+            f"key {config.mining_key} does not have the producer role on this node's chain, so the node cannot mine",
+            mining_role_advice(key),
         )
     if config.witness_key is not None and config.witness_depth == 0 and len(producers) > 1:
         yield warning(

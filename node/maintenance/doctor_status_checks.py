@@ -25,6 +25,12 @@ def examine_growth(status: Mapping[str, Any], data_dir: Path | None = None) -> I
         yield warning("chain", stale["reason"], stale["cure"])
 
 
+def examine_miner(status: Mapping[str, Any]) -> Iterator[DoctorFinding]:
+    """Warn if the node reports that its mining key has no role. `doctor` checks the settings for that instead."""
+    if paused := status.get("mining_paused"):
+        yield warning("mining role", "mining is paused, so this node adds no blocks", paused["cure"])
+
+
 def examine_status(status: Mapping[str, Any], data_dir: Path | None = None) -> Iterator[DoctorFinding]:
     """Check the answer of `GET /v1/status`. Nodes up to release 0.5.0 lack the fields that are read here."""
     yield from examine_growth(status, data_dir)

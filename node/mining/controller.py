@@ -394,10 +394,11 @@ class MinerController:
         self.blocks_sealed += len(blocks)
         for block in blocks:
             log.info(
-                "mined block %d %s with %d statements",
+                "mined block %d %s with %d %s",
                 block.header.height,
                 block.hash.hex(),
                 len(block.body.statements),
+                "statement" if len(block.body.statements) == 1 else "statements",
             )
 
 

@@ -119,6 +119,8 @@ class RuntimeStatus:
     """The last report of the witness in this node's process, or None if the node has none."""
     may_mine: bool = True
     """False if the miner found that its key may not sign the next block."""
+    mining_key_without_role: bytes | None = None
+    """The mining key, if mining is paused because that key does not have the producer role."""
     mining_waits: bool = False
     """Whether the miner waits for the node to catch up with a peer, after a restore or the loss of its store."""
     lost_final_block: LostBlock | None = None

@@ -31,7 +31,6 @@ GAUGES = (
     ("progress", "Fraction of the best available chain whose block bodies have been downloaded"),
     ("blocks_per_second", "Blocks connected per second while catching up"),
     ("peers", "Connected peers"),
-    ("mining", "1 while the node mines"),
     ("hash_rate", "Hashes per second"),
     ("uptime_seconds", "Seconds since the node started"),
 )
@@ -61,6 +60,11 @@ class _NodeCollector:
         status = live_status(self._node)
         for name, about in GAUGES:
             yield gauge(name, about, status[name])
+        yield gauge(
+            "mining",
+            "1 while the node mines; 0 if mining is off, or the mining key does not have the producer role",
+            status["mining"] and status["mining_paused"] is None,
+        )
         yield gauge(
             "tip_time_seconds", "Time of the tip's header, Unix seconds", status["tip_time_ms"] / 1_000
         )

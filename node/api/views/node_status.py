@@ -6,6 +6,7 @@ import json
 from dataclasses import asdict
 
 from facechain.consensus.params import Genesis
+from facechain.media.system.role_advice import mining_role_advice
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.base.image_not_found_response import has_waiting_batches
@@ -71,6 +72,7 @@ def live_status(node: NodePort) -> JsonObject:
         "mining_waits": {"reason": WAITING, "cure": waiting_cure(node, status)}
         if status.mining_waits
         else None,
+        "mining_paused": _mining_paused_view(status),
         "lost_final_blocks": lost_blocks_view(node, status),
         "mining_failure": status.mining_failure,
         "uptime_seconds": round(status.uptime_seconds, 3),
@@ -85,6 +87,13 @@ def live_status(node: NodePort) -> JsonObject:
         "reorganisations": reorg_view(node.reorgs),
         "equivocations": counts_view(node.equivocations),
     }
+
+
+def _mining_paused_view(status: RuntimeStatus) -> JsonObject | None:
+    """Return the reason and the advice if the mining key does not have the producer role, and otherwise None."""
+    if (key := status.mining_key_without_role) is None:
+        return None
+    return {"reason": f"key {key.hex()} does not have the producer role", "cure": mining_role_advice(key)}
 
 
 def lost_blocks_view(node: NodePort, status: RuntimeStatus) -> JsonObject | None:

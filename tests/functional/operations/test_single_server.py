@@ -1,9 +1,11 @@
 """`network init --single-server`, and the node that then mines, witnesses and names its publisher by itself."""
 
 import json
+import re
 import shlex
 from contextlib import AsyncExitStack, aclosing
 from pathlib import Path
+from urllib.request import urlopen
 
 import pytest
 
@@ -165,6 +167,29 @@ def test_a_key_without_the_role_producer_is_not_named(lab, capsys, monkeypatch):
             what="the witness looks",
         )
         assert node.status().content["mempool"]["statements"] == 0
+
+
+def mining_metrics(node):
+    with urlopen(f"{node.api}/metrics") as answer:
+        found = dict(re.findall(r"(?m)^facechain_(mining|hash_rate) (\S+)$", answer.read().decode()))
+    return float(found["mining"]), float(found["hash_rate"])
+
+
+def test_a_miner_whose_key_was_rotated_is_reported_as_paused(lab, capsys, monkeypatch):
+    output(capsys, *INIT, "--no-passphrase", *CHEAP_BLOCKS)
+    output(capsys, "key", "new", "second", "--no-passphrase")
+    with node_of(lab) as node:
+        publish(capsys, monkeypatch, node, 1)
+        assert node.status().content["mining_paused"] is None
+        assert mining_metrics(node)[0] == 1
+        assert run(["key", "rotate", "second", "--key", "publisher", "--wait", "1"]) == 0
+        wait_until(lambda: node.status().content["mining_paused"], seconds=SECONDS, what="the miner pauses")
+        assert (node.status().content["mining"], node.status().content["hash_rate"]) == (True, 0)
+        assert mining_metrics(node) == (0, 0)
+        assert run(["node", "status"]) == 0
+        text = capsys.readouterr().out
+        assert re.search(r"(?m)^mining +paused: .*producer role", text)
+        assert "change mining_key" in text
 
 
 def test_the_node_goes_on_while_its_witness_cannot_record_votes(lab, capsys, monkeypatch):
