@@ -13,7 +13,7 @@ from facechain.cli.common.output import emit_report, notes_at_end
 from facechain.cli.common.path_types import PathType
 from facechain.cli.common.trusted_certificate_options import trust_lists_option
 from facechain.cli.common.watermark_options import trustmark_models_option
-from facechain.cli.errors import ExitCode, NotFoundError, UsageError
+from facechain.cli.errors import ExitCode, UsageError
 from facechain.cli.output_formatting.marks import marks_lines
 from facechain.consensus.base.steps import Command, Plan, Step
 from facechain.media.system.command_lines import join_words
@@ -70,12 +70,15 @@ def read(
     if is_folder_or_archive(image):
         return read_many(image, answer, as_json=as_json)
     result = answer(read_path(str(image)))
-    if not result.content:
-        raise NotFoundError(
-            f"no mark was found in {image}, which proves nothing, because marks are easy to remove",
-            advice=Step("to search the registry, run ", _command("detect", str(image))),
-        )
-    emit_report(result.content, as_json=as_json, lines=result.lines)
+    if result.lines:
+        emit_report(result.content, as_json=as_json, lines=result.lines)
+    else:
+        lines = [
+            f"NOT FOUND: no mark was found in {image}",
+            "This proves nothing, because marks are easy to remove.",
+        ]
+        step = Step("to search the registry, run ", _command("detect", str(image)))
+        emit_report(result.content, as_json=as_json, lines=lines, step=step)
     return result.exit_code
 
 
@@ -94,4 +97,4 @@ def _answer(data: bytes, *, trust: TrustLists, trustmarks: TrustMarkReader) -> R
     if (metadata is None or state == "elsewhere") and not (marks["watermark"] or marks["trustmark"]):
         exit_code = ExitCode.NOT_FOUND
     lines = marks_lines(marks)
-    return ReadResult(exit_code=exit_code, content=marks if lines else {}, lines=lines)
+    return ReadResult(exit_code=exit_code, content=marks, lines=lines)

@@ -55,7 +55,7 @@ def read_many(path: Path, answer: Callable[[bytes], ReadResult], *, as_json: boo
             show(
                 json.dumps(
                     {"subject": row.subject, "result": row.result, "exit_code": row.exit_code}
-                    | result.content
+                    | (result.content if result.lines else {})
                 )
             )
             continue

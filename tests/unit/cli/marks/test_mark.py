@@ -134,7 +134,7 @@ def test_reading_tells_none_from_damaged(
     folder: Path, root: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert run(["read", str(folder / "a.png")]) == 1
-    assert "no mark was found in" in capsys.readouterr().err
+    assert "no mark was found in" in capsys.readouterr().out
     assert run(["read", str(folder / "names.txt")]) == 3
     assert run(["read", str(folder / "a.png"), "--trust", str(folder / "a.png")]) == 3
     assert "a.png has no valid certificate in PEM" in capsys.readouterr().err

@@ -26,6 +26,14 @@ def read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
     return read
 
 
+def test_an_unmarked_file_is_answered_with_not_found(read) -> None:
+    exit_code, text = read(picture())
+    assert (exit_code, text.startswith("NOT FOUND: "), "facechain detect" in text) == (1, True, True)
+    exit_code, text = read(picture(), "--json")
+    marks = json.loads(text)
+    assert (exit_code, marks["manifest"], marks["watermark"], marks["labels"]) == (1, None, None, [])
+
+
 def test_an_expired_certificate_is_not_a_change(read) -> None:
     data = created(maker("Studio", days=-1), GENERATED)
     exit_code, text = read(data)
