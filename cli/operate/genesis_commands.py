@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -19,6 +20,7 @@ from facechain.cli.common.options import (
     data_dir_option,
     examples,
     file_option,
+    is_typed,
     json_option,
     key_option,
     passphrase_file_option,
@@ -27,6 +29,7 @@ from facechain.cli.common.output import emit, facts, say, say_warning
 from facechain.cli.common.path_types import PATH_OR_TEXT, PathType
 from facechain.cli.errors import CheckFailedError, RefusedError, UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.cli.terminal_text import next_lines
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.steps import Command, Step
 
@@ -232,7 +235,8 @@ def init(
         if dry_run or out is None:
             click.echo(document.encode(), nl=False)
         else:
-            _report(_sign_and_write(document, out, admins, data_dir, passphrase_file), as_json=as_json)
+            document = _sign_and_write(document, out, admins, data_dir, passphrase_file)
+            emit(_as_json(document), as_json=as_json, lines=_created_lines(document, out, data_dir))
         _warn_of_quorum(document.genesis)
     if version < RECOMMENDED_VERSION:
         say(
@@ -294,8 +298,37 @@ def _sign_and_write(
         write_document(out, document)
     except FileExistsError:
         raise _already_exists(out) from None
-    say(f"wrote {out}")
     return document
+
+
+def _created_lines(document: GenesisDocument, out: Path, data_dir: DataDir) -> list[str]:
+    """Return the answer of `network init`. It leaves the chain's parameters to `network show`."""
+    genesis, missing = document.genesis, len(document.missing)
+    rows: list[tuple[str, object]] = [
+        ("network id", genesis.network_id.hex()),
+        ("genesis file", out),
+        *_role_rows(document, genesis),
+        ("quorum", f"{genesis.params.quorum} of {len(genesis.administrators)}"),
+        ("block interval", f"{genesis.params.spacing_ms / 1_000:g} s"),
+        ("protocol", f"version {genesis.version}"),
+    ]
+    file = shlex.quote(str(out))
+    if missing:
+        headline = (
+            f'DRAFTED: the network "{genesis.name}", which {missing} of its administrators must still sign'
+        )
+        step = Step(
+            "each of them checks the file with ",
+            Command(f"facechain network show {file}"),
+            ", and signs it with ",
+            Command(f"facechain network sign {file} --key ADMIN"),
+        )
+    else:
+        headline = f'CREATED: the network "{genesis.name}"'
+        there = f" --data-dir {shlex.quote(str(data_dir.root))}" if is_typed("data_dir") else ""
+        start = Command(f"facechain node start --genesis {file}{there} --mine --mining-key PRODUCER")
+        step = Step("start the first node with ", start, ", where PRODUCER is the name of a producer's key")
+    return [headline, *facts(rows), *next_lines(step)]
 
 
 @network.command(epilog=examples("facechain network sign genesis.json --key bob"))
@@ -418,8 +451,11 @@ def _keys(data_dir: DataDir, option: str, texts: Sequence[str]) -> tuple[bytes, 
 
 
 def _report(document: GenesisDocument, *, as_json: bool) -> None:
-    content = {**json.loads(document.encode()), "complete": not document.missing}
-    emit(content, as_json=as_json, lines=_lines(document))
+    emit(_as_json(document), as_json=as_json, lines=_lines(document))
+
+
+def _as_json(document: GenesisDocument) -> dict[str, Any]:
+    return {**json.loads(document.encode()), "complete": not document.missing}
 
 
 def _lines(document: GenesisDocument) -> list[str]:

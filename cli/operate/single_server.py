@@ -47,11 +47,10 @@ def init_single_server(
     content = {**json.loads(document.encode()), "complete": True}
     content |= {"data_dir": str(config.data_dir), "public_url": config.public_url or None}
     rows = (
-        ("network", document.genesis.name),
         ("network id", document.genesis.network_id.hex()),
         ("data directory", config.data_dir),
     )
-    emit(content, as_json=as_json, lines=facts(rows))
+    emit(content, as_json=as_json, lines=[f'CREATED: the network "{document.genesis.name}"', *facts(rows)])
     if passphrase is None:
         say(
             "Copy keys/ and genesis.json from that directory to a safe place offline. The keys have no passphrase."

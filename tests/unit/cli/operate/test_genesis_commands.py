@@ -42,6 +42,20 @@ def test_every_preset_founds_a_network(name: str, tmp_path: Path) -> None:
     assert genesis_block(genesis)[0].header.height == 0
 
 
+def test_init_sums_up_the_network_and_names_the_next_step(tmp_path: Path, capsys) -> None:
+    assert run(init(tmp_path / "own.json", "--admin", "alice")) == 0
+    text = capsys.readouterr().out
+    assert text.startswith('CREATED: the network "trial"')
+    assert read_genesis(tmp_path / "own.json").network_id.hex() in text
+    assert "facechain node start --genesis" in text
+    assert "half-life-ms" not in text
+    assert run(init(tmp_path / "shared.json", "--admin", "alice", "--admin", FOREIGN.hex())) == 0
+    text = capsys.readouterr().out
+    assert text.startswith("DRAFTED: ")
+    assert f"{FOREIGN.hex()}  has not signed" in text
+    assert "facechain network sign" in text
+
+
 def test_a_fixed_difficulty_below_the_limit_is_refused(tmp_path: Path, capsys) -> None:
     easy = ("--admin", "alice", "--preset", "test", "--param", "retarget=fixed", "--param", "fixed_digits=1")
     assert run(init(tmp_path / "genesis.json", *easy)) == 3
