@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import inspect
 import re
+import sys
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
@@ -88,10 +89,12 @@ class SectionedCommand(click.Command):
 
 
 def use_plain_help(command: click.Command) -> None:
-    """Make the help of `command` and of its subcommands describe numbers in words."""
+    """Make the help of `command` and of its subcommands describe numbers in words, and show summaries in full."""
     command.context_class = _PlainContext
     if isinstance(command, click.Group):
         for subcommand in command.commands.values():
+            # Without a `short_help`, click cuts the first sentence to one line instead of wrapping it.
+            subcommand.short_help = subcommand.get_short_help_str(limit=sys.maxsize)
             use_plain_help(subcommand)
 
 

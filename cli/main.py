@@ -12,6 +12,7 @@ import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
 from importlib import import_module
+from itertools import groupby
 from typing import TYPE_CHECKING, Final
 
 import click
@@ -39,37 +40,35 @@ class CommandEntry:
 
 
 _SECTIONS: Final = {
-    "Get started": {
+    "Try it, or run a node": {
         "cli.demo.commands:demo": "Run a network, register synthetic faces and audit them, in one go.",
-        "cli.operate.node:node": "Start, inspect and stop a node.",
-        "cli.registry.submit:submit": "Register a batch of images on the chain.",
-        "cli.registry.audit:audit": "Find out who registered an image, when, and from which model.",
         "cli.testnet.commands:testnet": "Run a test network of several nodes on this machine.",
+        "cli.operate.node:node": "Start, inspect and stop a node.",
         "cli.completion:completion": "Print a shell completion script.",
     },
-    "Make synthetic faces (needs the extra 'generate')": {
+    "Make and publish a data set (making faces needs the extra 'generate')": {
         "cli.production.produce:produce": "Generate, filter, cluster and register a batch of faces.",
         "cli.production.generate:generate": "Generate synthetic faces as PNG files.",
         "cli.production.cluster_faces:cluster": "Sort faces into clusters by mini-batch k-means.",
-    },
-    "Check and manage registered images": {
-        "cli.registry.detect:detect": "Check whether an image is marked or registered as AI-generated.",
-        "cli.registry.verify:verify": "Check a proof file or a signed result offline.",
-        "cli.registry.list_data_sets:list_command": "List a node's published data sets, newest first.",
-        "cli.registry.fetch:fetch": "Download a published batch as a data set, with its labels and card.",
+        "cli.registry.submit:submit": "Register a batch of images on the chain.",
+        "cli.registry.outbox:outbox": "List and drop the batches that you submitted.",
         "cli.registry.retract:retract": "Withdraw the registration of an image, a batch or a stage.",
         "cli.registry.erase:erase": "Delete the files of registered images from all nodes.",
-        "cli.registry.outbox:outbox": "List and drop the batches that you submitted.",
+    },
+    "Get a data set and prove it": {
+        "cli.registry.list_data_sets:list_command": "List a node's published data sets, newest first.",
+        "cli.registry.fetch:fetch": "Download a published batch as a data set, with its labels and card.",
+        "cli.registry.audit:audit": "Find out who registered an image, when, and from which model.",
+        "cli.registry.verify:verify": "Check a proof file or a signed result offline.",
         "cli.registry.attest_regenerated_image:attest": "Generate an image again, and confirm the match on the chain.",
         "cli.registry.download_block_headers:headers": "Download block headers to verify proofs offline.",
     },
-    "Marks in image files (signing needs the extra 'c2pa')": {
-        "cli.marks.mark:mark": "Mark images as AI-generated, with Content Credentials.",
+    "Work with other images (signing needs the extra 'c2pa')": {
+        "cli.registry.detect:detect": "Check whether an image is marked or registered as AI-generated.",
         "cli.marks.read_marks_command:read": "Show the marks in an image file, without asking a node.",
+        "cli.marks.mark:mark": "Mark images as AI-generated, with Content Credentials.",
         "cli.marks.certificate:certificate": "Create and check certificates for Content Credentials.",
         "cli.marks.compliance:compliance": "Check a batch against the EU's Code of Practice on marking.",
-    },
-    "Photographs of real people": {
         "cli.anonymize.anonymize:anonymize": "Replace the faces in photographs with synthetic ones.",
     },
     "Run a network": {
@@ -108,13 +107,11 @@ COMMANDS: Final = {
 }
 """All subcommands by name, in the order of the help page. Import paths are relative to the package `facechain`."""
 
-_FIRST_SCREEN: Final = {
-    "Try it, or run a node": ("demo", "testnet", "node"),
-    "Make and publish a data set": ("produce", "generate", "submit"),
-    "Get a data set and prove it": ("list", "fetch", "audit", "verify"),
-    "Work with other images": ("detect", "mark", "anonymize"),
-}
-"""The commands that `facechain -h` shows."""
+_FIRST_SCREEN: Final = frozenset(
+    {"demo", "testnet", "node", "produce", "generate", "submit"}
+    | {"list", "fetch", "audit", "verify", "detect", "mark", "anonymize"}
+)
+"""The commands that `facechain -h` shows, under the same headings as `--help`."""
 
 _CHECKING: Final = """\b
 To check an image, use:
@@ -197,12 +194,10 @@ class LazyGroup(click.Group):
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """List the commands on the help page, section by section, without importing them."""
         is_brief = ctx.meta.get(IS_BRIEF)
-        whole = {
-            title: tuple(name for name in COMMANDS if COMMANDS[name].section == title) for title in _SECTIONS
-        }
-        for title, names in (_FIRST_SCREEN if is_brief else whole).items():
+        shown = {name: entry for name, entry in COMMANDS.items() if name in _FIRST_SCREEN or not is_brief}
+        for title, entries in groupby(shown.items(), key=lambda item: item[1].section):
             with formatter.section(title):
-                formatter.write_dl([(name, COMMANDS[name].summary) for name in names])
+                formatter.write_dl([(name, entry.summary) for name, entry in entries])
         formatter.write_paragraph()
         formatter.write_text(
             f"`facechain --help` shows all {len(COMMANDS)} commands." if is_brief else _CHECKING

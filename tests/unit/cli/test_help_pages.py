@@ -76,6 +76,23 @@ def test_the_first_screen_has_the_main_commands(arguments, capsys, monkeypatch) 
     assert shown[6:10] == ["list", "fetch", "audit", "verify"]
 
 
+def test_both_help_pages_put_a_command_under_the_same_heading(capsys) -> None:
+    def headings(option):
+        assert run([option]) == 0
+        sections = re.findall(r"(?m)^(\w.*):\n((?:  .*\n)+)", capsys.readouterr().out)
+        return {(name, title) for title, rows in sections for name in re.findall(r"(?m)^  (\w+)  ", rows)}
+
+    assert set() < headings("-h") < headings("--help")
+
+
+@pytest.mark.parametrize("name", ["node", "key", "role", "db", "network", "view", "checkpoint"])
+def test_the_summaries_of_subcommands_are_not_cut_short(name, capsys, monkeypatch) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+    assert run([name, "--help"]) == 0
+    summaries = capsys.readouterr().out.split("Commands:")[1]
+    assert "..." not in summaries
+
+
 def test_the_short_help_of_produce_says_how_to_choose_people(capsys, monkeypatch) -> None:
     monkeypatch.setenv("COLUMNS", "80")
     monkeypatch.setattr(load(COMMANDS["produce"]), "_help_option", None)
