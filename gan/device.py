@@ -50,6 +50,12 @@ class Device:
             return torch.cuda.get_device_name(self.torch_device)
         return f"cpu, {torch.get_num_threads()} threads"
 
+    @property
+    def label(self) -> str:
+        """`name` as it is shown to a person. JSON keeps `name`, which has the plural even for one thread."""
+        is_one_thread = self.torch_device.type != "cuda" and torch.get_num_threads() == 1
+        return "cpu, 1 thread" if is_one_thread else self.name
+
     def autocast(self) -> AbstractContextManager[object]:
         """Return a context that computes in bfloat16 if `bf16` is set, and otherwise has no effect."""
         if not self.bf16:

@@ -81,12 +81,13 @@ def create(*, height: int | None, signing: Signing) -> None:
         emit(content | counts, as_json=signing.as_json, lines=facts([("decision", approvals)]))
         return
     report_receipt(
-        f"checkpoint of block {signed_height}",
+        "statement id",
         status,
         lambda client: votes_for_checkpoint(client, author.key.public, signed_height),
         api=signing.api,
         data_dir=data_dir,
         as_json=signing.as_json,
+        headline=f"VOTED: for a checkpoint of block {signed_height}",
     )
     signing.await_final(height=signed_height)
 

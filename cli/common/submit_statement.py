@@ -230,8 +230,9 @@ def report_receipt(
     api: str,
     data_dir: DataDir,
     as_json: bool,
+    headline: str | None = None,
 ) -> None:
-    """Print the id and status of a statement that was just submitted.
+    """Print the id and status of a statement that was just submitted, below `headline` if there is one.
 
     If it is an administrator's proposal or vote, also print how many of the required approvals the decision
     has.
@@ -246,4 +247,5 @@ def report_receipt(
     content = receipt_json(status)
     if approvals is not None:
         content |= {"approvals": approvals.count, "quorum": approvals.quorum, "in_force": approvals.in_force}
-    emit(content, as_json=as_json, lines=receipt_lines(what, status, approvals))
+    lines = receipt_lines(what, status, approvals)
+    emit(content, as_json=as_json, lines=lines if headline is None else [headline, *lines])

@@ -69,7 +69,7 @@ def rows(mined: MinedBlocks, *, statements: int, heights: Sequence[int]) -> tupl
     ]
     if statements:
         where = f", included in {_heights(heights)}" if heights else ", not on a chain yet"
-        lines.append(("this run's batch", f"{statements} statements{where}"))
+        lines.append(("this run's batch", f"{statements} statement{'s' * (statements != 1)}{where}"))
     lines += [
         (
             "as the paper mines, a block for each of 202,599 images",

@@ -41,7 +41,7 @@ async def test_index_folds_blocks_that_registered_nothing() -> None:
         page = await served.page("/")
         assert '<meta http-equiv="refresh"' in page
         assert f'<a href="./block/7">7</a> to <a href="./block/{block.hash.hex()}">32</a>' in page
-        assert "<b>5 images</b> in 6 provenance stages, 1 batch" in page
+        assert "<b>5 images</b> · 6 provenance stages, 1 batch" in page
         assert "5 blocks registered nothing" in page
         assert "genesis" in page
         older = await served.page("/?before=4")

@@ -27,7 +27,9 @@ def test_two_administrators_vouch_for_the_block_below_the_margin(
     assert run(["checkpoint", "show"]) == 1
     assert "no checkpoint has enough approvals yet" in capsys.readouterr().err
     assert run(["checkpoint", "create", "--key", "alice", "--wait", "1"]) == 0
-    assert "checkpoint of block 2" in capsys.readouterr().out
+    headline, first_row, *_ = capsys.readouterr().out.splitlines()
+    assert headline.endswith("checkpoint of block 2")
+    assert first_row.startswith("statement id  ")
     assert run(["checkpoint", "create", "2", "--key", "bob", "--wait", "1"]) == 0
     capsys.readouterr()
     expected = {"height": 2, "hash": node.block_hash(2).hex(), "lacking": []}
