@@ -14,6 +14,8 @@ from .pair_sheet import FOLDER, PAIRS, write_pair_sheet
 
 SHEET_FILE = "nearest-training-faces.png"
 CHANCE_MAX = 0.05
+NEARER = "nearer_to_training_than_to_held_out"
+INCONCLUSIVE = "inconclusive: the generated faces are too alike"
 CAPTION = (
     "left: generated; right: nearest training face, which may be mirrored; difference in grey levels (rms)"
 )
@@ -50,9 +52,13 @@ class Neighbours:
             "nearest_training_face_rms_least": round(float(self.rms.min()), 3),
             "nearest_training_face_rms_1_percent": round(float(low), 3),
             "nearest_training_face_rms_median": round(float(middle), 3),
-            "nearer_to_training_than_to_held_out": round(self.nearer_to_training, 4),
+            NEARER: round(self.nearer_to_training, 4),
             "nearer_compared_faces": self.compared,
         }
+
+    def caveats(self) -> dict[str, object]:
+        """Return the texts that replace those `facts` in the published record whose number would mislead."""
+        return {} if self.is_conclusive else {NEARER: INCONCLUSIVE}
 
 
 def find_neighbours(generated: Pixels, training: FaceSet, held_out: FaceSet) -> Neighbours:

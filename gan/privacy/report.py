@@ -249,7 +249,7 @@ def report_on(
         **unnamed_caveat(training, held_out, UNTESTED_PEOPLE),
     }
     guarantee = _guarantee(before)
-    record = _record(before, attacks, measured, guarantee)
+    record = _record(before, attacks, measured | neighbours.caveats(), guarantee)
     kept = [stage for stage in before if stage.label != LABEL]
     return PrivacyReport(
         guarantee=guarantee,

@@ -27,6 +27,7 @@ from facechain.gan.model.latents import latent_batch
 from facechain.gan.model.networks import make_generator
 from facechain.gan.model.presets import TINY
 from facechain.gan.privacy.membership_attacks import CALIBRATED, NEAREST
+from facechain.gan.privacy.neighbours import INCONCLUSIVE, NEARER
 from facechain.gan.privacy.report import REPORT_SEED, ReportOptions, report_on
 from facechain.gan.provenance_records import extend, read_stages, write_stages
 from facechain.gan.training import moment_matching
@@ -126,6 +127,16 @@ def test_an_overfitted_generator_lights_up(honest: Path, faces: FaceSet, cpu: De
     assert report.measured["nearer_to_training_than_to_held_out"] > 0.7  # type: ignore[operator]
     assert report.measured["filter_generated_rejected"] > 48  # type: ignore[operator]
     assert told["statement"] == "no differential privacy"
+    assert float(dict(read_stages(report.stage)[-1].details)[NEARER]) == report.measured[NEARER]
+
+
+def test_a_meaningless_copy_score_is_recorded_without_its_number(honest, faces, cpu, tmp_path):
+    report = report_on(
+        copy_of(honest, tmp_path / "run"), faces, device=cpu, options=replace(OPTIONS, generated=2)
+    )
+    assert not report.tests_copying
+    assert dict(read_stages(report.stage)[-1].details)[NEARER] == INCONCLUSIVE
+    assert isinstance(report.measured[NEARER], float)
 
 
 def test_an_honest_generator_does_not(honest: Path, faces: FaceSet, cpu: Device, tmp_path: Path) -> None:
