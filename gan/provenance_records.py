@@ -15,10 +15,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from facechain.consensus.audit.model_terms import image_terms, model_terms
-from facechain.consensus.audit.privacy_claims import (
-    public_data_name,
-    public_details,
-)
+from facechain.consensus.audit.publishable_digests import publishable_details
 from facechain.consensus.base.hashing import ZERO_HASH
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import (
@@ -193,12 +190,8 @@ def training_record(stages: Sequence[StageRecord]) -> StageRecord | None:
 
 
 def without_plain_digests(stages: Sequence[StageRecord]) -> tuple[StageRecord, ...]:
-    """Return a generator's records, with the data set's commitment wherever an evaluation has a plain digest instead.
-
-    The records of a run without differential privacy are returned as they are.
-    """
-    data_name = public_data_name(stages)
-    return tuple(replace(record, details=public_details(record.details, data_name)) for record in stages)
+    """Return a generator's records, without any plain digest of real faces that its data set stage does not show."""
+    return tuple(replace(record, details=publishable_details(record.details, stages)) for record in stages)
 
 
 def terms_of(training: StageRecord | None) -> str | None:

@@ -1,5 +1,6 @@
 """`facechain evaluate` measures a generator's image quality and speed, with confidence intervals."""
 
+import os
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -176,20 +177,28 @@ def evaluate(
     options = evaluation.EvaluationOptions(count=count, seed=seed, rounds=rounds, holdout_share=holdout_share)
     with bars() as report:
         result = evaluation.evaluate(
-            loaded,
-            faces,
-            networks,
-            options=options,
-            device=where,
-            on_progress=report,
+            loaded, faces, networks, options=options, device=where, on_progress=report, open_secret=_secret
         )
     if earlier is not None:
-        result = join_earlier(result, earlier)
+        result = join_earlier(result, earlier, on_warning=say_warning)
     if out is not None:
         document = evaluation.write_evaluation(result, out)
         write_stages(out, extend(stages, evaluation.evaluation_record(result, document, stages)))
         say(f"written: {out / evaluation.REPORT_FILE}, {out / STAGE_FILE}")
     emit(result.to_json(), as_json=as_json, lines=_lines(result))
+
+
+def _secret() -> bytes:
+    """Return the author's secret for salts. It stays in the data directory, because --out may be published."""
+    from facechain.media.dataset.seed_store import SeedStore
+    from facechain.node.client.base.node_url import DATA_DIR_VARIABLE
+    from facechain.node.settings.data_dir import DataDir, default_data_dir
+    from facechain.node.settings.run_as_data_dir_owner import acting_for_owner
+
+    named = os.environ.get(DATA_DIR_VARIABLE)
+    data_dir = DataDir(root=Path(named).expanduser() if named else default_data_dir())
+    with acting_for_owner(data_dir.root):
+        return SeedStore(folder=data_dir.seeds).label_secret()
 
 
 def _held_out_share(

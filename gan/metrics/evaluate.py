@@ -29,6 +29,7 @@ from facechain.media.files.atomic_write import write_atomically
 from facechain.media.files.synced import make_folders
 
 from .discriminator import DiscriminatorMetrics, discriminator_scores, evaluate_discriminator
+from .evaluated_faces import SALT_ID, EvaluatedFaces, secret_of_this_process
 from .extractors import FeatureNetwork
 from .feature_metrics import Sample, compare, inception_score
 from .pixel_statistics import compare_pairs, compare_statistics
@@ -90,12 +91,16 @@ class Evaluation:
     generated: Pixels = field(repr=False)
     unseen: Pixels = field(repr=False)
     plain_digest: str = field(default="", repr=False)
-    """The digest of the real faces. It is not saved, because `facts` must not have it for a private run."""
+    """The digest of the real faces. It is not saved, because the faces may be private."""
+    faces: EvaluatedFaces | None = field(default=None, repr=False)
+    """The names of the real faces, by which an earlier evaluation of the same faces is recognised."""
 
     def to_json(self) -> dict[str, object]:
         """Return the content of `evaluation.json`."""
+        salt_id = None if self.faces is None else self.faces.salt_id
         return {
             **self.facts,
+            **({} if salt_id is None else {SALT_ID: salt_id}),
             "measures": [measure.to_json() for measure in self.measures],
             "discriminator": NO_DISCRIMINATOR if self.judgement is None else self.judgement.to_json(),
             "speed": [asdict(item) for item in self.speed],
@@ -115,10 +120,12 @@ def evaluate(
     options: EvaluationOptions,
     device: Device,
     on_progress: OnProgress = lambda *_: None,
+    open_secret: Callable[[], bytes] = secret_of_this_process,
 ) -> Evaluation:
     """Generate faces and compare them with real faces of people who were left out of training.
 
-    Training faces are compared too, as a baseline.
+    Training faces are compared too, as a baseline. If `faces` is not the generator's own training data, its digest is
+    salted with the secret from `open_secret`. Only evaluations with the same secret can tell that they had the same faces.
 
     Raises:
         DatasetError: too few faces, or the faces have another resolution than the generator.
@@ -135,12 +142,14 @@ def evaluate(
     for network in networks:
         measures += _in_space(network, (generated, unseen, seen), options, on_progress)
     measures += [*compare_statistics(generated, unseen), *compare_pairs(generated, unseen, seed=options.seed)]
-    facts = _facts(loaded, data.public_digest(faces), options, device)
+    names = EvaluatedFaces.of(faces, data, open_secret)
+    facts = _facts(loaded, names.public_name, options, device)
     if renderer.facts["device"] != device.torch_device.type:
         facts["generator_device"] = renderer.facts["device"]
     return Evaluation(
         facts=facts,
         plain_digest=faces.digest,
+        faces=names,
         measures=tuple(measures),
         judgement=_judge(loaded, generated, unseen, device),
         speed=tuple(measure_speed(loaded, device)),

@@ -6,12 +6,13 @@ records its own sample size, so one document can hold the results of both evalua
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
-from facechain.consensus.audit.privacy_claims import DATA_DIGEST
+from facechain.consensus.audit.privacy_claims import DATA_DIGEST, WITHHELD
 from facechain.gan.errors import ReportError
 from facechain.gan.faces.generation import AnyGenerator
 from facechain.gan.faces.load_generator import SAFETENSORS_FILE, file_digest, find_generator
@@ -19,20 +20,36 @@ from facechain.gan.json_files import read_document
 
 from .discriminator import DiscriminatorMetrics
 from .evaluate import REPORT_FILE, SPLIT, Evaluation
+from .evaluated_faces import EvaluatedFaces
 from .results_and_intervals import MetricResult
 
 MATCHING_FIELDS: Final = ("generator_sha256", DATA_DIGEST, "split", "resizer", "seed")
 """The fields that must be equal for two evaluations to be merged."""
+UNCONFIRMED_FACES: Final = (
+    "cannot confirm that the earlier evaluation used the same faces, because their digest was withheld or salted with a "
+    "secret that is not available here. The figures are merged, but the result does not identify the faces. If you "
+    "are unsure, measure everything again without --beside"
+)
+
+log = logging.getLogger(__name__)
 
 
-def join_earlier(found: Evaluation, earlier: Mapping[str, Any]) -> Evaluation:
+def join_earlier(
+    found: Evaluation, earlier: Mapping[str, Any], *, on_warning: Callable[[str], object] = log.warning
+) -> Evaluation:
     """Return the new evaluation `found`, extended with the metrics that only the evaluation `earlier` has.
+
+    If it cannot be told whether both used the same faces, `on_warning` is called, and the result names no faces.
 
     Raises:
         ReportError: `earlier` is damaged, or was made with a different generator, data set, split, resizing
             method or seed.
     """
-    if earlier.get(DATA_DIGEST) == found.plain_digest:  # up to release 0.11.0, also that of a private run
+    faces = found.faces or EvaluatedFaces(
+        public_name=str(found.facts[DATA_DIGEST]), other_names=frozenset({found.plain_digest})
+    )
+    has_same_faces = faces.are_those_of(earlier)
+    if has_same_faces is not False:
         earlier = {**earlier, DATA_DIGEST: found.facts[DATA_DIGEST]}
     for name in MATCHING_FIELDS:
         if earlier.get(name) != found.facts[name]:
@@ -50,6 +67,9 @@ def join_earlier(found: Evaluation, earlier: Mapping[str, Any]) -> Evaluation:
             f"the earlier evaluation is damaged ({error!r})",
             advice="run facechain evaluate again",
         ).with_values(expected="what evaluate --out wrote", got=repr(error)) from error
+    if has_same_faces is None:
+        on_warning(UNCONFIRMED_FACES)
+        found = replace(found, facts={**found.facts, DATA_DIGEST: WITHHELD}, faces=EvaluatedFaces())
     kept = tuple(measure for measure in measures if measure.name not in own)
     return replace(found, measures=(*kept, *found.measures), judgement=found.judgement or judgement)
 

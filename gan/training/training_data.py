@@ -9,7 +9,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Self
+from typing import Final, Self
 
 from facechain.consensus.audit.privacy_claims import WITHHELD, data_commitment
 from facechain.consensus.enums_and_permissions import StageType
@@ -22,6 +22,9 @@ from facechain.gan.faces.onnx_generator import OnnxGenerator
 from facechain.gan.json_files import read_document
 
 from .dp.secret_noise import SecretFolder
+
+SALTED: Final = "salted "
+"""Precedes the hex digits of a commitment that no data set stage has, so that it is not taken for a plain digest."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -68,17 +71,25 @@ class TrainingData:
         return self.digest not in {faces.digest, faces.former_digest}
 
     def public_digest(self, faces: FaceSet) -> str:
-        """Return how a published measurement of this generator names `faces`.
+        """Return a name for `faces` that a measurement may publish, or `WITHHELD` if the run cannot provide one.
 
-        A private run never gives a plain digest, because even another data set may be its own with one image more.
+        The generator's own training data keeps the name that its data set stage shows. Other faces never get their
+        plain digest, because they may be the private data of another run.
         """
-        if not self.is_private:
-            return faces.digest
-        if self.commitment is not None and not self.is_other(faces):
-            return self.commitment
-        with suppress(OSError):
-            return f"salted {SecretFolder.of(self.run).commit(faces.digest).hex()}"
-        return WITHHELD
+        shown = self.commitment if self.is_private else self.digest
+        salted = self.salted_digest(faces)
+        if shown is None:
+            return salted or WITHHELD
+        if self.digest in {faces.digest, faces.former_digest} or salted == SALTED + shown:
+            return shown
+        return salted or WITHHELD
+
+    def salted_digest(self, faces: FaceSet) -> str | None:
+        """Return a commitment to `faces` with a private run's own salt, or None if there is no such salt."""
+        if self.is_private:
+            with suppress(OSError):
+                return SALTED + SecretFolder.of(self.run).commit(faces.digest).hex()
+        return None
 
     def share_to_hold_out(self, faces: FaceSet, asked: float | None, *, default: float) -> float:
         """Return the share of the people in `faces` that a measurement may treat as never trained on.

@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.audit.privacy_claims import DescribedStage, reveals_digest
+from facechain.consensus.audit.publishable_digests import reveals_other_faces
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.statement import seed_commitment
 
@@ -175,11 +176,16 @@ def may_be_sheet(name: str, width: int, height: int) -> bool:
     return width == _PAIRS_WIDTH and height in _PAIRS_HEIGHTS
 
 
+def has_digest_of_other_faces(data: bytes) -> bool:
+    """Return whether a stage file has the plain digest of faces on which a public generator was only evaluated."""
+    return _STAGES.match(data) is not None and reveals_other_faces(_stages_in(data))
+
+
 def _by_content(name: str, start: bytes, read_all: Callable[[], bytes]) -> str | None:
     if (found := _FORMAT.match(start)) is not None and found.lastindex:
         return _FORMATS[found.lastindex - 1][1]
     if _STAGES.match(start):
-        return _PLAIN_DIGEST if _has_plain_digest(read_all()) else None
+        return _PLAIN_DIGEST if reveals_digest(_stages_in(read_all())) else None
     if start.startswith(_PNG_START):
         width, height = _png_size(start)
         if b"tEXt" + REAL_FACES_KEYWORD.encode() in start:
@@ -191,10 +197,10 @@ def _by_content(name: str, start: bytes, read_all: Callable[[], bytes]) -> str |
     return next((what for form, place, what in _BY_PLACE if form.match(start) and place.search(name)), None)
 
 
-def _has_plain_digest(data: bytes) -> bool:
+def _stages_in(data: bytes) -> list[DescribedStage]:
     with suppress(KeyError, TypeError, ValueError, RecursionError):
-        return reveals_digest([DescribedStage.of(stage) for stage in json.loads(data)["stages"]])
-    return False
+        return [DescribedStage.of(stage) for stage in json.loads(data)["stages"]]
+    return []
 
 
 def _suspicion(folder: str, base: str, start: bytes) -> tuple[str, str] | None:

@@ -14,8 +14,8 @@ from facechain.consensus.base.steps import joined
 from facechain.media.dataset.attachment_contents import why_not_attached
 from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX, RecordedFile, pieces_of
 from facechain.media.dataset.file_list import FILES_MAX, LIST_BYTES_MAX, ListedFile, encode_list
-from facechain.media.dataset.layout import find_batches
-from facechain.media.dataset.secret_files import OwnSecrets, SecretSearch
+from facechain.media.dataset.layout import STAGE_FILE, find_batches
+from facechain.media.dataset.secret_files import OwnSecrets, SecretSearch, has_digest_of_other_faces
 from facechain.media.dataset.shards import ShardForm
 from facechain.media.errors import FileRejected, MissingPackageError
 from facechain.media.files.file_names import is_system_file
@@ -71,8 +71,8 @@ def read_published_folder(
     """
     with open_tree(path) as tree, ExitStack() as stack:
         _check_not_produced(path, tree)
-        own = tuple(filter(is_own_name, tree.names))
-        names = sorted(name for name in tree.names if not is_own_name(name))
+        own, withheld = tuple(filter(is_own_name, tree.names)), _revealing_stage_files(tree)
+        names = sorted(set(tree.names).difference(own, withheld))
         _check_paths(path, names)
         plain = [name for name in names if not is_image(tree, name)]
         found = {} if upload else find_shards(tree, plain)
@@ -86,7 +86,7 @@ def read_published_folder(
         with _advising_on_shards(tree, plain if upload else ()):
             digests = _hash_attachments(tree, attached, sharded.secrets, partial(on_progress, "attach"))
         digests |= _hash_shards(tree, sharded.shards, partial(on_progress, "hash shards"))
-        beside = frozenset((*own, *plain, *chosen, *sharded.own_files))
+        beside = frozenset((*own, *withheld, *plain, *chosen, *sharded.own_files))
         batch = _read_images(path, source, beside, partial(on_progress, "read"), skip_damaged=skip_damaged)
         check_no_sheet(
             source, sorted({*possible_sheets(batch), *chosen.intersection(packed)}), sharded.secrets
@@ -99,10 +99,17 @@ def read_published_folder(
             batch,
             file_list=listed,
             unregistered_in_shards=tuple(sorted(chosen.intersection(packed))),
-            left_out=(*batch.left_out, *own),
+            left_out=(*batch.left_out, *own, *withheld),
             disclosures=(*batch.disclosures, *_disclosures(tree, sorted(chosen.intersection(attached)))),
-            warnings=(*batch.warnings, *_warnings(path, names), *_shard_warnings(sharded)),
+            warnings=(*batch.warnings, *_warnings(path, names, withheld), *_shard_warnings(sharded)),
         )
+
+
+def _revealing_stage_files(tree: FolderSource | ZipSource) -> list[str]:
+    """Return the stage files of an earlier release that have the plain digest of faces which may be private."""
+    named = (name for name in tree.names if name.rpartition("/")[2] == STAGE_FILE)
+    small = (name for name in named if _size_of(tree, name) <= MAX_FILE_BYTES)
+    return [name for name in small if has_digest_of_other_faces(tree.read(name))]
 
 
 def _read_images(
@@ -265,8 +272,12 @@ def _disclosures(source: FolderSource | ZipSource, names: Sequence[str]) -> list
     return [(what, tuple(files)) for what, files in found.items()]
 
 
-def _warnings(path: Path, names: Sequence[str]) -> Iterator[str]:
+def _warnings(path: Path, names: Sequence[str], withheld: Sequence[str]) -> Iterator[str]:
     for text, found in (
+        (
+            "these files are left out, because they have the plain digest of faces that may be private",
+            withheld,
+        ),
         (
             "Windows does not allow these names, so readers there will lack the files",
             illegal_on_windows(names),

@@ -16,7 +16,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from facechain.consensus.audit.privacy_claims import public_data_name, public_details
+from facechain.consensus.audit.publishable_digests import publishable_details
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import AnyPayload, Cancel
 from facechain.consensus.withhold_or_erase_requests import Erasure
@@ -27,7 +27,7 @@ from facechain.node.client.base.failures import is_line_failure
 from facechain.node.client.base.final_blocks import check_final_blocks
 from facechain.node.client.base.node_requests import NodeRefused, retries_of
 from facechain.node.client.base.responses import Receipt
-from facechain.node.client.submitting.checks.private_digest import DIGEST_IS_PUBLIC, digest_warnings
+from facechain.node.client.submitting.checks.private_digest import digest_warnings, signed_digest_warning
 from facechain.node.client.submitting.checks.withdrawn_models import check_models, known_stages, named_stages
 from facechain.node.client.submitting.outbox.sent_decisions import SentDecisions
 from facechain.node.client.submitting.outbox.sequence_numbers import (
@@ -154,10 +154,8 @@ class StatementSender:
     async def _send_stage(self, stage: StageDraft, item: StatementProgress, ids: dict[str, bytes]) -> None:
         network, author = self.batch.genesis.network_id, self.batch.keys[0]
         saved = stage.payload(ids)
-        payload = replace(
-            saved, details=public_details(saved.details, public_data_name(self.batch.draft.stages))
-        )
-        # The two differ if an earlier release saved a private run's plain digest. What it has signed is still reused.
+        payload = replace(saved, details=publishable_details(saved.details, self.batch.draft.stages))
+        # The two differ if an earlier release saved a plain digest of real faces. What it has signed is still reused.
         encoded, forms = payload.encode(), (saved.encode(), payload.encode())
         kept = self.batch.saved.statement(item.slot)
         known = [self.batch.outbox.stage_id(network, author, form) for form in dict.fromkeys(forms)]
@@ -178,7 +176,7 @@ class StatementSender:
             ids[item.label] = item.id
             signed = kept.payload if kept is not None and kept.id == item.id else encoded
             if signed != encoded:
-                self.progress.warnings.append(DIGEST_IS_PUBLIC)
+                self.progress.warnings.append(signed_digest_warning(self.batch.draft))
             if item.id not in {*known, own}:
                 await in_thread(self.batch.outbox.keep_stage, network, author, signed, item.id)
 

@@ -125,7 +125,7 @@ def test_evaluation_on_other_faces_or_without_the_run_has_no_plain_digest(said):
     Path("alone").mkdir()
     shutil.copy("run/generator.safetensors", "alone")
     said(f"{EVALUATE} --generator alone --out without-run")
-    assert evaluation("without-run")["data_sha256"] == "withheld"
+    assert re.fullmatch("salted [0-9a-f]{64}", evaluation("without-run")["data_sha256"])
     min(Path("faces").rglob("*.png")).unlink()
     said(f"{EVALUATE} --generator run --out fewer")
     assert re.fullmatch("salted [0-9a-f]{64}", evaluation("fewer")["data_sha256"])
@@ -202,13 +202,41 @@ def test_registered_digest_keeps_its_stage_and_is_warned_of(said, image_node, mo
         return re.findall(r'"id": "(\w+)"', text)
 
     with monkeypatch.context() as released:
-        released.setattr("facechain.node.client.submitting.statement_sender.public_data_name", lambda _: None)
+        sender = "facechain.node.client.submitting.statement_sender"
+        released.setattr(f"{sender}.publishable_details", lambda details, _: details)
         first = ids(said(f"{submit} --json"))
     again = said(f"{submit} --json")
     assert ids(again) == first
     assert "plain digest of its training data on the chain" in again
     later = said(f"produce --generator run --count 2 --out later {SIGNED}")
     assert "plain digest of its training data on the chain" in later
+
+
+def test_public_generator_never_publishes_the_digest_of_faces_that_it_was_only_evaluated_on(said, image_node):
+    write_folder(made_faces(people=20, per_person=2, seed=1), Path("open"))
+    said("train --data open --out public --preset tiny --images 16")
+    digest = open_dataset(Path("faces"), resolution=16).digest
+    said(f"{EVALUATE} --generator public --out public")
+    salted = evaluation("public")["data_sha256"]
+    assert re.fullmatch("salted [0-9a-f]{64}", salted)
+    assert not any(digest.encode() in path.read_bytes() for path in Path("public").glob("*.*"))
+    assert "warning" not in said(f"{EVALUATE} --generator public --beside public")
+
+    # Release 0.12.0 wrote the digest into the run, and from there into generated folders and batches.
+    stage_file, batch_file = Path("public/stage.json"), Path("batch/batch.json")
+    stage_file.write_text(stage_file.read_text().replace(salted, digest))
+    said("produce --generator public --count 2 --no-submit --out batch")
+    said("generate --generator public --count 2 --out loose")
+    assert digest not in batch_file.read_text() + Path("loose/stage.json").read_text()
+    batch_file.write_text(re.sub(r'("data_sha256",\s*")withheld', rf"\g<1>{digest}", batch_file.read_text()))
+    assert digest in batch_file.read_text()
+    shutil.copy(stage_file, "loose")
+    said(f"submit --batch batch {SIGNED}")
+    assert "may be private: stage.json" in said(f"submit --batch loose --publish-folder {SIGNED}")
+    for image in (min(Path("batch/images").iterdir()), min(Path("loose").rglob("*.png"))):
+        audit = said(f"audit --json {image} --trust-network {network_id()}")
+        assert '"data_sha256": "withheld"' in audit
+        assert digest not in audit
 
 
 def test_evaluate_compares_only_with_people_whom_the_run_held_out(said):

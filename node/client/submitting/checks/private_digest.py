@@ -26,6 +26,15 @@ DIGEST_IS_PUBLIC: Final = (
     "an earlier evaluation of this private model has put the plain digest of its training data on the chain, and the "
     "proofs of this batch repeat it. With that digest, anyone who has all training images but one can confirm a guess of the last"
 )
+OTHER_DIGEST_IS_PUBLIC: Final = (
+    "an earlier evaluation of this model has put the plain digest of the faces that it measured on the chain. If those "
+    "faces are private, anyone who has all of them but one can use the digest to confirm a guess of the last"
+)
+
+
+def signed_digest_warning(draft: Draft) -> str:
+    """Return the warning for a batch that reuses an evaluation which was signed with a plain digest."""
+    return OTHER_DIGEST_IS_PUBLIC if public_data_name(draft.stages) is None else DIGEST_IS_PUBLIC
 
 
 async def digest_warnings(

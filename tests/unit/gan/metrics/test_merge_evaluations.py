@@ -5,6 +5,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from facechain.cli.production.evaluate import evaluate as command
+from facechain.gan.data.datasets import open_dataset
 from facechain.gan.errors import ReportError
 from facechain.gan.metrics.results_and_intervals import MetricResult
 from facechain.gan.provenance_records import read_stages
@@ -62,6 +63,32 @@ def test_an_evaluation_of_something_else_is_not_joined(run_folder: Path, data: P
         (tmp_path / "first/evaluation.json").write_text(json.dumps(document | damage))
         broken = run_command(*arguments, "--beside", tmp_path / "first")
         assert "damaged" in str(broken.exception)
+
+
+def test_faces_are_recognised_by_their_commitment_or_the_merge_warns(run_folder, data, tmp_path, monkeypatch):
+    monkeypatch.setattr("facechain.gan.metrics.evaluate.measure_speed", lambda *_: ())
+    monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "mine"))
+    other = write_zip(made_faces(people=20, per_person=3, seed=2), tmp_path / "other.zip")
+    first, arguments = tmp_path / "first", ("--checkpoint", run_folder, "--count", 10, "--no-distances")
+    document = json.loads(run_command(*arguments, "--data", other, "--out", first).stdout)
+
+    def merged_with(faces):
+        return run_command(*arguments, "--data", faces, "--beside", first)
+
+    assert json.loads(merged_with(other).stdout)["data_sha256"] == document["data_sha256"]
+    assert isinstance(merged_with(data).exception, ReportError)
+
+    monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "another machine"))
+    unconfirmed = merged_with(other)
+    assert "cannot confirm" in unconfirmed.stderr
+    assert json.loads(unconfirmed.stdout)["data_sha256"] == "withheld"
+
+    del document["data_salt_id"]  # as release 0.12.0 wrote it
+    digest = open_dataset(other, resolution=16).digest
+    (first / "evaluation.json").write_text(json.dumps(document | {"data_sha256": digest}))
+    older = merged_with(other)
+    assert (older.exit_code, "warning" in older.stderr, digest in older.stdout) == (0, False, False)
+    assert isinstance(merged_with(data).exception, ReportError)
 
 
 def test_a_measure_is_read_back_as_it_was_written() -> None:
