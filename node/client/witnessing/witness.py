@@ -87,6 +87,7 @@ class Witness:
         self._depth = depth
         self._on_report = tell
         self._last_report: WitnessReport | None = None
+        self._is_node_syncing = False
         self._signers: dict[bytes, CheckpointSigner] = {}
 
     async def run(self, new_client: Callable[[], NodeApi] | None = None) -> None:
@@ -102,6 +103,8 @@ class Witness:
                     async for name, _ in await stack.enter_async_context(aclosing(self._client.events())):
                         if name == "tip":
                             await self.look()
+                        if self._is_node_syncing:
+                            break  # syncing can end without a new tip, so look again after the pause
             except ClientError as error:
                 self._report("waiting", error.diagnostics())
             await asyncio.sleep(RETRY_SECONDS)
@@ -110,7 +113,8 @@ class Witness:
         """Sign and submit a checkpoint vote for each scheduled block that is now deep enough, and report the status."""
         status, key = await self._author.greet(self._client), self._author.key.public
         checkpoint_status = await self._client.checkpoints()
-        if status.syncing and not status.content.get("mining_waits"):
+        self._is_node_syncing = status.syncing and not status.content.get("mining_waits")
+        if self._is_node_syncing:
             return self._report("waiting", "the node is still syncing")
         if status.content.get("mining_waits"):
             return self._report("waiting", "the node was restored, and has not caught up with a peer yet")

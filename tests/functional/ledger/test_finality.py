@@ -4,6 +4,7 @@ import asyncio
 import re
 import threading
 from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import replace
 
 import pytest
 
@@ -113,6 +114,18 @@ def test_witness_reads_its_token_again(net, monkeypatch):
     with witnessing(net, ALICE, depth=0) as reports:
         wait_until(lambda: any("token" in item.text for item in reports), seconds=20, what="a refusal")
         (net.folder / "data" / "api-token").write_text(net.node.token)
+        wait_until(lambda: reports[-1].state == "vouched", seconds=20, what="a vote")
+
+
+@pytest.mark.usefixtures("has_peers")
+def test_witness_votes_without_a_new_block_once_the_node_has_stopped_syncing(net, monkeypatch):
+    net.register(LAB, 1)
+    status = net.node.node.status
+    monkeypatch.setattr(net.node.node, "status", lambda: replace(status(), syncing=True))
+    with witnessing(net, ALICE, depth=0) as reports:
+        wait_until(lambda: reports, seconds=20, what="a report")
+        assert reports[-1].state == "waiting"
+        monkeypatch.setattr(net.node.node, "status", status)
         wait_until(lambda: reports[-1].state == "vouched", seconds=20, what="a vote")
 
 
