@@ -503,5 +503,6 @@ def _retry_after(status: int, headers: Mapping[str, str]) -> float | None:
 
         with suppress(ValueError, OverflowError):
             if (date := parsedate_tz(text)) is not None:
-                return max(0.0, mktime_tz(date) - time.time())
+                sent = parsedate_tz(headers.get("Date", ""))  # by the same clock, whereas ours may be wrong
+                return max(0.0, mktime_tz(date) - (time.time() if sent is None else mktime_tz(sent)))
     return 1.0 if status == _TOO_MANY else None

@@ -73,6 +73,13 @@ def test_a_command_asks_again_when_it_is_told_to(
     assert len(proxy.credentials) == 3
 
 
+def test_a_date_to_retry_is_compared_with_the_proxys_own_clock(proxy: Proxy) -> None:
+    proxy.answers = [(503, {"Date": formatdate(0, usegmt=True), "Retry-After": formatdate(90, usegmt=True)})]
+    with NodeClient(proxy.address) as node, pytest.raises(NodeBusy) as busy:
+        node.status()
+    assert busy.value.retry_after_seconds == 90
+
+
 def test_a_program_learns_how_long_to_wait(proxy: Proxy) -> None:
     tomorrow = formatdate(time.time() + 86_400, usegmt=True)
     proxy.answers = [(503, {"Retry-After": text}) for text in (tomorrow, "soon", "1 Jan 99999 00:00 GMT")]

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import json
 import logging
+import os
 import time
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import suppress
@@ -81,8 +82,8 @@ class SentDecisions:
         if isinstance(decision.change, RoleApproval):  # its proposal may be lost with it
             with suppress(ClientError):
                 content["proposal"] = (await client.statement_bytes(decision.change.proposal)).hex()
-        path = self._folder / f"{time.time_ns():020d}-{statement.id.hex()}.json"
         try:
+            path = self._folder / f"{await in_thread(self._next_time_ns):020d}-{statement.id.hex()}.json"
             await in_thread(write_durably, path, json.dumps(content).encode() + b"\n")
         except OSError as error:
             _log.warning(
@@ -117,6 +118,14 @@ class SentDecisions:
             if status.height is not None:
                 return
             yield decision
+
+    def _next_time_ns(self) -> int:
+        """Return the time for a new file's name. It sorts after all others, even if the clock has been set back."""
+        names = os.listdir(self._folder) if self._folder.exists() else []  # noqa: PTH208 - faster than pathlib
+        last = max(
+            (name[:20] for name in names if name.endswith(".json") and name[:20].isdecimal()), default="0"
+        )
+        return max(time.time_ns(), int(last) + 1)
 
     def _files(self) -> list[Path]:
         return sorted(self._folder.glob("[0-9]*.json"))
