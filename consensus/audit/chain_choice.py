@@ -49,6 +49,8 @@ class NodeChain:
     tip: bytes
     conflict: Reason | None = None
     """Set if that chain conflicts with the auditor's checkpoint. None of the node's evidence counts then."""
+    postponed: Reason | None = None
+    """Set if the auditor's headers end below that chain's tip only because the next one is dated in the future."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -324,6 +326,8 @@ def _no_anchor(evidence: Anchored, own: TrustAnchors) -> Reason:
             f"ask another node, or check again when this node's chain has passed block {headers.tip.height}"
         )
         return _unvouched(text, later if is_updated else f"{_NEW_PROOF}, or {update}")
+    if own.node is not None and own.node.postponed is not None:
+        return own.node.postponed
     if headers is not None:
         return _unvouched(
             f"your headers end at block {headers.tip.height}, the proof's tip is block {height}", update

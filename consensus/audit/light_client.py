@@ -13,6 +13,7 @@ Source: ``docs/protocol.md``, section "Light clients".
 
 from __future__ import annotations
 
+import copy
 import itertools
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -286,6 +287,12 @@ class LightClient:
             (item for item in self.base.ancestors() if item.height == height), None
         )
         return None if node is None else node.hash
+
+    def copy(self) -> Self:
+        """Return a client with the same headers, which can accept others without changing this one."""
+        other = copy.copy(self)
+        other.nodes, other._active, other._entries = dict(self.nodes), list(self._active), dict(self._entries)  # noqa: SLF001 - of this class
+        return other
 
     def obey_checkpoint(self, height: int, block_hash: bytes) -> bool:
         """Follow only chains that have this final block from now on, and drop the headers that conflict with it.

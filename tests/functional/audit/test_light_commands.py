@@ -22,7 +22,7 @@ from support.commands import Capture, failure, output, report
 from support.light import active_blocks, prove_header, proven
 from support.ports import free_ports
 from support.strangers import forged_state, strangers_line
-from support.submitting import images, serve, submit
+from support.submitting import images, submit
 
 FUTURE_MS = 10**14
 
@@ -137,17 +137,26 @@ def test_bad_files_and_options_are_one_clear_line(
     assert other.read_bytes() == b"something else"
 
 
-def test_a_clock_that_is_behind_is_said(
-    monkeypatch: pytest.MonkeyPatch, data_dir: Path, tmp_path: Path, capsys: Capture
+def test_a_reader_with_a_slow_clock_is_told_of_it_and_succeeds_once_it_is_right(
+    image_node: ApiThread, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: Capture
 ) -> None:
-    thread = serve(monkeypatch, time_ms=FUTURE_MS)
-    try:
-        thread.seal(1)
-        code, err = failure(capsys, "headers", "sync", "--out", str(tmp_path / "x"))
-    finally:
-        thread.__exit__(None, None, None)
-    assert (code, "time-too-new" in err) == (2, True)
-    assert not (tmp_path / "x").exists()
+    path, chain, proof = images(tmp_path / "images"), tmp_path / "x.fcheaders", tmp_path / "x.fcproof"
+    output(capsys, *submit(path))
+    picture, network = str(path / "00000001.png"), image_node.genesis.network_id.hex()
+    output(capsys, "audit", picture, "--proof", str(proof))
+    output(capsys, "headers", "sync", "--out", str(chain))
+    audit = ("audit", picture, "--trust-network", network, "--data-dir", str(tmp_path / "reader"))
+    verify = ("verify", picture, str(proof), "--headers", str(chain))
+    with monkeypatch.context() as patch:
+        patch.setattr("time.time_ns", lambda: 0)
+        (reason,) = output(capsys, *audit, code=8)["reasons"]
+        assert "this machine's clock" in reason["text"]
+        for command in (("headers", "sync", "--out", str(tmp_path / "new")), verify):
+            code, err = failure(capsys, *command)
+            assert (code, "this machine's clock" in err) == (8, True)
+        assert not (tmp_path / "new").exists()
+        assert failure(capsys, *verify, "--network", "ab" * 32)[0] == 2
+    output(capsys, *audit)
 
 
 class ShownNode(NodeApi):
@@ -192,6 +201,24 @@ def test_a_reorganisation_of_the_node_is_followed(
     follow(chain, node)
     assert chain.client.tip.hash == builder.tip.hash
     assert chain.encode() != old
+
+
+@pytest.mark.parametrize("forged, code", [(None, 8), (1, 2), (3, 2)])
+def test_the_clock_is_blamed_only_if_headers_have_no_other_fault(forged, code, tmp_path):
+    builder = ChainBuilder(make_genesis())
+    blocks = builder.mine_many(4)
+    chain, node, file = HeaderChain(builder.genesis), ShownNode(builder), tmp_path / "x"
+    now_ms = blocks[1].header.time_ms - builder.genesis.params.future_limit_ms - 1
+    if forged is not None:
+        item = node.items[forged]
+        node.items[forged] = replace(item, sealed=replace(item.sealed, seal=node.items[0].sealed.seal))
+    file.write_bytes(encode_headers_file(builder.genesis, node.items))
+    with pytest.raises(CheckFailedError) as from_file:
+        HeaderChain.read(file, now_ms=now_ms)
+    with pytest.raises(CheckFailedError) as from_node:
+        asyncio.run(chain.follow(node, now_ms=now_ms, progress=lambda _height: None))
+    assert (from_file.value.exit_code, from_node.value.exit_code) == (code, code)
+    assert max(item.height for item in chain.client.nodes.values()) == chain.client.tip.height == 1
 
 
 @pytest.mark.parametrize("lie", ["one header", "one page", "another branch"])

@@ -6,6 +6,7 @@ import posixpath
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -116,15 +117,20 @@ class ProofReader:
             else trust_store.own(genesis_of(evidence.parts[0].evidence))
         )
         if self.headers is not None:
-            own = replace(own, headers=read_headers(self.headers, trusted).client)
-        try:
-            batch = verify_batch(evidence, own)
-        except ConsensusError as error:
-            raise CheckFailedError(f"{name} is not valid: {error.message}") from error
+            chain = read_headers(self.headers, trusted, check_alone=partial(_verified, name, evidence, own))
+            own = replace(own, headers=chain.client)
+        batch = _verified(name, evidence, own)
         if trust_store is not None and self.remembers:
             trust_store.remember(batch.seen)
         self.on_proof(batch, name)
         return batch
+
+
+def _verified(name: str, evidence: BatchEvidence, own: TrustAnchors) -> RegisteredBatch:
+    try:
+        return verify_batch(evidence, own)
+    except ConsensusError as error:
+        raise CheckFailedError(f"{name} is not valid: {error.message}") from error
 
 
 def named_by(evidence: BatchEvidence) -> tuple[bytes, bytes] | None:

@@ -12,12 +12,15 @@ from typing import TYPE_CHECKING, Final, Self
 from facechain.node.client.base.errors import CheckFailedError, UsageError
 from facechain.node.client.base.responses import NoProgressError
 
+from .untrusted_chain import HeaderFromFuture
+
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from facechain.consensus.audit.light_client import LightClient, ProvenHeader
     from facechain.consensus.audit.state_proof import EntryProof
     from facechain.consensus.base.errors import ConsensusError
+    from facechain.consensus.block import Header
     from facechain.consensus.params import Genesis
     from facechain.node.client.base.low_level_client import NodeApi
 
@@ -44,12 +47,15 @@ class HeaderChain:
         self._roles: dict[tuple[bytes, bytes], EntryProof] = {}
 
     @classmethod
-    def read(cls, path: Path, *, now_ms: int) -> Self:
+    def read(cls, path: Path, *, now_ms: int, trusted: bytes | None = None) -> Self:
         """Load a headers file and validate every header.
+
+        `trusted` is the id of the network that the headers must belong to. None accepts any network.
 
         Raises:
             UsageError: the file is not a headers file.
-            CheckFailedError: a header is invalid.
+            CheckFailedError: a header is invalid, or belongs to another network.
+            HeaderFromFuture: the only fault is that headers are dated in the future.
         """
         from facechain.consensus.audit.role_and_header_files import decode_headers_file
         from facechain.consensus.base.errors import ConsensusError, DecodeError
@@ -57,12 +63,15 @@ class HeaderChain:
         try:
             genesis, items = decode_headers_file(_content(path))
             chain = cls(genesis)
+            intake = _Intake(chain, now_ms)
             for item in items:
-                chain.accept(item, now_ms=now_ms)
+                intake.accept(item)
         except DecodeError as error:
             raise UsageError(f"{path}: {error.what}", expected=error.expected, got=error.got) from error
         except ConsensusError as error:
             raise _refused(str(path), error) from error
+        check_network(chain, trusted, str(path))
+        intake.check_times(str(path))
         return chain
 
     def accept(self, item: ProvenHeader, *, now_ms: int) -> None:
@@ -102,18 +111,19 @@ class HeaderChain:
 
         Raises:
             CheckFailedError: the node sent an invalid header, or another one than was requested.
+            HeaderFromFuture: the only fault is that headers are dated in the future. The earlier ones are kept.
         """
         from facechain.consensus.audit.role_and_header_files import decode_frames
         from facechain.consensus.base.errors import ConsensusError, Temporary
 
         overlap, lowest = OVERLAP_HEADERS, self.client.base.height + 1
         first = max(lowest, self.client.tip.height + 1 - overlap)
-        can_go_back = True
+        can_go_back, intake = True, _Intake(self, now_ms)
         while True:
             count = 0
             try:
                 for item in decode_frames(await node.header_proofs(first, PAGE_HEADERS)):
-                    self.accept(item, now_ms=now_ms)
+                    intake.accept(item)
                     if (height := item.sealed.header.height) != first + count:
                         expected = f"that of block {first + count}"
                         raise NoProgressError(node.api, "headers", expected=expected, got=f"that of {height}")
@@ -128,19 +138,65 @@ class HeaderChain:
             except ConsensusError as error:
                 raise _refused(node.api, error) from error
             first += count
-            progress(first - 1)
+            if intake.newest_refused is None:
+                progress(first - 1)
             if count < PAGE_HEADERS:
-                return
+                break
+        intake.check_times(node.api)
 
 
-def read_headers(path: Path, trusted: bytes | None) -> HeaderChain:
+class _Intake:
+    """Adds headers to a chain, up to the first that is dated in the future.
+
+    That header and the later ones are checked on a copy of the chain. A slow clock is thus blamed only if
+    nothing else is wrong with any of them.
+    """
+
+    def __init__(self, chain: HeaderChain, now_ms: int) -> None:
+        self._chain, self._now_ms = chain, now_ms
+        self.newest_refused: Header | None = None
+
+    def accept(self, item: ProvenHeader) -> None:
+        """Validate a header. Raise ConsensusError for any fault but its time."""
+        from facechain.consensus.base.errors import Temporary
+
+        header = item.sealed.header
+        if self.newest_refused is None:
+            try:
+                return self._chain.accept(item, now_ms=self._now_ms)
+            except Temporary as error:
+                if error.code != HeaderFromFuture.code:
+                    raise
+            self._chain = HeaderChain(self._chain.client.genesis, self._chain.client.copy())
+        if self.newest_refused is None or header.time_ms > self.newest_refused.time_ms:
+            self.newest_refused = header
+        return self._chain.accept(item, now_ms=header.time_ms)
+
+    def check_times(self, source: str) -> None:
+        """Raise HeaderFromFuture if a header was left out. `source` names the headers' file or node."""
+        if (header := self.newest_refused) is not None:
+            seconds = (header.time_ms - self._now_ms) // 1_000
+            latest_ms = self._now_ms + self._chain.client.genesis.params.future_limit_ms
+            raise HeaderFromFuture(
+                f"block {header.height} of {source} is dated {seconds:,} s ahead of this machine's clock, so either "
+                "this clock is slow or the block's producer had a fast one",
+                advice="check this machine's clock, and try again; if the clock is right, tell the network's operator",
+            ).with_values(expected=f"at most {latest_ms}", got=header.time_ms)
+
+
+def read_headers(
+    path: Path, trusted: bytes | None, *, check_alone: Callable[[], object] = lambda: None
+) -> HeaderChain:
     """Load and validate a file of block headers; see `HeaderChain.read`.
 
-    `trusted` is the id of the network that the headers must belong to. None accepts any network.
+    If the headers are dated in the future, `check_alone` is called first. It checks the caller's evidence without
+    them and raises if that is invalid, so that a slow clock cannot hide an alteration.
     """
-    chain = HeaderChain.read(path, now_ms=time.time_ns() // 1_000_000)
-    check_network(chain, trusted, str(path))
-    return chain
+    try:
+        return HeaderChain.read(path, now_ms=time.time_ns() // 1_000_000, trusted=trusted)
+    except HeaderFromFuture:
+        check_alone()
+        raise
 
 
 def check_network(chain: HeaderChain, trusted: bytes | None, source: str) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from facechain.node.client.base.api_tokens import ask_node
@@ -159,7 +160,6 @@ def verify_role_proof(
     from facechain.consensus.base.errors import DecodeError
     from facechain.consensus.params import Genesis
 
-    chain = None if headers is None else read_headers(headers, trusted)
     try:
         file = read_role_file(path)
         if file is None:
@@ -170,6 +170,10 @@ def verify_role_proof(
         own = TrustAnchors() if trust_store is None else trust_store.own(Genesis.decode(file.genesis))
     except DecodeError as error:
         raise UsageError(f"{path}: {error.what}", expected=error.expected, got=error.got) from error
+    judge = partial(judge_role, file, height=height, trusted=trusted, must_vouch=True)
+    chain = (
+        None if headers is None else read_headers(headers, trusted, check_alone=partial(judge, headers=None))
+    )
     own = own if chain is None else replace(own, headers=chain.client)
     usable = chain if chain is not None and own.usable_headers is chain.client else own.usable_headers
-    return judge_role(file, height=height, trusted=trusted, headers=usable, must_vouch=True)
+    return judge(headers=usable)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import time
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -18,10 +18,13 @@ from facechain.node.client.base.errors import ClientError, UsageError
 from facechain.node.client.base.hash_parsing import read_digest
 from facechain.node.settings.data_dir import known_network
 
+from .untrusted_chain import HeaderFromFuture
+
 if TYPE_CHECKING:
     from facechain.consensus.audit.checkpoint_chain import CheckpointLink, SeenLink
     from facechain.consensus.audit.judgement import TrustAnchors
     from facechain.consensus.audit.light_client import LightClient
+    from facechain.consensus.audit.revocation import Reason
     from facechain.consensus.params import Genesis
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.settings.data_dir import DataDir
@@ -125,7 +128,7 @@ class TrustStore:
 
         before = self._read_link()
         shown = await ask_checkpoints(node, 0 if before is None else before.height, digest, genesis)
-        own, conflict = self.own(shown.genesis), None
+        own, conflict, download = self.own(shown.genesis), None, _HeaderDownload(node, shown.tip[0])
         if own.seen != before:  # another process was faster, so the proof is for the wrong height
             shown = replace(shown, descent=None)
         if shown.genesis.network_id == self.network_id:
@@ -134,16 +137,21 @@ class TrustStore:
                 return await self.follow(node, digest, genesis)
             if conflict is None:
                 self.remember(seen)
-                own = await self._follow_headers(node, shown, replace(own, seen=seen))
+                own = await self._follow_headers(download, shown, replace(own, seen=seen))
             if conflict is None and not _has_tip(own.headers, shown, seen):
                 conflict = await tip_conflict(node, shown.tip, own)
         else:  # nothing was compared, so evidence of this network must lead here again, with its genesis
             shown = replace(shown, tip=(shown.tip[0], b""))
-        own = replace(own, node=NodeChain(height=shown.tip[0], tip=shown.tip[1], conflict=conflict))
+        height, tip = shown.tip
+        own = replace(
+            own, node=NodeChain(height=height, tip=tip, conflict=conflict, postponed=download.postponed)
+        )
         self._followed[node.api] = own
         return own
 
-    async def _follow_headers(self, node: NodeApi, shown: NodeCheckpoints, own: TrustAnchors) -> TrustAnchors:
+    async def _follow_headers(
+        self, download: _HeaderDownload, shown: NodeCheckpoints, own: TrustAnchors
+    ) -> TrustAnchors:
         """Return `own` with the headers extended to the node's tip. Only headers that have the checkpoint are saved."""
         from .node_checkpoints import start_at_checkpoint
 
@@ -160,13 +168,13 @@ class TrustStore:
             and seen is not None
             and seen.height - headers.tip.height > _HEADERS_SKIPPED_MIN
         )
-        if headers is None or is_far or not await _extend(headers, node, height, seen):
-            stored, headers = headers, await start_at_checkpoint(node, shown, seen)
+        if headers is None or is_far or not await download.extend(headers, seen):
+            stored, headers = headers, await start_at_checkpoint(download.node, shown, seen)
             if stored is not None and height - headers.tip.height > HEADERS_FOLLOWED_MAX:
                 headers = stored
-                is_extended = await _extend(headers, node, height, seen, may_start_later=True)
+                is_extended = await download.extend(headers, seen, may_start_later=True)
             else:
-                is_extended = await _extend(headers, node, height, seen)
+                is_extended = await download.extend(headers, seen)
             if not is_extended:
                 return replace(own, headers=None)
         self._save(self._headers, headers.keep(HEADERS_KEPT).encode())
@@ -223,29 +231,51 @@ def _has_tip(headers: LightClient | None, shown: NodeCheckpoints, seen: SeenLink
     return headers is not None and headers.final == final and headers.hash_at(shown.tip[0]) == shown.tip[1]
 
 
-async def _extend(
-    headers: LightClient, node: NodeApi, height: int, seen: SeenLink | None, *, may_start_later: bool = False
-) -> bool:
-    """Download a node's headers up to its tip at `height`. Return whether the result has the checkpoint `seen`.
+@dataclass(slots=True)
+class _HeaderDownload:
+    """The download of a node's headers, up to its tip at `height`."""
 
-    With `may_start_later`, headers are also good that an earlier release saved so far above the checkpoint that
-    nothing can connect the two.
-    """
-    from .header_chain import HeaderChain
+    node: NodeApi
+    height: int
+    postponed: Reason | None = None
+    """Set if the last attempt ended at a header that is dated in the future."""
 
-    is_required = seen is not None
-    if seen is None:
-        headers.final = None
-    elif not headers.obey_checkpoint(seen.height, seen.block_hash):
-        if not may_start_later or headers.hash_at(seen.height) is not None:
-            return False
-        is_required = False
-    if height - headers.tip.height <= HEADERS_FOLLOWED_MAX:
-        # Headers accepted before a failure remain valid, and the audit reports how far they reach.
-        with suppress(ClientError):
-            chain = HeaderChain(headers.genesis, headers)
-            await chain.follow(node, now_ms=time.time_ns() // 1_000_000, progress=lambda _: None)
-    return seen is None or not is_required or headers.final == (seen.height, seen.block_hash)
+    async def extend(
+        self, headers: LightClient, seen: SeenLink | None, *, may_start_later: bool = False
+    ) -> bool:
+        """Add the node's headers to `headers`. Return whether the result has the checkpoint `seen`.
+
+        With `may_start_later`, headers are also good that an earlier release saved so far above the checkpoint that
+        nothing can connect the two.
+        """
+        is_required, self.postponed = seen is not None, None
+        if seen is None:
+            headers.final = None
+        elif not headers.obey_checkpoint(seen.height, seen.block_hash):
+            if not may_start_later or headers.hash_at(seen.height) is not None:
+                return False
+            is_required = False
+        if self.height - headers.tip.height <= HEADERS_FOLLOWED_MAX:
+            # Headers accepted before a failure remain valid, and the audit reports how far they reach.
+            with suppress(ClientError):
+                await self._follow(headers)
+        return seen is None or not is_required or headers.final == (seen.height, seen.block_hash)
+
+    async def _follow(self, headers: LightClient) -> None:
+        from facechain.consensus.audit.revocation import Cause, Reason, Severity
+
+        from .header_chain import HeaderChain
+
+        chain = HeaderChain(headers.genesis, headers)
+        try:
+            await chain.follow(self.node, now_ms=time.time_ns() // 1_000_000, progress=lambda _: None)
+        except HeaderFromFuture as error:
+            self.postponed = Reason(
+                cause=Cause.UNVOUCHED,
+                severity=Severity.CAUTION,
+                text=error.message,
+                remedy=error.advice or "",
+            )
 
 
 @cache

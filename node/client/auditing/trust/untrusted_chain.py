@@ -1,4 +1,4 @@
-"""The error for a node whose chain the auditor cannot confirm. Another node may then be asked."""
+"""The errors for a node whose chain the auditor cannot confirm. Another node may then be asked."""
 
 from __future__ import annotations
 
@@ -14,6 +14,12 @@ class NoTrustAnchor(CheckFailedError):
     """Nothing that the user trusts confirms the node's chain."""
 
     exit_code = ExitCode.UNVOUCHED
+
+
+class HeaderFromFuture(NoTrustAnchor):
+    """Block headers are valid, except that some are dated too far ahead of this machine's clock."""
+
+    code = "time-too-new"
 
 
 def refuse_conflict(own: TrustAnchors | None) -> None:
