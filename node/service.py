@@ -40,7 +40,8 @@ from .chain.final_block import FinalBlockRecord, FinalBlockWatch, LostBlock
 from .chain.protocol_version_watch import VersionWatch
 from .chain.reorg_watch import ReorgWatch
 from .chain.tip_change_types import ChainUpdate
-from .clock_health import ClockHealth, ClockTrouble
+from .clock_health import WATCH_SECONDS, ClockHealth, ClockTrouble
+from .clocks import monotonic_ms
 from .http_server import ApiServer
 from .index.lazy_block import blocks_in_memory
 from .index.removals import DECISIONS, is_removal, is_revocation_in_force
@@ -99,11 +100,6 @@ class ListenAddresses:
 def clock_ms() -> int:
     """Return Unix time in milliseconds."""
     return time.time_ns() // 1_000_000
-
-
-def monotonic_ms() -> int:
-    """Return the monotonic clock in milliseconds."""
-    return int(time.monotonic() * 1_000)
 
 
 class SystemClock:
@@ -314,6 +310,7 @@ class Node:
                 running = [
                     tasks.create_task(self.peering.run(self._local(port)), name="peers"),
                     tasks.create_task(self.version_watch.run(), name="version watch"),
+                    tasks.create_task(self._watch_clock(), name="clock watch"),
                 ]
                 if self._final_blocks is not None:
                     running.append(tasks.create_task(self._final_blocks.run(), name="final blocks"))
@@ -328,6 +325,13 @@ class Node:
                     task.cancel()
         except BaseExceptionGroup as group:
             raise _first_cause(group) from group
+
+    async def _watch_clock(self) -> None:
+        """Notice and log a jump of the clock when it happens, even if nobody asks this node anything."""
+        while True:
+            with contextlib.suppress(StoreError):  # the advice may need old headers
+                self.clock_trouble()
+            await asyncio.sleep(WATCH_SECONDS)
 
     def _local(self, port: int) -> LocalNode:
         advertised = self.config.advertise.port if self.config.advertise else port

@@ -215,7 +215,7 @@ class MinerController:
         self._work_since = (b"", 0)
         """Since when statements have been waiting to be mined, as (hash of the tip, Unix time in milliseconds).
 
-        The time is taken afresh for each new tip.
+        The time is taken afresh for each new tip, and after the clock was set back.
         """
         self.blocks_sealed = 0
 
@@ -322,9 +322,9 @@ class MinerController:
         if not situation.has_statements:
             return self._seconds_to_heartbeat(situation)
         now_ms = self._block_time_ms(situation)
-        if self._work_since[0] != situation.tip_hash:
+        if self._work_since[0] != situation.tip_hash or self._work_since[1] > now_ms:
             self._work_since = situation.tip_hash, now_ms
-        turn_left = min(self._work_since[1] + situation.turn_ms - now_ms, situation.turn_ms)
+        turn_left = self._work_since[1] + situation.turn_ms - now_ms
         pace_left = situation.pace.statements_ms + situation.turn_ms - now_ms
         return max(0, turn_left, pace_left, situation.share_until_ms - now_ms) / 1_000
 

@@ -176,6 +176,20 @@ async def test_a_node_whose_clock_differs_from_its_peers_says_so(
     assert "ahead of the median of 3" in caplog.text
 
 
+async def test_the_distrust_of_a_clock_begins_at_its_jump_without_any_request(
+    tmp_path: Path, genesis: Genesis, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    clocks = {"wall": clock_ms(), "steady": 0}
+    monkeypatch.setattr("facechain.node.service.clock_ms", lambda: clocks["wall"] + clocks["steady"])
+    monkeypatch.setattr("facechain.node.service.monotonic_ms", lambda: clocks["steady"])
+    monkeypatch.setattr("facechain.node.service.WATCH_SECONDS", 0.01)
+    async with live_node(tmp_path / "a", genesis) as live:
+        clocks["wall"] += 8 * 3_600_000
+        await live.until(lambda: "set forward by 28,800 s" in caplog.text)
+        clocks["steady"] += 60_000
+        assert live.node.clock_trouble() is None
+
+
 async def test_a_node_that_is_held_at_the_previous_version_speaks_it(
     tmp_path: Path, genesis: Genesis
 ) -> None:

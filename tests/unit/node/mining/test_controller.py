@@ -112,6 +112,23 @@ async def test_a_miner_waits_while_its_clock_is_wrong(chain, clock):
         await until(lambda: chain.submitted, "a block")
 
 
+async def test_a_miner_waits_only_one_more_turn_after_its_clock_was_set_back(chain):
+    look, clock = chain.mining_situation, ManualClock(GENESIS_TIME_MS + 3_600_000)
+
+    async def second_in_turn(producer):
+        return replace(await look(producer), turn_ms=1_000)
+
+    chain.mining_situation = second_in_turn
+    chain.receive(chain.ledger.note(A, 0))
+    async with running(miner(chain, InlineSearch(), clock)):
+        await until(clock.sleeping_ms, "the miner waits for its turn")
+        clock.advance(-1_800_000)
+        chain.receive(chain.ledger.note(A, 1))
+        await until(lambda: clock.sleeping_ms() == [1_000], "the miner waits again")
+        clock.advance(1_000)
+        await until(lambda: chain.submitted, "a block")
+
+
 async def test_a_new_tip_ends_the_search_and_the_next_one_builds_on_it(
     chain: LedgerChain, clock: ManualClock
 ) -> None:
