@@ -265,9 +265,8 @@ def _verify_part(part: PartEvidence, own: TrustAnchors) -> BatchPart:
     )
     of_image = set(reasons_of(claim.story)) - set(reasons_of(provenance))
     reasons = tuple(reason for reason in claim.reasons if reason not in of_image)
-    result = Result.UNVOUCHED if claim.voucher is None else result_of(reasons)
     return BatchPart(
-        claim=replace(claim, result=result, reasons=reasons, story=provenance),
+        claim=claim.restated(provenance, reasons),
         provenance=provenance,
         records=part.records,
         seed=part.seed,

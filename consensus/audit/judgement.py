@@ -70,6 +70,15 @@ class JudgedClaim:
     """The newest checkpoint that the auditor now trusts, for the caller to store. None if there is none yet."""
 
     @property
+    def provenance(self) -> Provenance | None:
+        """The same as `story`, under its usual name."""
+        return self.story
+
+    def restated(self, provenance: Provenance, reasons: tuple[Reason, ...]) -> JudgedClaim:
+        """Return what the same valid proof shows about another image of its batch, or about the batch as a whole."""
+        return replace(self, result=_claim_result(self.voucher, reasons), story=provenance, reasons=reasons)
+
+    @property
     def author(self) -> str:
         """The author's name or key, for use in a sentence. Empty if the registration's proof is invalid."""
         return "" if self.story is None else author_label(self.story.author, self.story.author_name)
@@ -274,7 +283,7 @@ def judge_claim(evidence: Evidence, subject: Subject, own: TrustAnchors) -> Judg
     provenance, placed = read_provenance(evidence), place_evidence(evidence, own, _proven_blocks(evidence))
     reasons = (*reasons_of(provenance), *placed.reasons)
     return JudgedClaim(
-        result=Result.UNVOUCHED if placed.voucher is None else result_of(reasons),
+        result=_claim_result(placed.voucher, reasons),
         verdict=verdict,
         story=provenance,
         voucher=placed.voucher,
@@ -282,6 +291,11 @@ def judge_claim(evidence: Evidence, subject: Subject, own: TrustAnchors) -> Judg
         reasons=reasons,
         seen=placed.seen,
     )
+
+
+def _claim_result(voucher: TrustAnchorKind | None, reasons: Sequence[Reason]) -> Result:
+    """Return the result for a valid proof. Without a trust anchor, nothing that it shows can be relied on."""
+    return Result.UNVOUCHED if voucher is None else result_of(reasons)
 
 
 def _proven_blocks(evidence: Evidence) -> list[BlockId]:

@@ -255,7 +255,7 @@ class _BatchCheck:
         """Return the audit of a job's pixel hash, and count it if it cannot rule out a withdrawal."""
         asked = None if job.asked is None else job.asked.audit
         claim = own_claim(job.member, asked)
-        if claim is None or claim.story is None or claim.story.attested_keys is None:
+        if claim is None or claim.provenance is None or claim.provenance.attested_keys is None:
             self._counts["withdrawals not proven"] += 1
         return asked
 
@@ -409,4 +409,4 @@ def undecoded(name: str, problem: ImageProblem, text: str, error: ClientError | 
 def with_problem(audit: Audit, result: Result, text: str) -> Audit:
     """Return an image's audit with a worse result, which is due to the data set that it is in."""
     judgement = overruled(audit.judgement or not_found(None, ()), result, Cause.FOLDER_DIFFERS, text)
-    return replace(audit, result=judgement.result, judgement=judgement)
+    return audit.with_judgement(judgement)

@@ -193,7 +193,9 @@ class LooseCheck:
             return entry, replace(item, audit=audit)
         valid = sorted(audit.judgement.claims, key=lambda claim: claim is not deciding)
         provenances = [
-            claim.story for claim in valid if claim.story is not None and claim.result is Result.VERIFIED
+            claim.provenance
+            for claim in valid
+            if claim.provenance is not None and claim.result is Result.VERIFIED
         ]
         for provenance in provenances:
             self._present[provenance.batch].add(provenance.record_index)
@@ -207,8 +209,8 @@ class LooseCheck:
 
     def _note_present(self, audit: Audit) -> None:
         """Count a registered image that did not pass as being there. An edited copy is not the registered image."""
-        if audit.lookup is None or audit.lookup.match is None:
-            for provenance in filter(None, (claim.story for claim in audit.claims)):
+        if not audit.is_copy:
+            for provenance in filter(None, (claim.provenance for claim in audit.claims)):
                 self._present[provenance.batch].add(provenance.record_index)
 
     async def _best_fit(
@@ -352,7 +354,7 @@ class _ProofIndex:
             claims = tuple(claim for each in (audit, *others) for claim in each.claims)
             judged = tuple(claim.judged for claim in claims if claim.judged is not None)
             judgement = judgement_of(judged, deciding_registration(judged))
-            audit = replace(audit, result=judgement.result, claims=claims, judgement=judgement)
+            audit = replace(audit, claims=claims).with_judgement(judgement)
         return Audited(name=name, audit=audit, network_from_link=source is not None and source.is_from_link)
 
 

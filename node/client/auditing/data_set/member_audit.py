@@ -43,7 +43,7 @@ def own_claim(member: BatchMember, asked: Audit | None) -> JudgedClaim | None:
         (
             item.judged
             for item in claims
-            if item.story and (item.story.batch, item.story.record_index) == place
+            if item.provenance and (item.provenance.batch, item.provenance.record_index) == place
         ),
         None,
     )
@@ -82,7 +82,9 @@ async def repeats_erased_image(client: NodeApi, member: BatchMember, asked: Audi
         return False
     own = member.part.provenance
     proven = [
-        item.story for item in asked.judgement.claims if item.story is not None and _counts(item, member)
+        item.provenance
+        for item in asked.judgement.claims
+        if item.provenance is not None and _counts(item, member)
     ]
     keys = {
         item.author for item in proven if item.height <= own.height and erased_by(item, proven) is not None
@@ -101,7 +103,9 @@ def _shows_withdrawn(member: BatchMember, asked: Audit | None) -> bool:
 
 def _shows_erased(member: BatchMember, asked: Audit | None) -> bool:
     claims = () if asked is None or asked.judgement is None else asked.judgement.claims
-    provenances = [claim.story for claim in claims if claim.story is not None and _counts(claim, member)]
+    provenances = [
+        claim.provenance for claim in claims if claim.provenance is not None and _counts(claim, member)
+    ]
     listed = replace(member.part.provenance, record=member.record, record_index=member.index)
     own = next(
         (item for item in provenances if (item.batch, item.record_index) == (listed.batch, member.index)),
@@ -112,7 +116,7 @@ def _shows_erased(member: BatchMember, asked: Audit | None) -> bool:
 
 def _counts(claim: JudgedClaim, member: BatchMember) -> bool:
     """Return whether a proof is valid, and as well anchored as that of the batch. A node could invent any other."""
-    return claim.story is not None and (claim.voucher is not None or member.part.claim.voucher is None)
+    return claim.provenance is not None and (claim.voucher is not None or member.part.claim.voucher is None)
 
 
 def _deciding_claim(asked: Audit | None) -> JudgedClaim | None:
@@ -128,15 +132,15 @@ def member_audit(
     """
     proven = own_claim(member, asked)
     own = proven or _listed_claim(member)
-    if own.story is not None:
+    if own.provenance is not None:
         subject = Subject(pixel_hash=member.record.pixel_hash) if image is None else image.subject
-        own = replace(own, verdict=restate_checks(own.verdict, own.story, subject))
+        own = replace(own, verdict=restate_checks(own.verdict, own.provenance, subject))
     claims = [
-        replace(item, verdict=own.verdict, judged=own) if item.judged is proven else item
+        AuditedRegistration.of(own, item.proof) if item.judged is proven else item
         for item in (() if asked is None else asked.claims)
     ]
     if proven is None:
-        claims.append(AuditedRegistration(proof=b"", verdict=own.verdict, story=own.story, judged=own))
+        claims.append(AuditedRegistration.of(own, b""))
     primary, deciding = own, _deciding_claim(asked)
     if deciding is not None and status_in_batch(own.reasons, deciding.reasons) is not result_of(own.reasons):
         primary = deciding
@@ -157,9 +161,5 @@ def _listed_claim(member: BatchMember) -> JudgedClaim:
     if member.index in member.part.withdrawn:
         text = "the image was withdrawn, according to the node"
         reasons = (Reason(cause=Cause.IMAGE_WITHDRAWN, severity=Severity.BAD, text=text), *reasons)
-    return replace(
-        claim,
-        result=Result.UNVOUCHED if claim.voucher is None else result_of(reasons),
-        reasons=reasons,
-        story=replace(member.part.provenance, record=member.record, record_index=member.index),
-    )
+    provenance = replace(member.part.provenance, record=member.record, record_index=member.index)
+    return claim.restated(provenance, reasons)

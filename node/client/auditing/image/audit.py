@@ -66,6 +66,16 @@ class AuditedRegistration:
     judged: JudgedClaim | None = None
     """The audit result for this registration alone."""
 
+    @classmethod
+    def of(cls, claim: JudgedClaim, proof: bytes) -> AuditedRegistration:
+        """Pair the result for a registration with its proof file."""
+        return cls(proof=proof, verdict=claim.verdict, story=claim.provenance, judged=claim)
+
+    @property
+    def provenance(self) -> Provenance | None:
+        """The same as `story`, under its usual name."""
+        return self.story
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Audit:
@@ -100,8 +110,23 @@ class Audit:
     def with_reproduction(self, found: Reproduction) -> Audit:
         """Return this audit with the result of generating the image again, which can make it fail."""
         judgement = None if self.judgement is None else found.apply(self.judgement)
-        result = self.result if judgement is None else judgement.result
-        return replace(self, result=result, judgement=judgement, reproduction=found)
+        audit = self if judgement is None or judgement is self.judgement else self.with_judgement(judgement)
+        return replace(audit, reproduction=found)
+
+    def with_judgement(self, judgement: Judgement) -> Audit:
+        """Return this audit with another judgement, and with the `result` that follows from it."""
+        return replace(self, result=judgement.result, judgement=judgement)
+
+    @property
+    def provenance(self) -> Provenance | None:
+        """Who made the `primary` registration, when, and from which model. None if there is no valid one."""
+        claim = self.primary
+        return None if claim is None else claim.provenance
+
+    @property
+    def is_copy(self) -> bool:
+        """Whether the `claims` are about a registered image that this one only matches."""
+        return self.lookup is not None and self.lookup.match is not None
 
     @property
     def primary(self) -> AuditedRegistration | None:
@@ -117,8 +142,9 @@ class Audit:
         """The public key that asked nodes to delete the image's file; None if the evidence shows no such request."""
         from facechain.consensus.audit.extract_provenance import erased_by
 
-        provenance = None if self.primary is None else self.primary.story
-        return None if provenance is None else erased_by(provenance, (claim.story for claim in self.claims))
+        if (provenance := self.provenance) is None:
+            return None
+        return erased_by(provenance, (claim.provenance for claim in self.claims))
 
 
 async def audit_hash(
@@ -186,15 +212,15 @@ async def portable_proof(client: NodeApi, found: Audit) -> bytes | None:
     from facechain.consensus.audit.evidence_verification import Subject
 
     claim = found.primary
-    if claim is None or claim.story is None:
+    if claim is None or claim.provenance is None:
         return None
-    linked = await client.linked_evidence(claim.story.record.pixel_hash, found.claims.index(claim))
+    linked = await client.linked_evidence(claim.provenance.record.pixel_hash, found.claims.index(claim))
     again = await in_thread(
-        check_proof, linked, lambda record: Subject(pixel_hash=record.pixel_hash), claim.story.network_id
+        check_proof, linked, lambda record: Subject(pixel_hash=record.pixel_hash), claim.provenance.network_id
     )
-    if again.story is None or again.story.batch != claim.story.batch:
+    if again.provenance is None or again.provenance.batch != claim.provenance.batch:
         return claim.proof
-    agrees = result_of(reasons_of(again.story)) is result_of(reasons_of(claim.story))
+    agrees = result_of(reasons_of(again.provenance)) is result_of(reasons_of(claim.provenance))
     return linked if agrees else claim.proof
 
 
@@ -251,7 +277,7 @@ def check_proof(
     evidence = Evidence.decode(proof)
     about = subject(Record.decode(evidence.record.record))
     claim = judge_claim(evidence, about, TrustAnchors(network_id=trusted, headers=headers))
-    return AuditedRegistration(proof=proof, verdict=claim.verdict, story=claim.story, judged=claim)
+    return AuditedRegistration.of(claim, proof)
 
 
 def _audit(found: JudgedClaims, digest: bytes, image: AuditedImage | None, trusted: bytes | None) -> Audit:
@@ -262,7 +288,7 @@ def _audit(found: JudgedClaims, digest: bytes, image: AuditedImage | None, trust
         image=image,
         network_trusted=trusted is not None,
         claims=tuple(
-            AuditedRegistration(proof=proof, verdict=claim.verdict, story=claim.story, judged=claim)
+            AuditedRegistration.of(claim, proof)
             for proof, claim in zip(found.proofs, judgement.claims, strict=True)
         ),
         judgement=judgement,

@@ -127,11 +127,10 @@ class Regenerator:
         """Return an audit with the result of generating its image again."""
         if audit.judgement is None:
             return audit
-        is_copy = audit.lookup is not None and audit.lookup.match is not None
         return audit.with_reproduction(
             await self.check(
                 audit.judgement,
-                is_copy=is_copy,
+                is_copy=audit.is_copy,
                 is_file=audit.image is not None,
                 image=audit.image,
                 read=read,
