@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.short_repr import short_repr
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Stage
 from facechain.consensus.statement import ABSENT
@@ -58,6 +59,7 @@ GAP_MAX: Final = 10_000
 """The largest gap in sequence numbers that is filled to keep a link. Each filler stays on the chain."""
 
 
+@short_repr("source", "receipt", "error")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ResumedBatch:
     """The result of resuming one batch's interrupted submission: either a receipt or an error."""
@@ -119,6 +121,7 @@ async def resume_batches(
     for group, draft, sender in queue:
         if group.path in failures and not await _needs_no_statement(client, group):
             key, failure = failures[group.path]
+            failure.is_batch_kept = outbox.has_waiting(group)
             yield ResumedBatch(path=draft.path, source=draft.source, error=failure, blocked_key=key)
             continue
         try:

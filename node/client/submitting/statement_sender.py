@@ -158,11 +158,11 @@ class StatementSender:
         # The two differ if an earlier release saved a plain digest of real faces. What it has signed is still reused.
         encoded, forms = payload.encode(), (saved.encode(), payload.encode())
         kept = self.batch.saved.statement(item.slot)
-        known = [self.batch.outbox.stage_id(network, author, form) for form in dict.fromkeys(forms)]
         # A registered batch keeps its stages, even if the outbox has since forgotten or replaced them.
         own = self.batch.earlier_ids.get(item.slot) if self.batch.was_complete else None
 
         async def others() -> Sequence[bytes]:
+            known = (self.batch.outbox.stage_id(network, author, form) for form in dict.fromkeys(forms))
             return [other for other in dict.fromkeys((own, *known)) if other is not None]
 
         await self._ensure_submitted(
@@ -177,7 +177,7 @@ class StatementSender:
             signed = kept.payload if kept is not None and kept.id == item.id else encoded
             if signed != encoded:
                 self.progress.warnings.append(signed_digest_warning(self.batch.draft))
-            if item.id not in {*known, own}:
+            if item.id not in await others():
                 await in_thread(self.batch.outbox.keep_stage, network, author, signed, item.id)
 
     async def _send_part(self, part: Part, item: StatementProgress, ids: dict[str, bytes]) -> None:
@@ -237,10 +237,8 @@ class StatementSender:
         for _ in range(SIGNINGS_MAX):
             # Check before each attempt, since an earlier statement with the same records may have taken the
             # sequence number.
-            for other in await others():
-                if await self._is_held(item, other):
-                    item.reused = True
-                    return None
+            if await self._reuse(item, await others()):
+                return None
             check_final_blocks(await self._client.status())
             await self._check_models()
             await self._check_not_withdrawn(item, header)
@@ -249,7 +247,12 @@ class StatementSender:
             try:
                 async with signing_lock(self.batch.outbox.root, self.batch.keys[0]):
                     if statement is None:
-                        statement = await self._sign(item.slot, payload, header)
+                        sequence = await next_sequence(self._client, self.batch.keys[0])
+                        # Another program may have registered the same meanwhile. One that does not share
+                        # this lock, and registers it after this check, takes the same sequence number.
+                        if await self._reuse(item, await others()):
+                            return None
+                        statement = await self._sign(item.slot, payload, header, sequence)
                     else:
                         await self._check_not_superseded(statement)
                     return _update(item, await self._send(statement))
@@ -262,6 +265,14 @@ class StatementSender:
             f"{item.label} could not get a sequence number, because another program keeps signing with the same key",
             advice="wait for that program to finish, or use another key",
         )
+
+    async def _reuse(self, item: StatementProgress, equivalents: Sequence[bytes]) -> bool:
+        """Take the first of the equivalent statements that the node has, and return whether there is one."""
+        for other in equivalents:
+            if await self._is_held(item, other):
+                item.reused = True
+                return True
+        return False
 
     async def _check_models(self) -> None:
         """Raise ModelWithdrawnError if the batch would name a withdrawn model or withdrawn training data."""
@@ -302,14 +313,15 @@ class StatementSender:
         _update(item, status)
         return True
 
-    async def _sign(self, slot: str, payload: AnyPayload, header: BatchHeader | None) -> Statement:
-        """Sign a statement with the author's next sequence number, and save it on disk under the name `slot`.
+    async def _sign(
+        self, slot: str, payload: AnyPayload, header: BatchHeader | None, sequence: int
+    ) -> Statement:
+        """Sign a statement with the number `sequence`, and save it on disk under the name `slot`.
 
         If `header` is given, the statement registers images. If it is None, the statement records a step in
         how they were made.
         """
         key, kind = self.signing_key(), Kind.STAGE if header is None else Kind.IMAGE_BATCH
-        sequence = await next_sequence(self._client, key.public)
         statement = await sign_now(
             key, self.batch.genesis.network_id, kind, payload, sequence=sequence, batch=header
         )

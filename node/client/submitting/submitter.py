@@ -28,7 +28,8 @@ from facechain.node.client.submitting.checks.fixed_details import (
 )
 from facechain.node.client.submitting.checks.produced_batch_checks import check_produced_batch
 from facechain.node.client.submitting.checks.withdrawn_models import ModelWithdrawnError
-from facechain.node.client.submitting.outbox.store import drop_command
+from facechain.node.client.submitting.outbox.batch_lock import BatchDroppedError, batch_lock
+from facechain.node.client.submitting.outbox.store import BatchBusyError, drop_command
 from facechain.node.client.submitting.uploads.file_upload import max_file_bytes
 from facechain.node.repair_advice import command_in
 
@@ -113,9 +114,14 @@ class Submitter:
         submitter = self
         if not self.lineage and (lineage := await keys_back_to_author(self.client, folder, draft)):
             submitter, draft = replace(self, lineage=lineage), replace(draft, author=lineage[-1])
-        group = await self._save(folder, draft, request)
-        # 5 to 8
-        receipt = await submitter.deliver(group, wait=request.wait, folder=folder, upload=request.upload)
+        receipt = None
+        while receipt is None:
+            group = await self._save(folder, draft, request)
+            with suppress(BatchDroppedError):  # by a submission of the same images, which failed
+                # 5 to 8
+                receipt = await submitter.deliver(
+                    group, wait=request.wait, folder=folder, upload=request.upload
+                )
         if request.terms:
             await check_reused_terms(self.client, group, draft, receipt)
         return receipt
@@ -180,7 +186,20 @@ class Submitter:
 
         `folder` is the batch's images, if they are already loaded. `upload` says whether to send the image
         files; None keeps the choice of the last submission.
+
+        If another task or process is sending the batch, a new submission (one with `folder`) waits for its turn.
+        Any other call fails at once, so that resuming can go on to the next batch.
         """
+        try:
+            return await self._deliver(group, wait=wait, folder=folder, upload=upload)
+        except ClientError as error:
+            error.is_batch_kept = self.outbox.has_waiting(group)
+            raise
+
+    async def _deliver(
+        self, group: OutboxBatch, *, wait: int, folder: BatchFolder | None, upload: bool | None
+    ) -> SubmissionReceipt:
+        warn = self.on_warning or _log.warning
         delivery = BatchDelivery(
             self.client,
             self.outbox,
@@ -191,24 +210,25 @@ class Submitter:
             with_objects=upload,
             on_progress=self.on_progress,
             lineage=self.lineage,
-            on_warning=self.on_warning or _log.warning,
+            on_warning=warn,
         )
         drop = Step("run ", drop_command(group.path.name, self.outbox.data_dir), kind=StepKind.DISCARDS)
+        turn_seconds = 0 if folder is None else self.timeout_seconds
         try:
-            with group.locked():
+            async with batch_lock(group, timeout_seconds=turn_seconds, on_warning=warn):
                 return await self._run(delivery, group, wait)
         except TitleFixedError:
-            group.drop()  # nothing of it is signed, and it can never be sent
+            _discard(group)  # nothing of it is signed, and it can never be sent
             raise
         except UnknownPredecessorError as error:
             if folder is None:
                 error.advice = Step(drop, ", and submit the batch with the right link")
             else:
-                group.drop()
+                _discard(group)
             raise
         except ModelWithdrawnError as error:
             if folder is not None and group.statement("part-0000") is None:
-                group.drop()  # so that the images can be submitted with another model
+                _discard(group)  # so that the images can be submitted with another model
             elif not group.draft().is_from_marking_client:
                 resume = command_in(self.outbox.data_dir, "submit", "--resume")
                 kept = Step(f"the batch from {group.draft().source} is kept for ", resume)
@@ -235,6 +255,12 @@ class Submitter:
         except UsageError as error:
             error.advice = Step(f"delete {group.path}; then ", advice_of(error) or "", kind=StepKind.DISCARDS)
             raise
+
+
+def _discard(group: OutboxBatch) -> None:
+    """Drop a batch that cannot be sent. If another submission has it by now, that one will fail and drop it too."""
+    with suppress(BatchBusyError, FileNotFoundError):
+        group.drop()
 
 
 def _models(draft: Draft) -> set[tuple[object, ...]]:

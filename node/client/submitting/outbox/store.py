@@ -51,7 +51,7 @@ from facechain.media.dataset.title import title_in
 from facechain.media.files.atomic_write import sync_folder, write_durably
 from facechain.media.files.locks import file_lock
 from facechain.media.files.synced import make_folders
-from facechain.media.files.temporary import temporary_folder
+from facechain.media.files.temporary import is_temporary, temporary_folder
 from facechain.node.client.base.errors import CheckFailedError, RefusedError
 from facechain.node.client.batch.batch_rejection import BatchRejected
 from facechain.node.client.batch.provenance_stages import read_stage_list
@@ -275,6 +275,10 @@ class Draft:
         return cls(**values)
 
 
+class BatchBusyError(RefusedError):
+    """Another task or process has locked a batch in the outbox."""
+
+
 def _hash(name: str, value: object) -> bytes:
     """Convert exactly 64 hex digits to 32 bytes, or raise ValueError about the field `name`.
 
@@ -352,6 +356,13 @@ class Outbox:
         """The data directory that an advised command must name to find this outbox."""
         return shared_outbox(self.root).parent
 
+    def has_waiting(self, group: OutboxBatch) -> bool:
+        """Return whether `facechain submit --resume` will find a batch here after this program has ended.
+
+        A client without a data directory deletes its outbox when it closes, and a marking client sends its own batches.
+        """
+        return group.exists and not is_temporary(str(self.root)) and self.root == shared_outbox(self.root)
+
     def keep(
         self, draft: Draft, records: Records, looks: tuple[bytes, ...], file_list: bytes | None = None
     ) -> OutboxBatch:
@@ -385,7 +396,13 @@ class Outbox:
             if file_list is not None:
                 write_durably(scratch / "file-list", file_list)
             write_durably(scratch / "batch.json", _encode(draft.to_json()))
-            scratch.rename(group.path)
+            try:
+                scratch.rename(group.path)
+            except OSError:
+                if not OutboxBatch(group.path).exists:
+                    raise
+                # Another submission has saved the same images meanwhile.
+                return self.keep(draft, records, looks, file_list)
         sync_folder(group.path.parent)
         return group
 
@@ -589,7 +606,7 @@ class OutboxBatch:
             try:
                 stack.enter_context(file_lock(self.path / "lock"))
             except BlockingIOError as error:
-                raise RefusedError(
+                raise BatchBusyError(
                     f"another process is working on batch {self.path.name}", advice="wait for it to finish"
                 ) from error
             yield
