@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import cache
 from itertools import count, islice
-from threading import Lock
 from typing import Final
 
 import numpy as np
@@ -27,13 +26,14 @@ from .onnx_network import OnnxNetwork
 from .pixels.pixel_hashing import Pixels
 from .portraits.codes import portrait_codes
 from .portraits.recipe import CannotRegenerate, PortraitRecipe
+from .system.processes import process_wide_lock
 
 IMAGES_PER_CALL: Final = 4
 """Four images in one call of the network save a tenth of its time. Each costs memory on every core."""
 UNOPTIMIZED_IMAGES: Final = 8
 """Optimising the network costs about as much as it saves on this many images, so a single audit goes without."""
 _RENDERED: Final = count()
-_LOADING: Final = Lock()
+_LOADING: Final = process_wide_lock()
 _HALF_RANGE: Final = np.float32(127.5)
 
 

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import logging
-import threading
 import time
 from collections.abc import Hashable
 from typing import Final
+
+from facechain.media.system.processes import process_wide_lock
 
 REMINDER_SECONDS: Final = 86_400.0
 """How often the log repeats the same message about a certificate."""
 
 _log: Final = logging.getLogger("facechain.marking")
-_lock: Final = threading.Lock()
+_lock: Final = process_wide_lock()
 _logged_at: Final[dict[tuple[Hashable, str], float]] = {}
 
 

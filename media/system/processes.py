@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import signal
+import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
@@ -103,6 +104,16 @@ def call_in_forked_children(function: Callable[[], object]) -> None:
     """Call `function` in each child process that is forked from now on. Windows forks none."""
     if IS_POSIX:
         os.register_at_fork(after_in_child=function)
+
+
+def process_wide_lock() -> threading.Lock:
+    """Return a lock for a module's global, which is free in every forked child.
+
+    The thread that holds a lock during a fork does not exist in the child, which would wait for it forever.
+    """
+    lock = threading.Lock()
+    call_in_forked_children(lambda: lock.release() if lock.locked() else None)
+    return lock
 
 
 @cache

@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from facechain.media.errors import MarkError, MissingPackageError
+from facechain.media.system.processes import process_wide_lock
 
 if TYPE_CHECKING:
     from facechain.media.pixels.pixel_hashing import Pixels
 
     from .trustmark import TrustMarks
 
-_loading: Final = threading.Lock()
+_loading: Final = process_wide_lock()
 """Held while TrustMark's models load, so that other threads wait for them instead of finding no watermark."""
 
 

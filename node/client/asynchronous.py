@@ -29,6 +29,7 @@ from .base.asyncio_bridge import in_thread
 from .base.default_node import address_and_data_dir, is_read_only_default
 from .base.errors import CheckFailedError
 from .base.events import follow
+from .base.file_errors import reading_input
 from .base.hash_parsing import read_digest
 from .base.low_level_client import NodeApi
 from .base.node_requests import persistent_for
@@ -122,7 +123,8 @@ class AsyncNodeClient:
         self._scratch: Path | None = None
 
     async def __aenter__(self) -> Self:
-        self._trusted = await in_thread(read_network, self._network, self._data_dir)
+        with reading_input():
+            self._trusted = await in_thread(read_network, self._network, self._data_dir)
         api = client_for(
             self.address, self._data_dir, token=self._token, patience_seconds=self._patience_seconds
         )
@@ -280,7 +282,9 @@ class AsyncNodeClient:
         detector = self._detector(roots, tsa_roots, trustmarks, upload=upload, regenerate=regenerate)
         if isinstance(image, bytes):
             return await detector.detect(image, "image")
-        return await detector.detect(await in_thread(read_image_file, image), str(image))
+        with reading_input():
+            data = await in_thread(read_image_file, image)
+        return await detector.detect(data, str(image))
 
     def detect_many(
         self,
@@ -827,4 +831,5 @@ def _read_id(given: Id) -> bytes:
 
 
 def _read(image: Path | bytes) -> AuditedImage:
-    return open_image(image) if isinstance(image, Path) else read_image(image, "image")
+    with reading_input():
+        return open_image(image) if isinstance(image, Path) else read_image(image, "image")

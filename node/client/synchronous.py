@@ -6,6 +6,7 @@ Each method runs the method of the same name of `AsyncNodeClient` on an event lo
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
@@ -44,10 +45,15 @@ class NodeClient(BlockingClient[AsyncNodeClient]):
         patience_seconds: float = PATIENCE_SECONDS,
     ) -> None:
         """Configure the client; see `AsyncNodeClient` for the arguments."""
-        client = AsyncNodeClient(
-            address, token=token, network=network, data_dir=data_dir, patience_seconds=patience_seconds
+        make_client = partial(
+            AsyncNodeClient,
+            address,
+            token=token,
+            network=network,
+            data_dir=data_dir,
+            patience_seconds=patience_seconds,
         )
-        super().__init__(client)
+        super().__init__(make_client(), make_client)
 
     status = blocking(AsyncNodeClient.status)
     look_up = blocking(AsyncNodeClient.look_up)
@@ -120,10 +126,11 @@ class NodeClient(BlockingClient[AsyncNodeClient]):
                 return (item,)
             return None
 
+        thread = self._thread  # the items belong to its event loop, even if the client is opened again
         try:
-            while (found := self._run(next_item())) is not None:
+            while (found := (self._run if thread is None else thread.run)(next_item())) is not None:
                 yield found[0]
         except GeneratorExit:
-            if self._thread is not None and self._thread.is_open:
-                self._run(items.aclose())
+            if thread is not None and thread.is_open:
+                thread.run(items.aclose())
             raise

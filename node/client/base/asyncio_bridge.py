@@ -66,15 +66,19 @@ class LoopThread:
 
     @property
     def is_open(self) -> bool:
-        return self.close.alive
+        """Whether the thread runs. It does not in a forked child."""
+        return self.close.alive and self._process == os.getpid()
 
     def run(self, work: Coroutine[Any, Any, ResultT]) -> ResultT:
         """Run a coroutine in the background thread and return its result. Ctrl-C cancels it."""
         problem = None
-        if not self.is_open:
+        if self._process != os.getpid():
+            problem = (
+                "the client was opened before this process forked; "
+                "call its `open()` again in this process, or create a new one"
+            )
+        elif not self.is_open:
             problem = "the client is closed; open a new one"
-        elif self._process != os.getpid():
-            problem = "the client was opened before this process forked; open it after the fork"
         elif threading.current_thread() is self._thread:
             problem = (
                 "the client cannot be called from one of its own callbacks, because it would wait for itself"

@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Coroutine
 from contextlib import AbstractAsyncContextManager
 from functools import wraps
 from inspect import signature
-from typing import Any, ClassVar, Concatenate, Generic, Self, TypeVar
+from typing import Any, ClassVar, Concatenate, Final, Generic, Self, TypeVar
 
 from .asyncio_bridge import ArgumentsP, LoopThread, ResultT
 
 ClientT = TypeVar("ClientT", bound=AbstractAsyncContextManager[object])
+
+_INHERITED: Final[list[object]] = []
+"""The open clients that this process inherited from its parent, and has replaced.
+
+They are kept, because collecting one would delete temporary files that the parent still uses.
+"""
 
 
 class BlockingClient(Generic[ClientT]):
@@ -19,13 +26,23 @@ class BlockingClient(Generic[ClientT]):
     _USAGE: ClassVar[str]
     """A `with` statement that opens this client, for the error that says that the client is not open."""
 
-    def __init__(self, client: ClientT) -> None:
+    def __init__(self, client: ClientT, make_client: Callable[[], ClientT] | None = None) -> None:
+        """Wrap `client`. `make_client` returns another one with the same settings, for use in a forked process."""
         self._client = client
+        self._make_client = make_client
         self._thread: LoopThread | None = None
+        self._opened_by: int | None = None
 
     def open(self) -> Self:
-        """Start the client's background thread. Use this where `with` is impractical, as across notebook cells."""
+        """Start the client's background thread. Use this where `with` is impractical, as across notebook cells.
+
+        A forked process must call this again, or use `with`, to get connections of its own.
+        """
+        if self._opened_by not in {None, os.getpid()} and self._make_client is not None:
+            _INHERITED.append((self._client, self._thread))
+            self._client, self._thread = self._make_client(), None
         if self._thread is None:
+            self._opened_by = os.getpid()
             self._thread = LoopThread(self._client)
         return self
 

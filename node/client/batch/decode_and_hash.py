@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass, replace
@@ -14,6 +13,7 @@ from facechain.media.pixels.perceptual_hashing import perceptual_hash
 from facechain.media.pixels.pixel_hashing import ImageRejected, Pixels, decode_image, file_hash, pixel_hash
 from facechain.media.pixels.plain_images import hash_plain_images
 from facechain.media.pixels.png_batch_decoder import has_only_pixels
+from facechain.media.system.processes import process_wide_lock
 
 from .batch_rejection import BatchRejected
 from .watermark_reading import (
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 GROUP_BYTES: Final = 2**22
 """Image files are collected up to this total size, and then decoded together."""
 
-_LARGE_IMAGE: Final = threading.Lock()
+_LARGE_IMAGE: Final = process_wide_lock()
 """A lock that lets only one thread at a time decode a large image, because one may take 800 MB of memory."""
 
 

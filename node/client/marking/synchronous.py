@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import threading
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
@@ -20,7 +22,7 @@ class MarkingClient(BlockingClient[AsyncMarkingClient]):
     """Marks images as AI-generated (C2PA manifest and watermark), and registers them under one key.
 
     Use it in a `with` statement, or call `open` and `close`. Any number of threads may share one client.
-    After a fork, each process must open its own client; the processes may share the data directory.
+    After a fork, each process must open the client again, or create its own; the processes may share the data directory.
     """
 
     _USAGE = "with MarkingClient(…) as client"
@@ -43,7 +45,8 @@ class MarkingClient(BlockingClient[AsyncMarkingClient]):
         confirmations: int = MARGIN_BLOCKS,
     ) -> None:
         """Configure the client; see `AsyncMarkingClient` for the arguments."""
-        client = AsyncMarkingClient(
+        make_client = partial(
+            AsyncMarkingClient,
             address,
             key=key,
             certificate=certificate,
@@ -58,8 +61,13 @@ class MarkingClient(BlockingClient[AsyncMarkingClient]):
             backlog_bytes_max=backlog_bytes_max,
             confirmations=confirmations,
         )
-        super().__init__(client)
-        self._lock = threading.Lock()
+        super().__init__(make_client(), make_client)
+        self._locks: dict[int, threading.Lock] = {}
+
+    @property
+    def _lock(self) -> threading.Lock:
+        """This process's lock. A forked child cannot use its parent's, which another thread may have held."""
+        return self._locks.setdefault(os.getpid(), threading.Lock())
 
     def open(self) -> Self:
         """Check the certificate that signs C2PA manifests, and start sending queued registrations in the background.

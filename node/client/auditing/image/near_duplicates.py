@@ -10,7 +10,6 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from threading import Lock
 from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.audit.extract_provenance import Provenance, erased_by, read_provenance
@@ -22,6 +21,7 @@ from facechain.media.matching.comparison import Comparison, compare, compare_fil
 from facechain.media.pixels import pixel_hashing
 from facechain.media.pixels.perceptual_hashing import hamming, perceptual_hash
 from facechain.media.portraits.recipe import CannotRegenerate, checked_seed, names_portraits, portrait_recipe
+from facechain.media.system.processes import process_wide_lock
 from facechain.media.verdict.cutout_search import search_cutouts
 from facechain.media.verdict.registry_search import Candidate, VisualSearch, compare_nominated
 from facechain.node.bounded_dict import put_bounded
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 SEEDS_KEPT: Final = 1_024
 _SEEDS: Final[dict[bytes, bytes]] = {}
 """Public seeds by their hashes. A seed comes with all the records of its batch, which can take a megabyte."""
-_SEEDS_LOCK: Final = Lock()
+_SEEDS_LOCK: Final = process_wide_lock()
 
 
 async def search_near_duplicates(client: NodeApi, image: AuditedImage) -> VisualSearch:

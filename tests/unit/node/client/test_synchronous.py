@@ -4,6 +4,7 @@ import asyncio
 import gc
 import inspect
 import os
+import pickle
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -142,15 +143,6 @@ def test_a_callback_that_asks_its_own_client_is_told(image_node: ApiThread) -> N
             node.ask(question)
 
 
-def test_a_client_does_not_live_on_in_a_forked_process(
-    image_node: ApiThread, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    with client_of(image_node) as node:
-        monkeypatch.setattr(os, "getpid", lambda: 1)
-        with pytest.raises(RuntimeError, match="before this process forked"):
-            node.status()
-
-
 def test_an_interrupt_cancels_what_is_waited_for(
     image_node: ApiThread, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -168,3 +160,28 @@ def test_an_interrupt_cancels_what_is_waited_for(
             node.ask(question)
         assert cancelled.wait(30)
         assert node.status().height == 0
+
+
+@pytest.mark.parametrize("method", ["audit", "look_up", "proof", "detect"])
+def test_unreadable_file_is_both_a_usage_error_and_the_built_in_one(tmp_path: Path, method: str) -> None:
+    with NodeClient(f"http://127.0.0.1:{free_ports(1)[0]}") as node:
+        for path, built_in in ((tmp_path / "absent.png", FileNotFoundError), (tmp_path, IsADirectoryError)):
+            with pytest.raises(built_in) as raised:
+                getattr(node, method)(path)
+            for error in (raised.value, pickle.loads(pickle.dumps(raised.value))):
+                assert isinstance(error, UsageError)
+                assert (error.filename, error.errno) == (str(path), raised.value.__cause__.errno)
+                assert str(path) in str(error)
+
+
+def test_error_says_whether_the_batch_outlasts_the_client(tmp_path: Path) -> None:
+    address = f"http://127.0.0.1:{free_ports(1)[0]}"
+    for data_dir in (tmp_path, None):
+        with NodeClient(address, data_dir=data_dir, patience_seconds=0) as node:
+            with pytest.raises(UnreachableError) as raised:
+                node.submit([PICTURE.data], key=SUBMITTER, timeout_seconds=0)
+            (resumed,) = node.resume(key=SUBMITTER, timeout_seconds=0)
+            with pytest.raises(UsageError) as never_saved:
+                node.submit([b"not an image"], key=SUBMITTER)
+        assert raised.value.is_batch_kept is resumed.error.is_batch_kept is (data_dir is not None)
+        assert not never_saved.value.is_batch_kept
