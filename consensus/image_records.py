@@ -12,6 +12,8 @@ import struct
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from facechain.consensus.base.short_repr import short_repr
+
 from .base.errors import DecodeError
 from .base.hashing import HASH_BYTES
 from .base.merkle import Tree, inclusion_proof, leaf_hash, root
@@ -56,6 +58,7 @@ class Record:
         return cls(pixel_hash=pixel, file_hash=file, generator_index=index, cluster=cluster)
 
 
+@short_repr("packed")
 @dataclass(frozen=True, slots=True)
 class Records:
     """The records of a batch's images, kept in one byte string (`packed`) with 70 bytes per image."""

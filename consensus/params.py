@@ -16,6 +16,8 @@ from functools import lru_cache
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
+from facechain.consensus.base.short_repr import short_repr
+
 from .base.ed25519 import check_public_key, has_prime_order
 from .base.encoding import U8, U32, U64, as_array, as_bytes, as_list, as_text, as_uint, pack, unpack
 from .base.errors import DecodeError
@@ -222,6 +224,7 @@ class Grant:
     """The 32-byte public key that receives the role."""
 
 
+@short_repr("name", "network_id", "version", "administrators", "grants")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Genesis:
     """The definition of a network, from which block 0 is built. Its hash is the network id."""

@@ -14,6 +14,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from facechain.consensus.base.short_repr import short_repr
+
 from .base.encoding import (
     U16,
     U32,
@@ -214,6 +216,7 @@ class StatementHeader:
         )
 
 
+@short_repr("kind", "id", "author", "sequence", "payload")
 @dataclass(frozen=True, slots=True)
 class Statement:
     """A signed statement with its payload still encoded. It is immutable, so its hashes are computed once."""

@@ -9,6 +9,7 @@ from .steps import AdviceText, Step, steps_of
 
 GOT_CHARACTERS_MAX: Final = 300
 """Maximum length of an error's `got`, the offending value, which may quote an untrusted file."""
+_OS_FIELDS: Final = ("errno", "strerror", "filename", "filename2")
 
 
 class ExitCode(IntEnum):
@@ -78,6 +79,18 @@ class ReportedError(Exception):
                 self._advice_step, value = value, str(value)
             super().__setattr__(name, value)
 
+    def __reduce__(self) -> tuple[object, ...]:
+        """Let `pickle` and `copy` restore the fields directly.
+
+        By default they call the constructor with `args`, which fails or garbles the message for most subclasses.
+        """
+        state = object.__getstate__(self)  # a pair if a subclass has slots
+        parts = state if isinstance(state, tuple) else (state,)
+        fields = {name: value for part in parts if isinstance(part, dict) for name, value in part.items()}
+        if isinstance(self, OSError):
+            fields |= {name: value for name in _OS_FIELDS if (value := getattr(self, name)) is not None}
+        return _without_fields, (type(self), self.args), fields
+
     def __str__(self) -> str:
         text, advice = super().__str__(), advice_of(self)
         return text if advice is None or advice in text else f"{text}; {advice}"
@@ -101,6 +114,12 @@ class ReportedError(Exception):
     def without_advice(self) -> str:
         """Return only the part of `diagnostics` that says what went wrong."""
         return cause_of(self)
+
+
+def _without_fields(kind: type[ReportedError], args: tuple[object, ...]) -> ReportedError:
+    error = kind.__new__(kind)
+    error.args = args
+    return error
 
 
 class CodedError(ReportedError):

@@ -8,6 +8,9 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
+    from facechain.media.errors import ConfigError, MissingPackageError, TargetExistsError
+    from facechain.media.pixels.limits import ImageRejected
+
     from .anonymize_folder import anonymize_files
     from .anonymize_one_image import anonymize_image
     from .detection import ALIGNED
@@ -18,7 +21,11 @@ if TYPE_CHECKING:
 
 __all__ = (
     "ALIGNED",
+    "ConfigError",
     "FacePainter",
+    "ImageRejected",
+    "MissingPackageError",
+    "TargetExistsError",
     "anonymize_files",
     "anonymize_image",
     "open_detector",
@@ -28,7 +35,11 @@ __all__ = (
 
 _MODULES: Final = {
     "ALIGNED": "detection",
+    "ConfigError": ".errors",
     "FacePainter": "painter",
+    "ImageRejected": ".pixels.limits",
+    "MissingPackageError": ".errors",
+    "TargetExistsError": ".errors",
     "anonymize_files": "anonymize_folder",
     "anonymize_image": "anonymize_one_image",
     "open_detector": "detection.yunet",

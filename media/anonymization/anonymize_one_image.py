@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 
 from facechain.consensus.base.hashing import sha256
+from facechain.consensus.base.short_repr import short_repr
 from facechain.media.errors import ConfigError
 from facechain.media.formats.identification import GIF
 from facechain.media.pixels.full_depth_frame import OPAQUE, flatten
@@ -32,6 +33,7 @@ SEEDS: Final = 2**53
 """The seed of a new face is below this number, so that JSON and JavaScript represent it exactly."""
 
 
+@short_repr("width", "height", "faces", "suggestions", "warnings")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AnonymizedImage:
     """The result of `anonymize_image`: an image whose faces are replaced and whose metadata is removed."""

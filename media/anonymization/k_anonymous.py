@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 from PIL import Image
 
+from facechain.consensus.base.short_repr import short_repr
 from facechain.media.errors import ConfigError
 from facechain.media.files.atomic_write import Durability, write_file
 from facechain.media.files.synced import make_folders, sync_files
@@ -46,6 +47,7 @@ CHUNK: Final = 64
 """Number of face images whose attributes, such as age, are estimated in one call."""
 
 
+@short_repr("face", "people")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Group:
     """A group of at least k similar people, and the file of the one synthetic face that represents them all."""

@@ -7,6 +7,8 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
+    from facechain.media.errors import CertificateError, MarkError
+
     from .generator_model import Model
     from .manifest_builder import Origin
     from .mark_folder import mark_files
@@ -14,9 +16,20 @@ if TYPE_CHECKING:
     from .marker_from_certificate import open_marker
     from .source_type_writer import SourceType
 
-__all__ = ("MarkOptions", "Model", "Origin", "SourceType", "mark_files", "open_marker")
+__all__ = (
+    "CertificateError",
+    "MarkError",
+    "MarkOptions",
+    "Model",
+    "Origin",
+    "SourceType",
+    "mark_files",
+    "open_marker",
+)
 
 _MODULES: Final = {
+    "CertificateError": ".errors",
+    "MarkError": ".errors",
     "MarkOptions": "marker",
     "Model": "generator_model",
     "Origin": "manifest_builder",

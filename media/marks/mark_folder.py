@@ -14,6 +14,7 @@ from pathlib import Path, PurePosixPath
 from typing import Final
 
 from facechain.consensus.base.exit_codes import ExitCode
+from facechain.consensus.base.short_repr import short_repr
 from facechain.media.errors import CertificateError, SigningError
 from facechain.media.files.atomic_write import write_file
 from facechain.media.files.file_sources import read_path
@@ -60,6 +61,7 @@ class FailedFile:
     """
 
 
+@short_repr("files", "failed")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MarkReport:
     """The result of `mark_files`: the images that have a marked copy, and those that failed."""

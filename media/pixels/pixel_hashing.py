@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.hashing import sha256, tagged_hash
+from facechain.consensus.base.short_repr import short_repr
 from facechain.media.formats.chunks import png_chunks, webp_chunks
 from facechain.media.formats.identification import AVIF, FORMATS, HEIC, JPEG, PNG_SIGNATURE, WEBP, format_of
 from facechain.media.formats.identification import MAX_FILE_BYTES as MAX_FILE_BYTES  # noqa: PLC0414 - the limit of `decode_image`
@@ -46,6 +47,7 @@ LOSSY = frozenset({JPEG, AVIF, HEIC})
 """The formats for which different decoders may produce slightly different pixels. WebP is judged file by file."""
 
 
+@short_repr("width", "height", "media_type")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pixels:
     """A decoded image."""

@@ -10,6 +10,7 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from facechain.consensus.base.exit_codes import ExitCode
+from facechain.consensus.base.short_repr import short_repr
 from facechain.media.marks.generator_model import name_for_programs
 
 if TYPE_CHECKING:
@@ -187,6 +188,7 @@ class VerdictRegistration:
         }
 
 
+@short_repr("finding", "sure", "headline")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Detection:
     """The verdict on whether an image is AI-generated. `layers` holds the results of the individual checks."""

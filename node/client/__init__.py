@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from facechain.consensus.audit.combine_registrations import Result
     from facechain.consensus.audit.verify_absence import JudgedAbsence
+    from facechain.consensus.base.errors import DecodeError
     from facechain.consensus.base.signing import LedgerKey
     from facechain.consensus.params import Genesis, Params
     from facechain.consensus.statement import Statement
@@ -105,6 +106,7 @@ __all__ = [
     "DailyQuota",
     "DataSetAudit",
     "DataSetPage",
+    "DecodeError",
     "Detected",
     "Detection",
     "ErasureReceipt",
@@ -169,6 +171,7 @@ __all__ = [
 _MODULES = {
     "...consensus.audit.combine_registrations": "Result",
     "...consensus.audit.verify_absence": "JudgedAbsence",
+    "...consensus.base.errors": "DecodeError",
     "...consensus.base.signing": "LedgerKey",
     "...consensus.params": "Genesis Params",
     "...consensus.statement": "Statement",

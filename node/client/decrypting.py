@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.hashing import sha256
+from facechain.consensus.base.short_repr import short_repr
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.payloads import ImageBatch, ViewGrant
@@ -29,6 +30,7 @@ from facechain.media.system.role_advice import grant_advice
 
 from .base.asyncio_bridge import in_thread
 from .base.errors import CheckFailedError, NotFoundError, RefusedError, UsageError
+from .base.file_errors import reading_input
 from .base.responses import Fields
 from .submitting.batch_parts import all_parts, registered_parts
 from .submitting.removals.withdrawal_targets import is_split_version, whole_batch_parts
@@ -77,6 +79,7 @@ class DecryptedImage:
     """Why the downloaded image could not be decrypted or did not match its registered hashes. None if nothing failed."""
 
 
+@short_repr("files", "missing", "faults", "removed", "folder")
 @dataclass(kw_only=True)
 class SavedImages:
     """The result of decrypting a batch: the files written, and the positions of missing or faulty images."""
@@ -400,7 +403,8 @@ async def _resolve_subject(
     from .auditing.image.image_reading import open_image
 
     if isinstance(subject, Path):
-        digest = (await in_thread(open_image, subject)).digest
+        with reading_input():
+            digest = (await in_thread(open_image, subject)).digest
     else:
         digest = subject
         with suppress(NotFoundError):

@@ -13,6 +13,8 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from facechain.consensus.base.short_repr import short_repr
+
 from .auditing.image.regenerator import RegenerationPolicy, Regenerator, map_ahead
 from .auditing.trust.cut_off import cut_off_warning
 from .base.asyncio_bridge import in_thread
@@ -32,6 +34,7 @@ if TYPE_CHECKING:
     from .base.low_level_client import NodeApi
 
 
+@short_repr("name", "found", "error", "regenerated")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Detected:
     """The result of checking one image for signs of AI generation.

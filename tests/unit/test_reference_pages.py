@@ -1,6 +1,8 @@
 """The committed pages on commands, settings, routes and the Python API say what the code says."""
 
+import builtins
 import json
+import re
 import subprocess
 import sys
 from importlib import import_module
@@ -8,6 +10,8 @@ from pathlib import Path
 from types import ModuleType
 
 import pytest
+
+from support.declared_api import declared
 
 DOCS = Path(__file__).parents[2] / "docs"
 PAGES = ["commands.md", "settings.md", "python.md", "routes.md"]
@@ -39,6 +43,14 @@ def test_the_python_page_has_parameters_fields_methods_and_errors() -> None:
     page = (DOCS / "python.md").read_text("utf-8")
     for text in ("def anonymize_image(", "- `data: bytes`", "#### `NodeApi.status`", "- `ConfigError`: "):
         assert text in page
+
+
+@pytest.mark.slow
+def test_every_error_that_the_python_page_lists_can_be_imported(renewed: dict[str, str]) -> None:
+    lists = "".join(re.findall(r"^Raises:\n\n((?:- .*\n?)+)", renewed["python.md"], re.MULTILINE))
+    raised = set(", ".join(re.findall(r"^- `([\w, ]+)`:", lists, re.MULTILINE)).split(", "))
+    assert {"ConfigError", "UsageError"} <= raised
+    assert raised - set(dir(builtins)) - declared().keys() == set()
 
 
 def test_the_page_of_routes_has_callers_parameters_bodies_fields_and_errors() -> None:

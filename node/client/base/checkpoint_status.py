@@ -12,6 +12,8 @@ from dataclasses import dataclass, field
 from itertools import zip_longest
 from typing import Any, Final, Protocol, Self, TypeVar
 
+from facechain.consensus.base.short_repr import short_repr
+
 from .responses import BlockName, Fields
 
 BLOCKS_BETWEEN: Final = 64
@@ -115,6 +117,7 @@ class LinkStatus:
         )
 
 
+@short_repr("in_force", "height", "quorum", "administrators")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Checkpoints:
     """The response of `GET /v1/checkpoints`: the current checkpoint, and the votes for later blocks.

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING, Any, Final, Self
 
+from facechain.consensus.base.short_repr import short_repr
 from facechain.media.dataset.title import safe_title
 
 from .links import batch_link
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
 _SHORT_DIGITS_MIN: Final = 12
 
 
+@short_repr("result", "short_id", "title", "images", "author_name")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ListedDataSet:
     """A published batch, as a node lists it."""
@@ -94,6 +96,7 @@ class ListedDataSet:
         }
 
 
+@short_repr("data_sets", "total", "next_before")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DataSetPage:
     """One page of a node's data sets, newest first. Nothing in it was verified."""

@@ -13,6 +13,8 @@ from contextlib import aclosing
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
+from facechain.consensus.base.short_repr import short_repr
+
 from .errors import UnreachableError
 from .node_requests import NodeBusy, split_events
 from .responses import AnswerError, Fields, Receipt
@@ -29,6 +31,7 @@ PAUSE_SECONDS: Final = 1.0
 PAUSE_SECONDS_MAX: Final = 15.0
 
 
+@short_repr("kind")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Event:
     """An event from a node's event stream."""
@@ -46,6 +49,7 @@ class Event:
     """The event's complete JSON data."""
 
 
+@short_repr("height", "hash", "disconnected")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TipEvent(Event):
     """The node's chain has a new tip."""
@@ -56,6 +60,7 @@ class TipEvent(Event):
     """The number of blocks that a reorganisation removed from the chain; 0 if the chain only grew."""
 
 
+@short_repr("receipt", "id", "height", "code")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReceiptEvent(Event):
     """A statement's status changed: it was relayed, included in a block, confirmed or dropped."""

@@ -6,9 +6,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Self
 
+from facechain.consensus.base.short_repr import short_repr
+
 from .responses import Fields
 
 
+@short_repr("distance", "pixel_hash", "height")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PerceptualMatch:
     """A registered image that the node reports as close to a perceptual hash."""
@@ -33,6 +36,7 @@ class PerceptualMatch:
         )
 
 
+@short_repr("matches", "scanned", "is_complete")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PerceptualSearch:
     """A node's answer to a search for registered images with a similar perceptual hash."""
@@ -70,6 +74,7 @@ class PerceptualSearch:
         )
 
 
+@short_repr("batch", "record", "author", "height", "confirmations", "is_retracted", "is_disputed")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Registration:
     """One registration of an image as the node reports it, unverified, from `GET /v1/images/{hash}`."""

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Self
 
+from facechain.consensus.base.short_repr import short_repr
 from facechain.consensus.withhold_or_erase_requests import FileState
 
 from .responses import Fields
@@ -16,6 +17,7 @@ from .responses import Fields
 _FILE_STATES: Final = {state.value: state for state in FileState}
 
 
+@short_repr("step", "result", "id", "height")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RegisteredStep:
     """A batch of images or a provenance stage (such as a model's training), as a node lists it."""
@@ -45,6 +47,7 @@ class RegisteredStep:
         )
 
 
+@short_repr("index", "result", "pixel_hash", "held")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchImage:
     """One image in a node's listing of a batch."""
@@ -70,6 +73,7 @@ class BatchImage:
         )
 
 
+@short_repr("result", "hash", "claims", "headline")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ImageStatus:
     """The registration status of one hash in a bulk lookup (`POST /v1/look-ups`)."""

@@ -13,6 +13,7 @@ from enum import StrEnum
 from typing import Any, Final, Self, TypeVar
 
 from facechain.consensus.base.exit_codes import truncate
+from facechain.consensus.base.short_repr import short_repr
 from facechain.consensus.base.steps import Step, StepKind
 
 from .errors import CheckFailedError
@@ -149,6 +150,7 @@ def _hash(value: object, what: str) -> bytes:
     raise AnswerError(what, expected=f"{2 * HASH_BYTES} hex digits", got=value)
 
 
+@short_repr("name", "height", "syncing", "network_id")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeStatus:
     """A node's network, tip and synchronisation state, from `GET /v1/status`."""
@@ -245,6 +247,7 @@ class RoleHolding:
         )
 
 
+@short_repr("height", "entries")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Roles:
     """The roles of all keys at one height, from `GET /v1/roles`."""
@@ -327,6 +330,7 @@ class Proposal:
         )
 
 
+@short_repr("quorum", "entries", "pending")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Proposals:
     """The administrators' open and accepted proposals, from `GET /v1/proposals`."""
@@ -363,6 +367,7 @@ class UpgradeRequest:
         )
 
 
+@short_repr("block_version", "scheduled", "quorum", "requests")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Upgrades:
     """The current, scheduled and requested protocol versions, from `GET /v1/upgrade`."""
@@ -394,6 +399,7 @@ class Upgrades:
         )
 
 
+@short_repr("height", "hash")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BlockName:
     """A block's height and hash, from `GET /v1/blocks/{reference}` or `GET /v1/checkpoint`."""
@@ -408,6 +414,7 @@ class BlockName:
         return cls(height=fields.number("height"), hash=fields.hash("hash"), content=fields.content)
 
 
+@short_repr("receipt", "id", "height", "confirmations", "refusal")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StatementStatus:
     """Whether a submitted statement is still waiting, is in a block, or was dropped.

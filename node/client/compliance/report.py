@@ -17,6 +17,7 @@ from PIL import Image
 
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.base.hashing import sha256
+from facechain.consensus.base.short_repr import short_repr
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.watermark.trustmark_reader import TrustMarkReader
 from facechain.node.client.auditing.data_set.batch_download import read_registered_batch
@@ -36,6 +37,7 @@ if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
 
 
+@short_repr("verdict", "batch", "measures", "missing")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Compliance:
     """A report on whether a batch of images meets the EU's Code of Practice on marking AI-generated content.

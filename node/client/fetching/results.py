@@ -8,12 +8,14 @@ from pathlib import Path
 from typing import Any, Final
 
 from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.base.short_repr import short_repr
 from facechain.node.client.base.errors import ExitCode
 from facechain.node.client.base.versions import NewerVersion
 
 WRONG_FILE: Final = "the node sent another file than the registered one"
 
 
+@short_repr("is_complete", "images", "registered", "missing", "failed", "path")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FetchedBatch:
     """The result of `fetch`: what it put into a folder.

@@ -5,10 +5,13 @@ from __future__ import annotations
 from dataclasses import asdict, dataclass, field
 from typing import Any, Final
 
+from facechain.consensus.base.short_repr import short_repr
+
 PENDING: Final = "pending"
 """The status of a marked image that is still queued on the local disk and has not reached a node."""
 
 
+@short_repr("media_type", "pixel_hash", "data", "notes")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MarkedImage:
     """An image file that has been marked with a C2PA manifest and, if requested, a watermark.
@@ -35,6 +38,7 @@ class MarkedImage:
         return self.file_hash.hex()
 
 
+@short_repr("level", "batch", "record", "height", "confirmations")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ImageReceipt:
     """The registration status of one marked image, as the node reports it.

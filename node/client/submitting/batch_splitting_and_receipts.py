@@ -12,6 +12,7 @@ from dataclasses import asdict, dataclass
 from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING, Any, Final
 
+from facechain.consensus.base.short_repr import short_repr
 from facechain.consensus.image_records import RECORD_BYTES, Records
 from facechain.consensus.payloads import MAX_BATCH_RECORDS, ImageBatch
 from facechain.consensus.statement import ABSENT, BatchHeader, group_id, seed_commitment
@@ -176,6 +177,7 @@ class StatementProgress:
         }
 
 
+@short_repr("level", "images", "batch", "confirmations", "warnings")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SubmissionReceipt:
     """The result of submitting a batch: the status of each of its statements, and of the upload of its files."""

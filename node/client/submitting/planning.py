@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from facechain.consensus.audit.batch_versions import NUMBER_DETAIL, REPLACES_DETAIL
+from facechain.consensus.base.short_repr import short_repr
 from facechain.consensus.statement import seed_commitment
 from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
 from facechain.media.dataset.file_list import FileList, FolderSummary
@@ -40,6 +41,7 @@ if TYPE_CHECKING:
     from .request import SubmitRequest
 
 
+@short_repr("images", "publication", "title", "parts", "warnings", "likely_mistakes")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchPlan:
     """The result of a dry run: what submitting a batch would register."""

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.audit.combine_registrations import oldest_undisputed
 from facechain.consensus.base.exit_codes import advice_of
+from facechain.consensus.base.short_repr import short_repr
 from facechain.consensus.base.steps import Step
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.image_records import RECORD_BYTES, Records
@@ -59,6 +60,7 @@ NODE_NOT_ASKED: Final = (
 )
 
 
+@short_repr("files", "waiting", "statements", "warnings")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ErasureReceipt:
     """The result of asking nodes to delete image files: each request's status, and how many files they cover."""

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, Final
 
 from facechain.consensus.audit.batch_versions import version_key
+from facechain.consensus.base.short_repr import short_repr
 from facechain.consensus.base.steps import Step
 from facechain.consensus.withhold_or_erase_requests import FileState, Publication
 from facechain.media.dataset.attachments import in_requests
@@ -47,6 +48,7 @@ SAMPLE_IMAGES: Final = 256
 _UNSERVED: Final = tuple(state for state in FileState if state is not FileState.PUBLISHED)
 
 
+@short_repr("exit_code", "batch", "uploaded", "held", "gone", "lacking", "refused")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UploadedBatch:
     """What a node has of one batch, after a copy was uploaded to it."""
@@ -82,6 +84,7 @@ class UploadedBatch:
         return asdict(self) | {"batch": self.batch.hex(), "complete": self.exit_code is ExitCode.OK}
 
 
+@short_repr("exit_code", "batches", "warnings")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UploadedCopy:
     """The result of uploading a copy of one or more batches."""

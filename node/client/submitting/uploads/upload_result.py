@@ -13,6 +13,7 @@ from enum import Enum
 from typing import Any, Final, Self
 
 from facechain.consensus.base.exit_codes import advice_of
+from facechain.consensus.base.short_repr import short_repr
 from facechain.node.client.base.errors import CheckFailedError, ClientError, RefusedError, UnreachableError
 from facechain.node.client.base.failures import LASTING_REFUSALS, LINE_FAILURES, Failure, failure_of
 
@@ -72,6 +73,7 @@ class UploadState(Enum):
         return self in {UploadState.HELD, UploadState.NONE_DUE}
 
 
+@short_repr("sent", "failed", "skipped", "labels", "attachments", "transfer_error")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UploadResult:
     """The result of uploading a batch's image files and labels. The default is that of an upload that has not begun."""
