@@ -77,9 +77,9 @@ class ProducerSetup:
             self.on_message("--publish-model has no effect, because this generator comes with facechain")
         if description.options.first != self.options.first:
             self.on_message(f"using --first {description.options.first}, where the next person begins")
-        if not self.fits_micro_batch:
-            return description
-        return description.with_fitted_micro_batch(stopped_description(out))
+        stopped = stopped_description(out)
+        description = description.with_reading_rules_of(stopped)
+        return description.with_fitted_micro_batch(stopped) if self.fits_micro_batch else description
 
     @contextmanager
     def open(self, description: BatchDescription) -> Iterator[BatchProducer]:

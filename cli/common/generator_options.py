@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from facechain.gan.data.datasets import FaceSet
     from facechain.gan.data.identities import PeopleRule
     from facechain.gan.data.ingest_statistics import IngestStatistics
+    from facechain.gan.data.reading_rules import ReadingRules
     from facechain.gan.model.checkpoints import LoadedGenerator
 
 DEVICES: Final = ("auto", "cpu", "cuda")
@@ -77,18 +78,27 @@ def batch_seed(given: str | None) -> bytes:
 
 
 def load_faces(
-    path: Path, resolution: int | None, *, people: "PeopleRule | None" = None, quiet: bool = False
+    path: Path,
+    resolution: int | None,
+    *,
+    people: "PeopleRule | None" = None,
+    rules: "ReadingRules | None" = None,
+    quiet: bool = False,
 ) -> "FaceSet":
     """Load a data set of face images. Unless `quiet`, show a progress bar and report which images were skipped.
 
     By default, the loader guesses whether each subfolder holds the images of one person. If `people` is
-    `TABLES_OR_FOLDERS`, it takes that for granted.
+    `TABLES_OR_FOLDERS`, it takes that for granted. `rules` are those of an existing training run; by default the
+    latest apply.
     """
     from facechain.gan.data.datasets import open_dataset
     from facechain.gan.data.identities import PeopleRule
+    from facechain.gan.data.reading_rules import LATEST_RULES
 
     with progress_bar(None, "decode", quiet=quiet) as advance:
-        faces = open_dataset(path, resolution=resolution, progress=lambda _: advance(1))
+        faces = open_dataset(
+            path, resolution=resolution, progress=lambda _: advance(1), rules=rules or LATEST_RULES
+        )
     if people is PeopleRule.TABLES_OR_FOLDERS:
         faces = faces.named_by(people)
     if not quiet:

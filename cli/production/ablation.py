@@ -69,6 +69,7 @@ def ablation(
     than the spread between seeds shows no effect.
     """
     from facechain.gan import ablation as study
+    from facechain.gan.data.reading_rules import recorded_rules
     from facechain.gan.device import open_device
     from facechain.gan.metrics.extractors import open_network
     from facechain.gan.model.checkpoints import GENERATOR_FILE
@@ -83,7 +84,8 @@ def ablation(
         holdout_share=holdout_share,
         within_clusters=within_clusters,
     )
-    faces = load_faces(data, config.generator.resolution)
+    earlier_rules = min(filter(None, map(recorded_rules, out.glob("*/"))), default=None)
+    faces = load_faces(data, config.generator.resolution, rules=earlier_rules)
     where = open_device(device, bf16=config.bf16)
     network = open_network("efficientnet-lite0", device=where.torch_device)
     trainings = study.run_trainings(

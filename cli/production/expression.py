@@ -32,6 +32,7 @@ from facechain.consensus.base.steps import Command, Step
 from .training_advice import advising_to_resume
 
 if TYPE_CHECKING:
+    from facechain.gan.data.reading_rules import ReadingRules
     from facechain.gan.expression.checkpoints import LoadedClassifier
     from facechain.gan.expression.config import ExpressionConfig
     from facechain.gan.expression.dataset import LabelledFaces
@@ -143,13 +144,15 @@ def train(
 
         click.echo(to_json(config))
         return ExitCode.OK
+    from facechain.gan.data.reading_rules import rules_to_train
     from facechain.gan.device import open_device
     from facechain.gan.expression.training_run import ExpressionRun
     from facechain.gan.training.run_lock import lock_run_folder
 
     with advising_to_resume(out):
         where = open_device(device, bf16=config.bf16)
-    faces = _load(data, config.classifier.resolution, for_training=True)
+    rules = rules_to_train(out, resume=resume, parent=parent)
+    faces = _load(data, config.classifier.resolution, for_training=True, rules=rules)
     with advising_to_resume(out), lock_run_folder(out):
         run = ExpressionRun(
             out,
@@ -242,6 +245,7 @@ def evaluate(
     interval, macro-F1 with a bootstrap interval, each class, and the confusion matrix. With --json the result is one
     line. Folders of synthetic faces are refused: nobody labelled them.
     """
+    from facechain.gan.data.reading_rules import recorded_rules
     from facechain.gan.expression.accuracy_metrics import score
     from facechain.gan.expression.inference_inputs import is_produced
 
@@ -251,7 +255,7 @@ def evaluate(
             advice=Step("use ", Command("facechain expression predict")),
         )
     loaded = _open_classifier(classifier)
-    faces = _load(data, loaded.config.classifier.resolution)
+    faces = _load(data, loaded.config.classifier.resolution, rules=recorded_rules(loaded.path.parent))
     say(f"found {_counts(faces.usage_counts())}; {_counts(faces.class_counts())}")
     chosen = _choose(faces, usages)
     probabilities = _predict(loaded, chosen, device)
@@ -400,11 +404,16 @@ def _open_classifier(path: Path | None) -> "LoadedClassifier":
     return load_classifier(path)
 
 
-def _load(path: Path, resolution: int, *, for_training: bool = False) -> "LabelledFaces":
+def _load(
+    path: Path, resolution: int, *, rules: "ReadingRules | None", for_training: bool = False
+) -> "LabelledFaces":
+    from facechain.gan.data.reading_rules import LATEST_RULES
     from facechain.gan.expression.dataset import open_faces, with_selection
 
     with progress_bar(None, "decode") as advance:
-        faces = open_faces(path, resolution=resolution, progress=lambda _: advance(1))
+        faces = open_faces(
+            path, resolution=resolution, progress=lambda _: advance(1), rules=rules or LATEST_RULES
+        )
     if for_training:
         faces = with_selection(faces)
     report_ingest_statistics(path.name, faces.census)

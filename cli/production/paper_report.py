@@ -114,9 +114,12 @@ def report(
 
 def _held_out_faces(run: Path, faces: Path) -> "Pixels":
     """Return photographs of the people who were held out from training, each of a different person if possible."""
+    from facechain.gan.faces.load_generator import open_generator, rules_of_generator
     from facechain.gan.report.held_out_faces import pick_held_out_faces
 
-    return pick_held_out_faces(run, lambda side: load_faces(faces, side))
+    return pick_held_out_faces(
+        run, lambda side: load_faces(faces, side, rules=rules_of_generator(open_generator(run)[0]))
+    )
 
 
 def mine_blocks(count: int) -> "MinedBlocks":

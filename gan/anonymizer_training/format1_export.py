@@ -19,6 +19,7 @@ from torch import nn
 from torch.nn import functional
 
 from facechain.gan.data.datasets import open_dataset
+from facechain.gan.data.reading_rules import ReadingRules
 from facechain.gan.errors import CheckpointError, DatasetError
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.load_generator import open_generator
@@ -75,7 +76,7 @@ def export_format1_run(state: Mapping[str, Any], data: Path, out: Path) -> dict[
             f"it stopped at step {done:,}, before it began to learn to paint faces",
             advice="train into a new folder",
         )
-    split = split_faces(open_dataset(data, resolution=SIDE))
+    split = split_faces(open_dataset(data, resolution=SIDE, rules=ReadingRules.FIRST))
     if not len(split.training) or not len(split.validation):
         raise DatasetError(f"{data} has too few people", advice="name the data that the run was started on")
     labels = read_attributes(data, split.validation)

@@ -17,6 +17,7 @@ from PIL import Image
 from PIL.PngImagePlugin import PngInfo
 
 from facechain.gan.data.fairface import Network
+from facechain.gan.data.reading_rules import LATEST_RULES, READING_RULES, ReadingRules
 from facechain.gan.faces.contact_sheets import sample_grid
 from facechain.gan.json_files import read_document
 from facechain.gan.malloc_tuning import keep_large_blocks
@@ -78,7 +79,10 @@ def train_anonymizer(
         state = state_to_resume(out, resume=resume)
         if state is not None and (record := _resume_format1_run(state, data, out)) is not None:
             return record
-        faces = open_training_data(data, detector)
+        rules = (
+            LATEST_RULES if state is None else ReadingRules.recorded_as(load_state(state).get(READING_RULES))
+        )
+        faces = open_training_data(data, detector, rules)
         plan = Plan(
             probe_steps=probe_steps,
             painter_steps=steps,
@@ -87,7 +91,7 @@ def train_anonymizer(
             seed=seed,
             data_digest=faces.digest,
         )
-        training = Training(plan, out, state, stopping=stopping)
+        training = Training(plan, out, state, stopping=stopping, rules=rules)
         examples = training.train_probe(faces.training, progress)
 
         def show_progress(done: int, losses: Mapping[str, float]) -> None:

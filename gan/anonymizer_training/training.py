@@ -20,6 +20,7 @@ from typing import Final
 import numpy as np
 import torch
 
+from facechain.gan.data.reading_rules import LATEST_RULES, READING_RULES, ReadingRules
 from facechain.gan.errors import ConfigError, TrainingDivergedError
 from facechain.gan.model.checkpoints import (
     STATE_FILE,
@@ -82,9 +83,15 @@ class Training:
     """
 
     def __init__(
-        self, plan: Plan, folder: Path, state: Path | None = None, *, stopping: Stopping = never_stopping
+        self,
+        plan: Plan,
+        folder: Path,
+        state: Path | None = None,
+        *,
+        stopping: Stopping = never_stopping,
+        rules: ReadingRules = LATEST_RULES,
     ) -> None:
-        self.plan, self._folder, self._stopping = plan, folder, stopping
+        self.plan, self._folder, self._stopping, self._rules = plan, folder, stopping, rules
         with torch.random.fork_rng(devices=[]):
             torch.manual_seed(plan.seed)
             self._probing = ProbeTrainer()
@@ -158,6 +165,7 @@ class Training:
                 self.processor_seconds += time.process_time() - started
                 state = {
                     "plan": asdict(self.plan),
+                    READING_RULES: int(self._rules),
                     "done": self.done,
                     "processor_seconds": self.processor_seconds,
                 }

@@ -31,6 +31,7 @@ from facechain.gan.data.identities import OTHER_LABELS
 from facechain.gan.data.ingest_statistics import IngestStatistics
 from facechain.gan.data.label_path_matching import FILE_COLUMNS, TableValues, match_tables
 from facechain.gan.data.list_files import list_files
+from facechain.gan.data.reading_rules import LATEST_RULES, ReadingRules
 from facechain.gan.errors import DatasetError
 from facechain.media.anonymization.alignment import LANDMARKS, Array, Placement
 from facechain.media.anonymization.crop_geometry_and_attributes import (
@@ -112,7 +113,7 @@ class TrainingData:
     digest: str
 
 
-def open_training_data(data: Path, detector: Network) -> TrainingData:
+def open_training_data(data: Path, detector: Network, rules: ReadingRules = LATEST_RULES) -> TrainingData:
     """Load the anonymizer's training and validation faces from `data`.
 
     `data` is the FairFace data set, or a folder or zip of aligned face crops. FairFace's folder `val` is
@@ -122,7 +123,7 @@ def open_training_data(data: Path, detector: Network) -> TrainingData:
         DatasetError: the data cannot be read, has too few people, or lacks attribute labels such as
             "smiling".
     """
-    images = read_fairface(data) if data.is_dir() or data.suffix.lower() == ".zip" else None
+    images = read_fairface(data, rules=rules) if data.is_dir() or data.suffix.lower() == ".zip" else None
     if images is not None:
         examples, step = align_fairface(images, detector), round(1 / VALIDATION_SHARE)
         is_validation = np.arange(len(examples.crops)) % step == step - 1
@@ -131,7 +132,7 @@ def open_training_data(data: Path, detector: Network) -> TrainingData:
         return TrainingData(
             training=training, validation=validation, held_out_faces=0, digest=digest_of(images)
         )
-    split = open_split(data)
+    split = open_split(data, rules)
     _check_enough(data, min(len(split.training), len(split.validation)))
     training, validation = (
         label(faces.images, read_attributes(data, faces), detector)
@@ -145,9 +146,9 @@ def open_training_data(data: Path, detector: Network) -> TrainingData:
     )
 
 
-def open_split(data: Path) -> Split:
+def open_split(data: Path, rules: ReadingRules = LATEST_RULES) -> Split:
     """Read a folder or zip of aligned face crops, and split it by person into training, validation and held-out sets."""
-    return split_faces(open_aligned_crops(data))
+    return split_faces(open_aligned_crops(data, rules))
 
 
 def split_faces(faces: FaceSet) -> Split:
@@ -166,7 +167,7 @@ def read_attributes(data: Path, faces: FaceSet) -> Floats:
     """
     tables: list[TableValues[_Labels]] = []
     paths: dict[str, str] = {}
-    for file in list_files(data, IngestStatistics()):
+    for file in list_files(data, IngestStatistics(), faces.rules):
         name = PurePosixPath(file.path).name
         if name.lower() in {LABELS_NAME, *OTHER_LABELS}:
             rows = read_table(file, lambda columns: columns >= COLUMNS.keys()) or ()

@@ -16,6 +16,7 @@ from threadpoolctl import threadpool_limits
 from facechain.gan.data.datasets import FaceSet, open_dataset, split_by_identity
 from facechain.gan.data.face_framing import SquareCrop
 from facechain.gan.data.identities import PeopleRule, PeopleSource
+from facechain.gan.data.reading_rules import READING_RULES, ReadingRules
 from facechain.gan.data.thumbnails import THUMBNAIL_SIDE
 from facechain.gan.data.training_files import coverage_of
 from facechain.gan.errors import FilterError
@@ -95,6 +96,8 @@ class ReferenceFaces:
     training_run: Path | None = field(default=None, compare=False)
     """The folder of the generator's training run, which may list its images."""
     is_fine_tuned: bool = field(default=False, compare=False)
+    rules: ReadingRules = field(default=ReadingRules.FIRST, compare=False)
+    """The rules by which the faces are read. The filter's digest covers their effect."""
 
     def open_filter(
         self, on_image: Callable[[int], object] | None = None, on_progress: Progress = lambda *_: None
@@ -110,7 +113,10 @@ class ReferenceFaces:
     def open_built_in_filter(self, on_image: Callable[[int], object] | None = None) -> ReferenceFilter:
         """Do what `open_filter` does, with the comparison that `kind` names."""
         faces = open_dataset(
-            self.path, resolution=reference_resolution(self.resolution, self.kind), progress=on_image
+            self.path,
+            resolution=reference_resolution(self.resolution, self.kind),
+            progress=on_image,
+            rules=self.rules,
         )
         views = self._views(faces)
         release_filter = calibrate_filter(
@@ -135,7 +141,9 @@ class ReferenceFaces:
         if self.recognition is None:
             raise FilterError("no recogniser is named")
         reader = self.recognition.open_reader(is_for_portraits=self.is_for_portraits)
-        faces = open_dataset(self.path, resolution=min(self.resolution, THUMBNAIL_SIDE), progress=on_image)
+        faces = open_dataset(
+            self.path, resolution=min(self.resolution, THUMBNAIL_SIDE), progress=on_image, rules=self.rules
+        )
         split, rate = (
             calibration_split(faces, holdout_share=self.holdout_share, people=self.people),
             self.false_match_rate,
@@ -168,6 +176,8 @@ class ReferenceFaces:
             saved["training_run"],
             saved["is_fine_tuned"],
         )  # no decision of a worker or a stopped run depends on them
+        if saved.pop("rules") is not ReadingRules.FIRST:
+            saved[READING_RULES] = int(self.rules)
         if files := saved.pop("recognition"):
             saved["recognition"] = {name: path and str(path) for name, path in files.items()}
         return saved
@@ -175,6 +185,7 @@ class ReferenceFaces:
     @classmethod
     def from_json(cls, saved: Mapping[str, Any]) -> Self:
         values = dict(saved, path=Path(saved["path"]), people=PeopleRule(saved["people"]))
+        values["rules"] = ReadingRules.recorded_as(values.pop(READING_RULES, None))
         values["crop"] = saved["crop"] and SquareCrop.parse(saved["crop"])
         if files := saved.get("recognition"):
             values["recognition"] = RecognizerFiles(

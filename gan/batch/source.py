@@ -11,10 +11,17 @@ from pathlib import Path
 from typing import Self
 
 from facechain.consensus.audit.model_terms import joined_terms
+from facechain.gan.data.reading_rules import LATEST_RULES
 from facechain.gan.errors import ConfigError, ProducerError
 from facechain.gan.faces.copy_details import is_framed_as_portrait
 from facechain.gan.faces.generation import AnyGenerator, draws_portraits
-from facechain.gan.faces.load_generator import find_built_in, records_naming, run_folder, start_of
+from facechain.gan.faces.load_generator import (
+    find_built_in,
+    records_naming,
+    rules_of_generator,
+    run_folder,
+    start_of,
+)
 from facechain.gan.faces.training_framing import training_crop, training_digest
 from facechain.gan.provenance_records import StageRecord, terms_of, training_record
 from facechain.media.dataset.batch_file import read_batch_file
@@ -118,6 +125,7 @@ class BatchSource:
             recognition=recognition,
             training_run=self._training_run(),
             is_fine_tuned=self.generator is not None and any(start_of(self.generator).values()),
+            rules=LATEST_RULES if self.generator is None else rules_of_generator(self.generator),
         )
 
     def _training_run(self) -> Path | None:

@@ -22,10 +22,17 @@ import numpy as np
 from PIL import Image
 
 from facechain.gan.data.datasets import IMAGE_SUFFIXES, FaceSet, Pixels
-from facechain.gan.data.identities import IdentityResolver, PeopleRule, PeopleSource, normalise_name
+from facechain.gan.data.identities import (
+    IdentityResolver,
+    PeopleRule,
+    PeopleSource,
+    normalise_name,
+    people_remarks,
+)
 from facechain.gan.data.ingest_statistics import IngestStatistics
 from facechain.gan.data.list_files import File, list_files
 from facechain.gan.data.person_folders import check_folders_are_people
+from facechain.gan.data.reading_rules import LATEST_RULES
 from facechain.gan.errors import DatasetError
 from facechain.media.anonymization.anonymization_json import SHEET_FILE
 from facechain.media.anonymization.anonymize_folder import RefusedFile
@@ -243,7 +250,11 @@ def _photographs_to_take(photos: Path, out: Path, cropper: _Cropper) -> Iterator
 def _files(photos: Path, out: Path, statistics: IngestStatistics) -> Iterator[File]:
     """Yield the files of `photos`, without those of the output folder, which may be inside it."""
     root, skipped = photos.resolve(), out.resolve()
-    return (file for file in list_files(photos, statistics) if not (root / file.name).is_relative_to(skipped))
+    return (
+        file
+        for file in list_files(photos, statistics, LATEST_RULES)
+        if not (root / file.name).is_relative_to(skipped)
+    )
 
 
 def _is_image(file: File) -> bool:
@@ -265,11 +276,13 @@ def _list_photographs(photos: Path, out: Path, *, folders_are_people: bool) -> F
             + (f", left out: {statistics.reasons()}" if statistics.left_out else "")
         )
     statistics.pictures = len(paths)
-    table_remarks = list(statistics.remarks)
+    identities = resolver.name(paths)
+    counting = people_remarks(identities, resolver.source)  # the report counts people among the crops instead
+    table_remarks = [line for line in statistics.remarks if line not in counting]
     listed = FaceSet(
         images=np.empty((len(paths), 0, 0, 3), np.uint8),
         names=tuple(paths),
-        identities=resolver.name(paths),
+        identities=identities,
         digest="",
         source=photos.resolve().name,
         census=statistics,
@@ -278,7 +291,7 @@ def _list_photographs(photos: Path, out: Path, *, folders_are_people: bool) -> F
     if folders_are_people and listed.people_source is PeopleSource.GUESS:
         listed = listed.named_by(PeopleRule.TABLES_OR_FOLDERS)
         check_folders_are_people(listed)
-    listed.census.remarks = table_remarks  # the report counts people among the crops instead
+    listed.census.remarks = table_remarks
     return listed
 
 

@@ -20,6 +20,7 @@ from .datasets import FaceSet, Pixels, open_dataset
 from .decode_image import fit
 from .identities import PeopleRule
 from .person_folders import check_folders_are_people
+from .reading_rules import LATEST_RULES, ReadingRules
 
 SAMPLE_IMAGES: Final = 100
 """Number of images that are sampled to decide whether a data set consists of aligned faces."""
@@ -27,7 +28,7 @@ RESOLUTION_MIN: Final = 32
 """The smallest image side, in pixels, at which the eyes and the mouth can be located to check the alignment."""
 
 
-def open_aligned_crops(path: Path) -> FaceSet:
+def open_aligned_crops(path: Path, rules: ReadingRules = LATEST_RULES) -> FaceSet:
     """Decode a folder or zip archive of aligned faces into the anonymizer's crops of 64x64 pixels.
 
     CelebA's images of 178 x 218 pixels are cut exactly as `facechain anonymize --aligned` cuts them.
@@ -35,7 +36,7 @@ def open_aligned_crops(path: Path) -> FaceSet:
     Raises:
         DatasetError: the path is missing, has no image, or images cannot be decoded.
     """
-    return open_dataset(path, resolution=SIDE, cut=_cut)
+    return open_dataset(path, resolution=SIDE, cut=_cut, rules=rules)
 
 
 def open_people(path: Path, *, folders_are_people: bool = False) -> FaceSet:

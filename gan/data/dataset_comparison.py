@@ -7,16 +7,34 @@ images and missed the identities in many tables, so a person could be both train
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
 from typing import Final
 
-from .datasets import FaceSet
-from .ingest_statistics import COPY
+from facechain.gan.json_files import read_document
 
-FILES: Final = "files"
-"""The key in `dataset.json` for the counts of used and skipped files. Release 0.1.0 did not write it."""
+from .datasets import FaceSet, open_dataset
+from .ingest_statistics import COPY
+from .reading_rules import DATASET_FILE, recorded_rules
+from .reading_rules import FILES as FILES  # noqa: PLC0414 - a key of `dataset.json`
 
 IGNORED_DATASET_KEYS: Final = frozenset({FILES, "source"})
 """Keys of `dataset.json` that are ignored when checking whether two data sets are the same."""
+
+
+def as_run_read(faces: FaceSet, run: Path) -> FaceSet:
+    """Return `faces` as the training run in the folder `run` read them, which may have been by earlier rules.
+
+    The files are read again only if the later rules have found other images or other people.
+    """
+    rules = recorded_rules(run) or faces.rules
+    if rules is faces.rules:
+        return faces
+    known = read_document(run / DATASET_FILE) or {}
+    found = faces.digest, len(set(faces.identities) - {""})
+    if faces.path is None or found == (known["digest"], known.get("identities")):
+        return replace(faces, rules=rules)
+    return open_dataset(faces.path, resolution=faces.resolution, rules=rules)
 
 
 def describe_split_fault(known: Mapping[str, object], faces: FaceSet) -> str | None:

@@ -25,6 +25,7 @@ from .identities import LABELS_NAME as LABELS_NAME  # noqa: PLC0414 - part of a 
 from .identities import IdentityResolver, PeopleRule, PeopleSource, folder_of, normalise_name, people_remarks
 from .ingest_statistics import IngestStatistics
 from .list_files import list_files
+from .reading_rules import LATEST_RULES, ReadingRules
 
 IMAGE_SUFFIXES = SUFFIXES
 ARRAY_SUFFIX = ".npy"
@@ -49,6 +50,7 @@ class FaceSet:
         record_warnings: what the operator of a private run should know about how files became its records.
         path: the folder or archive from which the files can be read again, if there is one.
         file_hashes: the SHA-256 of every image file that was read, by its name. A subset keeps them all.
+        rules: the rules by which the files were chosen and the people were named.
     """
 
     images: Pixels
@@ -63,6 +65,7 @@ class FaceSet:
     record_warnings: tuple[str, ...] = ()
     path: Path | None = field(default=None, compare=False)
     file_hashes: Mapping[str, bytes] = field(default_factory=dict, compare=False, repr=False)
+    rules: ReadingRules = field(default=LATEST_RULES, compare=False)
 
     def __len__(self) -> int:
         return len(self.names)
@@ -172,12 +175,18 @@ def open_array(path: Path) -> FaceSet:
 
 
 def open_dataset(
-    path: Path, *, resolution: int | None, progress: Progress | None = None, cut: Cut | None = None
+    path: Path,
+    *,
+    resolution: int | None,
+    progress: Progress | None = None,
+    cut: Cut | None = None,
+    rules: ReadingRules = LATEST_RULES,
 ) -> FaceSet:
     """Decode a folder, zip archive or CelebA root into memory, resized to `resolution`.
 
     Duplicates are left out. Without a resolution the images keep their size, which must be the same for all.
-    `cut` chooses the square that is used of each image; by default the central one.
+    `cut` chooses the square that is used of each image; by default the central one. To read the data of an existing
+    training run, pass that run's `rules`.
 
     Raises:
         DatasetError: the path is missing, has no image, or images cannot be decoded.
@@ -187,9 +196,9 @@ def open_dataset(
             f"data set not found: {path}", advice="name a folder or a zip archive"
         ).with_values(expected="a folder or a zip archive", got=str(path))
     census = IngestStatistics()
-    people = IdentityResolver(census)
+    people = IdentityResolver(census, rules)
     intake = ImageLoader(resolution=resolution, census=census, cut=cut, progress=progress)
-    for file in list_files(path, census):
+    for file in list_files(path, census, rules):
         if not (intake.take(file) or people.take(file)):
             census.leave_file(file.path)
     return FaceSet(
@@ -204,6 +213,7 @@ def open_dataset(
         files=_source_images(intake, people),
         path=path,
         file_hashes=intake.hashes_by_name,
+        rules=rules,
     )
 
 

@@ -126,7 +126,7 @@ def framed_like_portraits(path: Path, faces: FaceSet, crop: SquareCrop | None = 
 def _cut_again(path: Path, faces: FaceSet, cut: Cut) -> FaceSet:
     """Cut the same faces out of their files, so that they are not shrunk before the cut enlarges them."""
     images, rows = faces.images.copy(), {name: row for row, name in enumerate(faces.names)}
-    for file in list_files(path, IngestStatistics()):
+    for file in list_files(path, IngestStatistics(), faces.rules):
         if file.name in rows:
             images[rows.pop(file.name)] = decode_image(file.path, file.read(), faces.resolution, cut=cut)
     if rows:

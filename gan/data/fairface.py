@@ -25,6 +25,7 @@ from .csv_tables import CsvRow, read_table
 from .decode_image import Pixels, decode_image
 from .ingest_statistics import IngestStatistics
 from .list_files import list_files
+from .reading_rules import LATEST_RULES, ReadingRules
 
 Network = Callable[[Pixels], Array]
 """A face detector. It returns a row for each face of an RGB image: box, five landmarks and confidence."""
@@ -62,7 +63,9 @@ class LabelledImage:
         return decode_image(self.name, self.data, None)
 
 
-def read_fairface(data: Path, part: str = "train") -> list[LabelledImage] | None:
+def read_fairface(
+    data: Path, part: str = "train", rules: ReadingRules = LATEST_RULES
+) -> list[LabelledImage] | None:
     """Return the labelled images in FairFace's subfolder `part`, in the order in which its label file lists them.
 
     Return None if the folder or archive `data` has no FairFace label file.
@@ -70,12 +73,12 @@ def read_fairface(data: Path, part: str = "train") -> list[LabelledImage] | None
     Raises:
         DatasetError: a label cannot be read, or no image of that subfolder has a label.
     """
-    rows = _read_rows(data)
+    rows = _read_rows(data, rules)
     if not rows:
         return None
     contents = {
         name: file.read()
-        for file in list_files(data, IngestStatistics())
+        for file in list_files(data, IngestStatistics(), rules)
         if (name := _short_name(file.name)) in rows and name.startswith(f"{part}/")
     }
     if not contents:
@@ -130,10 +133,10 @@ def fills_image(placement: Placement, image: Pixels) -> bool:
     return 33 < image.shape[1] / placement.scale < 110 and abs(cmath.phase(placement.step)) < 0.6
 
 
-def _read_rows(data: Path) -> dict[str, tuple[str, CsvRow]]:
+def _read_rows(data: Path, rules: ReadingRules) -> dict[str, tuple[str, CsvRow]]:
     """Return the rows of FairFace's label files by the name of their image, each with its place for messages."""
     rows = {}
-    for file in list_files(data, IngestStatistics()):
+    for file in list_files(data, IngestStatistics(), rules):
         if file.name.lower().endswith((".csv", ".tsv")):
             for row in read_table(file, lambda columns: columns >= COLUMNS) or ():
                 rows[_short_name(row.cells["file"])] = f"{file.path}, line {row.line}", row

@@ -17,20 +17,21 @@ from enum import StrEnum
 from pathlib import PurePosixPath
 from typing import Final
 
-from .csv_tables import Columns, CsvRow, first_line, read_table, read_text, split_cell_lines
+from .celeba_identities import MAX_LIST_BYTES as MAX_LIST_BYTES  # noqa: PLC0414 - released under this path
+from .celeba_identities import read_identity_list
+from .csv_tables import Columns, CsvRow, first_line, read_table, split_cell_lines
 from .ingest_statistics import UNUSED_TABLE, IngestStatistics
-from .label_path_matching import FILE_COLUMNS, TableValues, match_each_alone, match_tables
+from .label_path_matching import FILE_COLUMNS, TableValues, match_each_alone, match_tables, names_any
+from .label_path_matching import PERSON_COLUMNS as PERSON_COLUMNS  # noqa: PLC0414 - released under this path
 from .list_files import File
 from .placeholder_names import is_placeholder
+from .reading_rules import LATEST_RULES, ReadingRules
 
 LABELS_NAME: Final = "labels.csv"
 OTHER_LABELS: Final = frozenset({"labels.tsv", "labels.txt", "labels.csv.csv", "labels.csv.txt"})
 """Other names that `labels.csv` gets from spreadsheets, or from Windows when it hides file suffixes."""
 
-PERSON_COLUMNS: Final = ("identity", "person", "person_id", "subject")
 _CELEBA: Final = re.compile(r"identity_celeba.*\.(txt|csv)", re.IGNORECASE)
-_CELEBA_LINE: Final = re.compile(r"(\S+\.\w+)[\s,;]+(\d+)")
-MAX_LIST_BYTES: Final = 2**26
 
 NO_PERSON: Final = re.compile(
     r"(training|train|testing|test|validation|valid|val|images?|imgs?|pictures?|photos?|faces?|data|raw"
@@ -85,8 +86,10 @@ class PeopleSource(StrEnum):
 class IdentityResolver:
     """Works out which person each image of a data set shows, from its label files or its folder names."""
 
-    def __init__(self, census: IngestStatistics) -> None:
-        self._census = census
+    def __init__(self, census: IngestStatistics, rules: ReadingRules = LATEST_RULES) -> None:
+        self._census, self._rules = census, rules
+        self._listed: dict[str, TableValues[str]] = {}
+        """The people that each file names, by the file's path."""
         self._celeba: dict[str, str] = {}
         self._tables: list[TableValues[str]] = []
 
@@ -102,9 +105,9 @@ class IdentityResolver:
         """
         name = PurePosixPath(file.path).name
         if _CELEBA.fullmatch(name):
-            lines = read_text(file, MAX_LIST_BYTES).splitlines()
-            pairs = map(_CELEBA_LINE.fullmatch, map(str.strip, lines))
-            self._celeba |= {pair[1]: f"celeba_{pair[2]}" for pair in pairs if pair}
+            named = read_identity_list(file, self._rules)
+            self._celeba |= named
+            self._listed[file.path] = TableValues(folder="", values=named)
         elif name.lower() in {LABELS_NAME, *OTHER_LABELS}:
             rows = read_table(file, _is_header)
             if rows is None:
@@ -116,6 +119,8 @@ class IdentityResolver:
             named = self._read(file, list(rows))
             rank = 0 if name.lower() in OTHER_LABELS else len(self._tables)  # later tables decide
             self._tables.insert(rank, TableValues(folder=file.path[: -len(name)], values=named))
+            if named:  # `crop` leaves the column empty if it knows nobody
+                self._listed[file.path] = self._tables[rank]
         else:
             return False
         self._census.tables += 1
@@ -170,8 +175,23 @@ class IdentityResolver:
             named[number] = named[number] or who
         if not has_tables and (len(set(named) - {""}) < 2 or 2 * named.count("") >= len(named)):
             named = _by_numbering(paths)
-        self._census.remarks += people_remarks(named, self.source)
+        self._census.remarks += self._unmatched_lists(every) + people_remarks(named, self.source)
         return tuple(named)
+
+    def _unmatched_lists(self, paths: Sequence[str]) -> list[str]:
+        """Return a warning for each list of people that names none of the images in `paths`."""
+        remarks = []
+        for file, table in self._listed.items():
+            if not table.values:
+                remarks.append(
+                    f"{file} names nobody: each row needs an image's file name and a person's number"
+                )
+            elif paths and not names_any(table, paths):
+                remarks.append(
+                    f"{file} matches no image: it lists {next(iter(table.values))[:80]!r}, but the images have "
+                    f"names such as {paths[0]!r}"
+                )
+        return remarks
 
     def name_each_alone(self, paths: Sequence[str]) -> list[str]:
         """Look up the person in each image of `paths` in the label tables, or return "" for an image that has none.

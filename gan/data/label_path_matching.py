@@ -18,6 +18,7 @@ Value = TypeVar("Value", bound=Hashable)
 
 FILE_COLUMNS: Final = ("file", "filename", "file_name", "file name", "path", "image", "image_id")
 """Accepted names for the table column that contains an image's file name."""
+PERSON_COLUMNS: Final = ("identity", "person", "person_id", "subject")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,6 +61,11 @@ def match_each_alone(tables: Sequence[TableValues[Value]], paths: Sequence[str])
         if None in found:
             _fill_from_rows(table, folder, paths, found, ignored=set())
     return found
+
+
+def names_any(table: TableValues[Value], paths: Sequence[str]) -> bool:
+    """Return whether a table has a row for any image in `paths`."""
+    return any(_exact_matches([table], paths)) or any(match_tables([table], paths))
 
 
 def _exact_matches(tables: Sequence[TableValues[Value]], paths: Sequence[str]) -> list[Value | None]:

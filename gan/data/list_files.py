@@ -1,13 +1,13 @@
 """List the files of a data set in a folder or zip archive, including those in nested archives.
 
-The order and names of the files determine a data set's digest, so they must never change.
+The order and names of the files determine a data set's digest, so they change only with new `ReadingRules`.
 """
 
 from __future__ import annotations
 
 import os
 import zipfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -16,11 +16,13 @@ from typing import IO, Final
 
 from facechain.gan.errors import DatasetError
 from facechain.media.errors import FileRejected
+from facechain.media.files.file_names import NAS_FOLDER_NAMES, system_prefix_of
 from facechain.media.files.file_sources import FILES_MAX, FolderSource, ZipSource
 from facechain.media.files.nested_archives import Location, walk_container
-from facechain.media.files.zip_archive import ArchiveUnreadable, open_zip
+from facechain.media.files.zip_archive import ArchiveUnreadable, is_cut_short, open_zip
 
 from .ingest_statistics import LINKED, SPECIAL, SYSTEM, IngestStatistics
+from .reading_rules import LATEST_RULES, ReadingRules
 
 MAX_FILES: Final = FILES_MAX
 """Maximum number of files in a data set's folder or archive."""
@@ -69,17 +71,37 @@ class File:
             return file.read(self.size_bytes + 1)
 
 
-def list_files(root: Path, census: IngestStatistics) -> Iterator[File]:
+def list_files(
+    root: Path, census: IngestStatistics, rules: ReadingRules = ReadingRules.FIRST
+) -> Iterator[File]:
     """Yield the files of a folder or zip archive in a fixed order. Skipped files are counted in `census`.
+
+    The default `rules` skip the fewest files, so they find the images of any training run.
 
     Raises:
         DatasetError: `root` is not a folder or zip archive, cannot be read, or exceeds a limit.
     """
-    if not (root.is_dir() or zipfile.is_zipfile(root)):
+    if not (root.is_dir() or zipfile.is_zipfile(root) or _is_cut_zip(root)):
         raise DatasetError(f"{root} is not a data set", advice="name a folder or a zip archive").with_values(
             expected="a folder or a zip archive", got=str(root)
         )
-    yield from map(_file, walk_container(root, on_open=partial(_count_skipped, census), error=_FileError))
+    skipped = frozenset[str]() if rules is ReadingRules.FIRST else NAS_FOLDER_NAMES
+    on_open = partial(_count_skipped, census)
+    yield from map(_file, walk_container(root, on_open=on_open, error=_FileError, skip_folders=skipped))
+
+
+def rules_that_list(names: Iterable[str]) -> ReadingRules:
+    """Return the latest rules by which files of these names are listed, so that no recycle bin is opened in vain."""
+    is_skipped = any(system_prefix_of(name.replace("\\", "/"), NAS_FOLDER_NAMES) for name in names)
+    return ReadingRules.FIRST if is_skipped else LATEST_RULES
+
+
+def _is_cut_zip(path: Path) -> bool:
+    with suppress(OSError):
+        if path.is_file():
+            with path.open("rb") as file:
+                return is_cut_short(file)
+    return False
 
 
 def one_file(path: Path) -> File:

@@ -24,8 +24,8 @@ from facechain.media.files.atomic_write import write_file
 from facechain.media.files.synced import make_folders
 
 from .datasets import FaceSet
+from .reading_rules import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - part of a run's layout
 
-DATASET_FILE: Final = "dataset.json"
 LIST_FILE: Final = Path("operator-only", "training-images.bin")
 _FORMAT: Final = b"facechain-training-images-1\n"
 _HASH_BYTES: Final = 16

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 from typing import Final
 
@@ -57,7 +57,7 @@ def _read(file: File, row: CsvRow) -> PixelRow:
     if any(map(row.cells.get, CLASS_COLUMNS)):
         label = row_label(file, row)
         if not label.usage:
-            label = ExpressionLabel(number=label.number, usage=_usage_of_table(file))
+            label = replace(label, usage=_usage_of_table(file))
     return PixelRow(frame=np.frombuffer(levels, np.uint8).reshape(side, side), label=label)
 
 

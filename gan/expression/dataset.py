@@ -20,13 +20,21 @@ from facechain.gan.data.decode_dataset import ImageLoader, TrainingSplit
 from facechain.gan.data.decode_image import Pixels
 from facechain.gan.data.ingest_statistics import COPY, NO_CLASS, UNDECIDED, IngestStatistics
 from facechain.gan.data.list_files import File, list_files, one_file
+from facechain.gan.data.reading_rules import LATEST_RULES, ReadingRules
 from facechain.gan.errors import DatasetError
 
 from .classes import CLASS_NUMBERS
 from .csv_faces import TABLE_SUFFIX, read_faces
+from .labels import (
+    NUMBERED_CLASSES,
+    UNKNOWN_USAGE,
+    ExpressionLabel,
+    LabelResolver,
+    read_votes,
+    usage_by_folder,
+)
 from .labels import SELECTION as SELECTION  # noqa: PLC0414 - a value of `LabelledFaces.usages`
 from .labels import TRAINING as TRAINING  # noqa: PLC0414 - same
-from .labels import UNKNOWN_USAGE, ExpressionLabel, LabelResolver, read_votes, usage_by_folder
 
 UNLABELLED: Final = -1
 SELECTION_BYTES: Final = 26
@@ -53,6 +61,7 @@ class LabelledFaces:
         digest: SHA-256 over every name and file, hex.
         source: name of the data set's folder or file, without the rest of its path.
         census: counts of the files that were used and left out.
+        rules: the rules by which the files were chosen.
     """
 
     images: Pixels
@@ -63,6 +72,7 @@ class LabelledFaces:
     digest: str
     source: str
     census: IngestStatistics = field(default_factory=IngestStatistics, compare=False)
+    rules: ReadingRules = field(default=LATEST_RULES, compare=False)
 
     def __len__(self) -> int:
         return len(self.names)
@@ -105,6 +115,7 @@ def open_faces(
     resolution: int,
     need_labels: bool = True,
     progress: Callable[[int], object] = lambda _: None,
+    rules: ReadingRules = LATEST_RULES,
 ) -> LabelledFaces:
     """Decode a data set into grey images of one size, with their labels.
 
@@ -115,6 +126,7 @@ def open_faces(
         resolution: side length in pixels of the returned images; other sizes are resized, see `PREPARATION`.
         need_labels: if True, an image without a class is an error. If False, labels are not read.
         progress: called with the number of images decoded so far.
+        rules: which folders are skipped. For the data of an existing training run, pass that run's rules.
 
     Raises:
         DatasetError: there are no images, an image or table cannot be read, or a class is unknown or missing.
@@ -129,7 +141,7 @@ def open_faces(
     )
     labels = LabelResolver(census)
     rows: dict[int, ExpressionLabel] = {}
-    for file in _files(path, census):
+    for file in _files(path, census, rules):
         side = _side(usage_by_folder(file.path))
         if intake.take(file, side) or _take_table(file, intake, census, rows, need_labels=need_labels):
             continue
@@ -142,6 +154,8 @@ def open_faces(
         )
     images = intake.frames(path)
     image_labels = _labels_of(intake, labels, rows) if need_labels else [_NO_LABEL] * len(images)
+    if any(label.is_numbered for label in image_labels):
+        census.remarks.append(NUMBERED_CLASSES)
     faces = LabelledFaces(
         images=images,
         labels=np.array(
@@ -153,6 +167,7 @@ def open_faces(
         digest=intake.digest,
         source=path.name,
         census=census,
+        rules=rules,
     )
     return _without_undecided(_without_copies_of_rows(faces, rows)) if need_labels else faces
 
@@ -164,14 +179,14 @@ def _side(usage: str) -> TrainingSplit:
     return None if usage == UNKNOWN_USAGE else usage == TRAINING
 
 
-def _files(path: Path, census: IngestStatistics) -> Iterator[File]:
+def _files(path: Path, census: IngestStatistics, rules: ReadingRules) -> Iterator[File]:
     """List the files of an expression data set, which is a folder, a zip archive or a single CSV table.
 
     The FERPlus table has only labels; its images are in the FER2013 table. If `path` is the FERPlus table, a
     FER2013 table in the same folder is therefore listed too.
     """
     if not path.is_file() or path.suffix.lower() != TABLE_SUFFIX:
-        return list_files(path, census)
+        return list_files(path, census, rules)
     table = one_file(path)
     if read_votes(table) is None:
         return iter((table,))

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 import unicodedata
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 from typing import Final
 
@@ -35,6 +35,12 @@ ALIASES: Final = {
     "surprised": "surprise",
 }
 """Maps other common names of the expression classes to FER2013's."""
+
+NUMBERED_CLASSES: Final = (
+    "classes are given as numbers, which are read in FER2013's order: "
+    f"{', '.join(f'{number} {name}' for name, number in CLASS_NUMBERS.items())}. Other data sets, such as "
+    "AffectNet, number them differently. Write the classes' names instead of numbers to avoid a mix-up"
+)
 
 USAGES: Final = {
     **dict.fromkeys(("training", "train", "fer2013train"), TRAINING),
@@ -72,6 +78,8 @@ class ExpressionLabel:
 
     number: int | None
     usage: str
+    is_numbered: bool = field(default=False, compare=False)
+    """Whether the class was given only as a number, whose meaning differs between data sets."""
 
 
 def class_number(word: str) -> int | None:
@@ -86,6 +94,11 @@ def class_number(word: str) -> int | None:
     except ValueError:
         return None
     return int(number) if number.is_integer() and 0 <= number < len(CLASSES) else None
+
+
+def _is_class_name(word: str) -> bool:
+    plain = _letters(word)
+    return ALIASES.get(plain, plain) in CLASS_NUMBERS
 
 
 def usage_of(word: str) -> str:
@@ -135,7 +148,8 @@ def row_label(file: File, row: CsvRow) -> ExpressionLabel:
             f"{file.path} line {row.line}: the class {' and '.join(words)!r:.80} is not one of "
             f"{', '.join(CLASSES)}"
         ).with_values(expected=f"one of {', '.join(CLASSES)}", got=" and ".join(words))
-    return ExpressionLabel(number=number, usage=usage_of(row.value(USAGE_COLUMNS)))
+    usage = usage_of(row.value(USAGE_COLUMNS))
+    return ExpressionLabel(number=number, usage=usage, is_numbered=not any(map(_is_class_name, words)))
 
 
 def read_votes(file: File) -> Iterator[CsvRow] | None:
@@ -199,9 +213,10 @@ def _is_header(columns: Columns) -> bool:
 def _resolve_label(path: str, row: ExpressionLabel | None) -> ExpressionLabel:
     parent = PurePosixPath(path).parent
     folder = parent.name
-    by_folder = class_number(folder)
-    if by_folder is None and row is None and usage_by_name(folder):
-        by_folder = class_number(parent.parent.name)
+    class_folder = folder
+    if class_number(folder) is None and row is None and usage_by_name(folder):
+        class_folder = parent.parent.name
+    by_folder, is_numbered = class_number(class_folder), not _is_class_name(class_folder)
     usage = usage_by_folder(path)
     if row is None:
         if by_folder is None:
@@ -212,7 +227,7 @@ def _resolve_label(path: str, row: ExpressionLabel | None) -> ExpressionLabel:
                 expected=f"a folder called {', '.join(CLASSES)}, or a row of {LABELS_NAME}",
                 got=f"folder {folder!r}",
             )
-        return ExpressionLabel(number=by_folder, usage=usage)
+        return ExpressionLabel(number=by_folder, usage=usage, is_numbered=is_numbered)
     if by_folder is not None and row.number is not None and by_folder != row.number:
         raise DatasetError(
             f"{path} has two classes: {CLASSES[by_folder]} by its folder, and {CLASSES[row.number]} in "
@@ -220,7 +235,7 @@ def _resolve_label(path: str, row: ExpressionLabel | None) -> ExpressionLabel:
         ).with_values(
             expected=f"{CLASSES[by_folder]}, its folder", got=f"{CLASSES[row.number]} in {LABELS_NAME}"
         )
-    return ExpressionLabel(number=row.number, usage=row.usage or usage)
+    return replace(row, usage=row.usage or usage, is_numbered=row.is_numbered and is_numbered)
 
 
 def _majority_label(file: File, row: CsvRow) -> ExpressionLabel:

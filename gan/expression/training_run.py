@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from facechain.gan.data.dataset_comparison import FILES, differences
+from facechain.gan.data.reading_rules import READING_RULES
 from facechain.gan.device import Device
 from facechain.gan.errors import ConfigError, DatasetError
 from facechain.gan.json_files import canonical_json, read_document, read_rows, write_rows
@@ -116,7 +117,8 @@ class ExpressionRun:
         facts = self._dataset_facts()
         if newest is None:
             make_folders(self.folder)
-            self._write(DATASET_FILE, canonical_json({**facts, FILES: self._faces.census.facts()}))
+            files = self._faces.census.facts() | {READING_RULES: int(self._faces.rules)}
+            self._write(DATASET_FILE, canonical_json({**facts, FILES: files}))
             self._write(STATS_FILE, b"")
         else:
             expected, got = differences(read_document(self.folder / DATASET_FILE) or {}, facts)

@@ -18,6 +18,7 @@ from facechain.consensus.audit.model_terms import TRAINED_FROM, trained_from
 from facechain.consensus.audit.privacy_claims import WITHHELD, public_data_name, public_details
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import MAX_NAME_BYTES
+from facechain.gan.data.reading_rules import LATEST_RULES, READING_RULES, ReadingRules, recorded_rules
 from facechain.gan.errors import CheckpointError, ProducerError
 from facechain.gan.json_files import DOCUMENT_BYTES_MAX
 from facechain.gan.provenance_records import (
@@ -94,6 +95,22 @@ def records_of(loaded: AnyGenerator) -> tuple[StageRecord, ...]:
             dataclasses.replace(stage, details=public_details(stage.details, WITHHELD)) for stage in stages
         )
     return records_naming(loaded, stages)
+
+
+def rules_of_generator(loaded: AnyGenerator) -> ReadingRules:
+    """Return the rules by which to read real faces for a generator's release filter or reports.
+
+    They are those of its training run, so that the same people count as held out. A generator that is built in, or
+    that facechain did not train, has no such run.
+    """
+    if loaded.path.resolve().is_relative_to(ASSETS.resolve()):
+        return LATEST_RULES
+    if rules := recorded_rules(run_folder(loaded.path)):
+        return rules
+    for stage in reversed(records_of(loaded)):
+        if stage.stage_type is StageType.DATASET:
+            return ReadingRules.recorded_as(dict(stage.details).get(READING_RULES))
+    return LATEST_RULES
 
 
 def open_any_generator(

@@ -16,7 +16,7 @@ from PIL import Image
 from facechain.gan.data.datasets import IMAGE_SUFFIXES, Pixels
 from facechain.gan.data.decode_image import decode_image
 from facechain.gan.data.ingest_statistics import IngestStatistics
-from facechain.gan.data.list_files import File, list_files
+from facechain.gan.data.list_files import File, list_files, rules_that_list
 from facechain.gan.errors import DatasetError
 from facechain.media.anonymization.detection.candidates import FaceCandidate
 from facechain.media.anonymization.new_face_checks import Network
@@ -80,7 +80,7 @@ def named_files(path: Path, names: Collection[str]) -> Iterator[File]:
         DatasetError: one of them is gone.
     """
     missing = set(names)
-    for file in list_files(path, IngestStatistics()):
+    for file in list_files(path, IngestStatistics(), rules_that_list(names)):
         if own := missing & {file.name, file.path}:
             missing -= own
             yield file

@@ -33,11 +33,12 @@ from PIL import Image
 from facechain.consensus.audit.model_terms import TRAINED_FROM
 from facechain.consensus.audit.privacy_claims import ARTIFACT_KIND, SALTED_COMMITMENT
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.gan.data.dataset_comparison import FILES, describe_split_fault, differences
+from facechain.gan.data.dataset_comparison import FILES, as_run_read, describe_split_fault, differences
 from facechain.gan.data.datasets import FaceSet, Pixels, split_by_identity
 from facechain.gan.data.decode_image import RESIZER
 from facechain.gan.data.identities import PeopleRule, PeopleSource
 from facechain.gan.data.person_folders import check_folders_are_people
+from facechain.gan.data.reading_rules import READING_RULES, ReadingRules
 from facechain.gan.data.training_files import write_training_list
 from facechain.gan.device import Device
 from facechain.gan.errors import ConfigError, PrivacyError
@@ -155,6 +156,8 @@ class TrainingRun:
         start: StartingWeights | None = None,
     ) -> None:
         newest = state_to_resume(folder, resume=resume)
+        if newest is not None:
+            faces = as_run_read(faces, folder)
         self.start_warnings: tuple[str, ...] = ()
         """What a differentially private run could not rule out about the training data of its starting weights."""
         if start is not None and config.privacy.active:
@@ -268,7 +271,10 @@ class TrainingRun:
             make_folders(self.folder / SAMPLES)
             write_rows(self.folder / STATS_FILE, ())
             write_file(self.folder / CONFIG_FILE, f"{to_json(self.config)}\n".encode())
-            facts = {**self._dataset_facts(), FILES: self._faces.census.facts()}
+            facts = {
+                **self._dataset_facts(),
+                FILES: self._faces.census.facts() | {READING_RULES: int(self._faces.rules)},
+            }
             write_file(self.folder / DATASET_FILE, canonical_json(facts))
             return
         self._check_data()
@@ -431,6 +437,8 @@ class TrainingRun:
         name = facts.pop("source")
         digest = str(facts.pop("digest"))
         artifact = bytes.fromhex(digest)
+        if self._faces.rules is not ReadingRules.FIRST:
+            facts[READING_RULES] = int(self._faces.rules)
         if self.config.privacy.active:
             artifact = SecretFolder.of(self.folder).commit(digest)
             facts[ARTIFACT_KIND] = SALTED_COMMITMENT

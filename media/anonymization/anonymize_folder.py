@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 
 from facechain.consensus.base.hashing import sha256
 from facechain.media.errors import ConfigError, ExplainedError, OutOfMemoryError
+from facechain.media.files.file_names import NAS_FOLDER_NAMES
 from facechain.media.files.image_finder import FoundImage, LeftOut, open_images
 from facechain.media.files.s3_folders import S3Path, location_of
 from facechain.media.pixels.limits import ImageRejected
@@ -375,7 +376,9 @@ def open_run(
     with (
         folder.opened(),
         nullcontext() if review is None else review.opened(),
-        open_images(sources, skip=target, follow_links=True, on_left_out=on_left_out) as images,
+        open_images(
+            sources, skip=target, skip_folders=NAS_FOLDER_NAMES, follow_links=True, on_left_out=on_left_out
+        ) as images,
     ):
         renamed = list(map(anonymizer.output.renamed, images))
         if review is not None:

@@ -26,6 +26,13 @@ SYSTEM_FOLDER_NAMES: Final = frozenset(
 )
 """Lower-case names of system folders for resource forks, deleted files and thumbnails."""
 
+NAS_FOLDER_NAMES: Final = frozenset({"@recycle", "@recently-snapshot", "#snapshot"})
+"""Lower-case names of further folders in which QNAP's and Synology's network drives keep deleted files.
+
+They are skipped only where photographs are collected. Published file lists may include them, so they cannot
+become system folders.
+"""
+
 _HIDDEN_LITTER: Final = re.compile(
     r"\._.*|\.(ds_store|localized|directory|fseventsd|spotlight-v100|temporaryitems|trashes|trash-\d+|volumeicon\.icns)",
     re.DOTALL,
@@ -82,10 +89,10 @@ def is_litter(path: str) -> bool:
     )
 
 
-def system_prefix_of(path: str) -> str:
+def system_prefix_of(path: str, more_folders: frozenset[str] = frozenset()) -> str:
     """Cut a path off after its first hidden or system file or folder: `a/.git/config` gives `a/.git`.
 
-    Return "" if the path has no such component.
+    Return "" if the path has no such component. `more_folders` are lower-case names that count as system folders too.
     """
     parts = path.split("/")
     for count, part in enumerate(parts, 1):
@@ -94,6 +101,7 @@ def system_prefix_of(path: str) -> str:
         if (
             is_hidden
             or part.lower() in SYSTEM_FOLDER_NAMES
+            or part.lower() in more_folders
             or (is_file and part.lower() in SYSTEM_FILE_NAMES)
         ):
             return "/".join(parts[:count])

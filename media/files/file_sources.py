@@ -118,12 +118,14 @@ class FolderSource:
         root: Path,
         *,
         skip: Path | None = None,
+        skip_folders: frozenset[str] = frozenset(),
         follow_links: bool = False,
         with_hidden: bool = False,
         error: type[FileRejected] = FileRejected,
     ) -> None:
         """List the files below `root`, except those in the subfolder `skip`.
 
+        Folders with one of the lower-case names `skip_folders` are treated as system folders.
         `with_hidden` lists hidden and system files too. `litter` then has only such folders as cannot be read.
 
         Symbolic links to files are followed only if `follow_links` is true. Links to folders are never
@@ -136,6 +138,7 @@ class FolderSource:
         self._root = root
         self._follow_links = follow_links
         self._with_hidden = with_hidden
+        self._skip_folders = skip_folders
         self._error = error
         self._prefix = str(root / "_")[:-1]
         self._skipped = None if skip is None else _name_inside(root, skip)
@@ -173,7 +176,7 @@ class FolderSource:
 
     def _leaves_out(self, entry: os.DirEntry[str], name: str) -> bool:
         if not self._with_hidden:
-            return is_system_file(entry.name)
+            return bool(system_prefix_of(entry.name, self._skip_folders))
         is_closed = entry.is_dir(follow_symlinks=False) and not os.access(entry, os.R_OK | os.X_OK)
         return is_closed and is_system_file(name)
 
@@ -239,6 +242,7 @@ class ZipSource:
         *,
         size_bytes: int | None = None,
         lenient: bool = False,
+        skip_folders: frozenset[str] = frozenset(),
         with_hidden: bool = False,
         error: type[FileRejected] = FileRejected,
     ) -> None:
@@ -250,7 +254,7 @@ class ZipSource:
         compression. Two files may then have the same name. The later one is listed with a number and a NUL
         character before its name, which `path_of` removes.
 
-        `with_hidden` lists hidden and system files too.
+        `skip_folders` and `with_hidden` are as in `FolderSource`.
         """
         self._lenient = lenient
         self.litter_count = 0
@@ -266,8 +270,8 @@ class ZipSource:
                 raise self._error(
                     f"{path} has a member without a name", advice="pack the archive again"
                 ).with_values(expected="members with names", got="one without")
-            if not with_hidden and is_system_file(name.rstrip("/")):
-                litter.add(system_prefix_of(name.rstrip("/")))
+            if not with_hidden and (prefix := system_prefix_of(name.rstrip("/"), skip_folders)):
+                litter.add(prefix)
                 self.litter_count += not name.endswith("/")
                 continue
             if name.endswith("/"):
@@ -335,9 +339,13 @@ class ZipSource:
             with open_member(self._archive, self._members[name]) as file:
                 yield file
         except ArchiveUnreadable as error:
-            raise self._error(
-                f"{self.describe(name)}: {error.message}", advice="pack the archive again"
-            ).with_values(expected=error.expected, got=error.got) from error
+            if self._members[name].flag_bits & _ENCRYPTED:
+                message, advice = "the zip archive needs a password", "unpack it and name the folder"
+            else:
+                message, advice = error.message, "pack the archive again"
+            raise self._error(f"{self.describe(name)}: {message}", advice=advice).with_values(
+                expected=error.expected, got=error.got
+            ) from error
 
     def describe(self, name: str) -> str:
         return f"{self._path}/{self.path_of(name)[:NAME_SHOWN_MAX]}"

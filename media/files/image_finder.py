@@ -72,6 +72,7 @@ def open_images(
     paths: Iterable[Path | S3Path | str] | Path | str,
     *,
     skip: Path | S3Path | None = None,
+    skip_folders: frozenset[str] = frozenset(),
     follow_links: bool = False,
     keep_bombs: bool = False,
     on_left_out: Callable[[LeftOut], object] | None = None,
@@ -82,13 +83,19 @@ def open_images(
     Args:
         paths: one path or several. Folders, zip archives and an `S3Path` are searched; any other is an image.
         skip: a folder that is not searched, such as the command's output folder.
+        skip_folders: the lower-case names of folders that are not searched, at any depth.
         follow_links: follow symbolic links to files inside a folder.
         keep_bombs: an archive in a folder that exceeds the limits fails alone, instead of the whole folder.
         on_left_out: called for each folder or archive in which files were skipped.
         error: the exception class that `read` raises.
     """
     open_local = partial(
-        open_container, keep_broken=True, keep_bombs=keep_bombs, follow_links=follow_links, error=error
+        open_container,
+        keep_broken=True,
+        keep_bombs=keep_bombs,
+        skip_folders=skip_folders,
+        follow_links=follow_links,
+        error=error,
     )
     with ExitStack() as stack:
         images: list[FoundImage] = []
@@ -100,7 +107,7 @@ def open_images(
                 continue
             try:
                 source = (
-                    S3Source(path, skip=skip if isinstance(skip, S3Path) else None)
+                    S3Source(path, skip=skip if isinstance(skip, S3Path) else None, skip_folders=skip_folders)
                     if isinstance(path, S3Path)
                     else stack.enter_context(open_local(path, skip=skip if isinstance(skip, Path) else None))
                 )

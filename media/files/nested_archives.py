@@ -68,6 +68,7 @@ def open_container(
     keep_broken: bool = False,
     keep_bombs: bool = False,
     skip: Path | None = None,
+    skip_folders: frozenset[str] = frozenset(),
     follow_links: bool = False,
     error: type[FileRejected] = FileRejected,
 ) -> Iterator[Source]:
@@ -78,14 +79,20 @@ def open_container(
     reading that file raises the exception. `keep_bombs` does the same for an archive in a folder that exceeds
     the limits.
 
-    `skip` is a subfolder to leave out. `follow_links` allows symbolic links to files.
+    `skip` is a subfolder to leave out, and `skip_folders` are the lower-case names of folders to leave out at any
+    depth. `follow_links` allows symbolic links to files.
     """
     with ExitStack() as stack:
         opener = _ArchiveOpener(
-            root=path, stack=stack, keep_broken=keep_broken, keep_bombs=keep_bombs, error=error
+            root=path,
+            stack=stack,
+            keep_broken=keep_broken,
+            keep_bombs=keep_bombs,
+            skip_folders=skip_folders,
+            error=error,
         )
         yield opener.expand(
-            FolderSource(path, skip=skip, follow_links=follow_links, error=error)
+            FolderSource(path, skip=skip, skip_folders=skip_folders, follow_links=follow_links, error=error)
             if path.is_dir()
             else opener.open_root()
         )
@@ -157,20 +164,28 @@ def starts_as_tar(file: IO[bytes]) -> bool:
 
 
 def walk_container(
-    path: Path, *, on_open: Callable[[FolderSource | ZipSource], object], error: type[FileRejected]
+    path: Path,
+    *,
+    on_open: Callable[[FolderSource | ZipSource], object],
+    error: type[FileRejected],
+    skip_folders: frozenset[str] = frozenset(),
 ) -> Iterator[Location]:
     """Yield the location of every file in a folder or zip archive, including the files in nested archives.
 
     Archives are opened only as they are reached, so read each file before requesting the next. Links to files
     are followed, and unusual archive members are accepted (see `lenient` in `ZipSource`). `on_open` is called
-    for `path` itself and for each nested archive.
+    for `path` itself and for each nested archive. `skip_folders` is as in `open_container`.
 
     The order must not change, because the hash of a training data set depends on it. Files in folders are
     sorted by path components, and files in archives as in `list_members`.
     """
     with ExitStack() as stack:
-        opener = _ArchiveOpener(root=path, stack=stack, error=error, lenient=True)
-        root = FolderSource(path, follow_links=True, error=error) if path.is_dir() else opener.open_root()
+        opener = _ArchiveOpener(root=path, stack=stack, error=error, lenient=True, skip_folders=skip_folders)
+        root = (
+            FolderSource(path, skip_folders=skip_folders, follow_links=True, error=error)
+            if path.is_dir()
+            else opener.open_root()
+        )
         yield from opener.walk(root, (), on_open)
 
 
@@ -187,6 +202,7 @@ class _ArchiveOpener:
     keep_broken: bool = False
     keep_bombs: bool = False
     lenient: bool = False
+    skip_folders: frozenset[str] = frozenset()
     everything: bool = False
     """Whether hidden files are listed, and tar archives are opened."""
     is_image: Callable[[IO[bytes]], bool] | None = None
@@ -357,6 +373,7 @@ class _ArchiveOpener:
             self.stack.enter_context(archive),
             size_bytes=file.seek(0, os.SEEK_END),
             lenient=self.lenient,
+            skip_folders=self.skip_folders,
             with_hidden=self.everything,
             error=self.error,
         )

@@ -16,7 +16,7 @@ from facechain.media.errors import ConfigError, FileRejected, MissingPackageErro
 from facechain.media.formats.identification import MAX_FILE_BYTES
 from facechain.media.system.install_advice import install_advice
 
-from .file_names import is_system_file, system_prefix_of
+from .file_names import system_prefix_of
 from .file_sources import FILES_MAX, HEAD_BYTES
 
 SCHEME: Final = "s3://"
@@ -138,8 +138,10 @@ class S3Source:
     The files in the folder `skip` are left out.
     """
 
-    def __init__(self, path: S3Path, *, skip: S3Path | None = None) -> None:
-        self.client, self._root = S3Client(), path
+    def __init__(
+        self, path: S3Path, *, skip: S3Path | None = None, skip_folders: frozenset[str] = frozenset()
+    ) -> None:
+        self.client, self._root, self._skip_folders = S3Client(), path, skip_folders
         self._skipped = skip.prefix if skip and skip.bucket == path.bucket else None
         self.sizes: dict[str, int] = {}
         """The size in bytes of each file in `names`."""
@@ -156,8 +158,8 @@ class S3Source:
         """List the files of a folder again."""
         sizes, litter = {}, set()
         for name, size in self.client.sizes(self._root):
-            if is_system_file(name):
-                litter.add(system_prefix_of(name))
+            if prefix := system_prefix_of(name, self._skip_folders):
+                litter.add(prefix)
             elif self._skipped is None or not (self._root / name).key.startswith(self._skipped):
                 sizes[name] = size
             if len(sizes) > FILES_MAX:

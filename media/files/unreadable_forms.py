@@ -12,6 +12,7 @@ SPLIT_ZIP: Final = (
     "it is one part of a split zip archive, which cannot be read in parts; unpack the archive with the program that "
     "made it, or pack the files into zip archives that each open alone"
 )
+CUT_ZIP: Final = "the zip archive is cut short; download or copy it again"
 _SPLIT_ZIP_START: Final = b"PK\x07\x08PK\x03\x04"
 _POINTER_START: Final = b"version https://git-lfs.github.com/spec/"
 _ARCHIVES: Final = {

@@ -19,7 +19,7 @@ from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.base.exit_codes import truncate
 
 from .file_names import member_paths
-from .unreadable_forms import SPLIT_ZIP
+from .unreadable_forms import CUT_ZIP, SPLIT_ZIP
 
 ARCHIVE_SUFFIX: Final = ".zip"
 
@@ -67,13 +67,13 @@ with suppress(ImportError):  # Python can be built without lzma
 class ArchiveUnreadable(ConsensusError):
     """A zip archive or one of its members is damaged or exceeds a limit."""
 
-    def __init__(self, code: str, *, expected: str, got: str) -> None:
+    def __init__(self, code: str, *, expected: str, got: str, message: str = "") -> None:
         """Create the error. `code` is ``archive-size`` (too many members), ``archive-bomb`` or ``archive-damaged``."""
         damaged = f"the zip data is damaged or unsupported ({truncate(got, 200)})"
         unsafe = f"the archive exceeds a safety limit: it must have {expected}, but has {got}"
         if got == SPLIT_ZIP:
             damaged = got
-        super().__init__(code, damaged if code == "archive-damaged" else unsafe)
+        super().__init__(code, message or (damaged if code == "archive-damaged" else unsafe))
         self.expected = expected
         self.got = got
 
@@ -95,6 +95,15 @@ def is_split_zip(name: str, file: IO[bytes]) -> bool:
     return bool(part > 0 and at + _END_RECORD.size + comment_bytes == len(end))
 
 
+def is_cut_short(file: IO[bytes]) -> bool:
+    """Return whether a file begins like a zip archive, but lacks the record with which every archive ends."""
+    file.seek(max(0, file.seek(0, SEEK_END) - END_RECORD_BYTES))
+    end = file.read()
+    has_end = 0 <= end.rfind(_END_START) <= len(end) - _END_RECORD.size
+    file.seek(0)
+    return not has_end and file.read(len(_END_START)) in ARCHIVE_STARTS
+
+
 def open_zip(file: IO[bytes], *, max_members: int, name: str = "") -> ZipFile:
     """Open a zip archive. Raise ArchiveUnreadable if it is damaged or has more than `max_members` members."""
     with _unpacking("a zip archive"):
@@ -102,7 +111,14 @@ def open_zip(file: IO[bytes], *, max_members: int, name: str = "") -> ZipFile:
             raise BadZipFile(SPLIT_ZIP)
         file.seek(max(0, file.seek(0, SEEK_END) - END_RECORD_BYTES))
         _check_count(count_members(file.read()), max_members)
-        archive = ZipFile(cast("IO[bytes]", _CheckedDirectory(file, max_members)))
+        try:
+            archive = ZipFile(cast("IO[bytes]", _CheckedDirectory(file, max_members)))
+        except BadZipFile as error:
+            if not is_cut_short(file):
+                raise
+            raise ArchiveUnreadable(
+                "archive-damaged", expected="a zip archive", got=str(error), message=CUT_ZIP
+            ) from error
     archive.fp = file
     # Count again: archivers without ZIP64 support let the count in the end record overflow.
     _check_count(len(archive.infolist()), max_members)

@@ -121,7 +121,7 @@ def test_a_damaged_archive_is_refused(tmp_path: Path) -> None:
     with pytest.raises(DatasetError, match=r"damaged|cannot be decoded"):
         open_faces(path, resolution=SIDE)
     path.write_bytes(bytes(data[:80]))
-    with pytest.raises(DatasetError, match="not a data set"):
+    with pytest.raises(DatasetError, match="cut short"):
         open_faces(path, resolution=SIDE)
     with pytest.raises(DatasetError, match="data set not found"):
         open_faces(tmp_path / "nothing", resolution=SIDE)
@@ -325,3 +325,20 @@ def test_images_that_ferplus_wrote_from_the_table_count_once(tmp_path):
     faces = open_faces(unpacked(files, tmp_path), resolution=SIDE)
     assert faces.usage_counts() == {"PrivateTest": 1, "PublicTest": 2, "Training": 2}
     assert faces.census.left_out["copies of other pictures"] == 2
+
+
+@pytest.mark.parametrize(
+    "name, rows, is_remarked",
+    [
+        ("3/a.png", None, True),
+        ("3/train/a.png", None, True),
+        ("happy/a.png", None, False),
+        ("a.png", [["file", "label"], ["a.png", "3.0"]], True),
+        ("a.png", [["file", "label", "name"], ["a.png", "3", "happy"]], False),
+        ("happy/a.png", [["file", "label"], ["happy/a.png", "3"]], False),
+    ],
+)
+def test_the_order_of_the_classes_is_stated_if_only_numbers_give_them(tmp_path, name, rows, is_remarked):
+    files = {name: grey_png(GREY)} | ({"labels.csv": table(rows)} if rows else {})
+    remarks = open_faces(unpacked(files, tmp_path), resolution=SIDE).census.remarks
+    assert any("FER2013" in line and "3 happy" in line for line in remarks) == is_remarked

@@ -1,0 +1,70 @@
+"""Numbers the rules by which a data set's files are chosen and its people are named.
+
+Both decide which images a training run holds out. A run therefore records its rules, and whatever reads the run's
+data later uses them again: the resumed run, its release filter and its reports.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from enum import IntEnum
+from pathlib import Path
+from typing import Final
+
+from facechain.gan.errors import DatasetError, ProducerError
+from facechain.gan.json_files import read_document
+
+DATASET_FILE: Final = "dataset.json"
+FILES: Final = "files"
+"""The key in `dataset.json` for the counts of used and skipped files. Release 0.1.0 did not write it."""
+READING_RULES: Final = "reading_rules"
+"""The name under which the rules are recorded: within `FILES`, and in the details of the data set's stage."""
+
+
+class ReadingRules(IntEnum):
+    """A version of the rules for reading a data set."""
+
+    FIRST = 1
+    """The rules of every run that has recorded none."""
+    SECOND = 2
+    """Skips the recycle bins and snapshots of network drives, and reads CelebA's identity list like any table."""
+
+    @classmethod
+    def recorded_as(cls, value: object) -> ReadingRules:
+        """Return the rules that a record names with `value`, which is None if it names none.
+
+        Raises:
+            DatasetError: this release does not know those rules.
+        """
+        try:
+            return cls.FIRST if value is None else cls(int(str(value)))
+        except ValueError as error:
+            raise DatasetError(
+                f"the training run read its data by rules that this release does not know ({value})",
+                advice="upgrade facechain",
+            ) from error
+
+
+LATEST_RULES: Final = ReadingRules.SECOND
+
+
+def recorded_rules(run: Path) -> ReadingRules | None:
+    """Return the rules of the training run in a folder, or None if the folder has no run's `dataset.json`."""
+    known = {}
+    with suppress(OSError, ProducerError):  # a file of this name may be another program's
+        known = read_document(run / DATASET_FILE) or {}
+    if "digest" not in known:
+        return None
+    files = known.get(FILES)
+    return ReadingRules.recorded_as(files.get(READING_RULES) if isinstance(files, dict) else None)
+
+
+def rules_to_train(run: Path, *, resume: bool, parent: Path | None = None) -> ReadingRules:
+    """Return the rules for training in the folder `run`: a resumed run's own, and otherwise the latest.
+
+    `parent` is a run, or its model's file, which a new run continues on the same data. Its rules are kept too.
+    """
+    if resume and (own := recorded_rules(run)):
+        return own
+    inherited = parent and recorded_rules(parent if parent.is_dir() else parent.parent)
+    return inherited or LATEST_RULES
