@@ -18,6 +18,7 @@ from typing import Final, Self
 from facechain.consensus.base.encoding import Value, as_array, as_bytes, as_list, pack, split_fixed, unpack
 from facechain.consensus.base.errors import DecodeError, ProofError
 from facechain.consensus.base.hashing import HASH_BYTES
+from facechain.consensus.base.short_repr import short_repr
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.image_records import RECORD_BYTES, Record, Records
 from facechain.consensus.payloads import MAX_BATCH_RECORDS
@@ -155,6 +156,7 @@ class BatchMember:
         return self.index in self.part.erased
 
 
+@short_repr("result", "id", "parts")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RegisteredBatch:
     """A batch, or one part of it, whose evidence passed all checks. `result` says whether its chain is trusted."""

@@ -15,6 +15,7 @@ from functools import cached_property
 from typing import Final
 
 from facechain.consensus.base.errors import ProofError
+from facechain.consensus.base.short_repr import short_repr
 from facechain.consensus.params import Genesis, read_known_genesis
 from facechain.consensus.state_transition import genesis_block
 from facechain.consensus.upgrade import has_v2_rules
@@ -37,6 +38,7 @@ from .revocation import Reason
 from .state_proof import INDEX_ROOT, check_ancestor, check_sub_roots
 
 
+@short_repr("result", "pixel_hash", "height")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JudgedAbsence:
     """The result of verifying a proof that an image is not registered."""

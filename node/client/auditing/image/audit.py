@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from facechain.consensus.audit.combine_registrations import Result, result_of
 from facechain.consensus.audit.revocation import reasons_of
+from facechain.consensus.base.short_repr import short_repr
 from facechain.node.client.base.asyncio_bridge import in_thread
 
 from .registration_evidence import (
@@ -77,6 +78,7 @@ class AuditedRegistration:
         return self.story
 
 
+@short_repr("result", "digest", "claims", "regenerated", "network_trusted")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Audit:
     """The result of auditing an image or hash, with its registrations and their evidence."""

@@ -15,6 +15,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.base.short_repr import short_repr
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError, ExitCode
 
@@ -86,6 +87,7 @@ class ImageProblem(StrEnum):
         }.get(self, Result.FAILED)
 
 
+@short_repr("name", "audit", "problem", "error")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Audited:
     """The result for one input of a bulk audit: its `audit`, or the `error` that prevented one."""

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.audit.revocation import Cause, Reason, Severity
+from facechain.consensus.base.short_repr import short_repr
 
 if TYPE_CHECKING:
     from facechain.consensus.audit.judgement import Judgement
@@ -23,6 +24,7 @@ PROVEN: Final = "this machine generated the same pixels from the registered seed
 REFUTED: Final = "the registered model does not give this image"
 
 
+@short_repr("regenerated", "is_proven", "text")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Reproduction:
     """What came of generating an image again on this machine."""
