@@ -9,11 +9,17 @@ import click
 from click.core import ParameterSource
 
 from facechain.cli.common.concerns import warn_of
-from facechain.cli.common.key_files_and_passphrases import NEW_PASSPHRASE, Passphrases, ledger_key_info
+from facechain.cli.common.key_files_and_passphrases import (
+    NEW_PASSPHRASE,
+    Passphrases,
+    ledger_key_info,
+    open_new_key,
+)
 from facechain.cli.common.options import (
     data_dir_option,
     examples,
     file_option,
+    is_typed,
     json_option,
     passphrase_file_option,
     path_option,
@@ -25,6 +31,7 @@ from facechain.cli.errors import RefusedError, UsageError
 from facechain.consensus.enums_and_permissions import Kind
 
 if TYPE_CHECKING:
+    from facechain.node.client.administering.administrator_replacement import RotationNames
     from facechain.node.keys.keystore import KeyInfo, Keystore
     from facechain.node.settings.data_dir import DataDir
 
@@ -251,15 +258,27 @@ def link(name: str, public_key: Path, *, sign_command: str, data_dir: DataDir, a
     _report(Keystore(data_dir.keys).link(name, public_key, sign_command), as_json=as_json)
 
 
-@key.command(epilog=examples("facechain key rotate alice-2 --key alice --wait 1"))
+@key.command(
+    epilog=examples(
+        "facechain key rotate alice-2 --key alice --wait 1",
+        "facechain key rotate alice-2 --key alice --passphrase-file old --new-passphrase-file new",
+    )
+)
 @click.argument("new_key", metavar="NEW", type=PATH_OR_TEXT)
 @click.option(
     "--force",
     is_flag=True,
     help="Rotate an administrator's key even if new proof files then stop verifying elsewhere.",
 )
+@file_option(
+    "--new-passphrase-file",
+    exists=True,
+    help=f"File with the passphrase of NEW; otherwise {NEW_PASSPHRASE}. The usual passphrase is tried too.",
+)
 @statement_options
-def rotate(*, new_key: str, signing: Signing, force: bool = False) -> None:
+def rotate(
+    *, new_key: str, signing: Signing, force: bool = False, new_passphrase_file: Path | None = None
+) -> None:
     """Transfer all roles of --key to NEW, one of your keys that has no role yet.
 
     The old key cannot sign statements afterwards, and its registrations stay under its name. NEW cannot grant
@@ -271,12 +290,35 @@ def rotate(*, new_key: str, signing: Signing, force: bool = False) -> None:
     from facechain.node.client.administering.proof_reach import has_checkpoint
     from facechain.node.client.administering.role_checks import check_rotation
 
-    old, new = signing.author(), signing.open_key(new_key)
+    old = signing.author()
+    new = open_new_key(
+        signing.data_dir,
+        new_key,
+        new=Passphrases(file=new_passphrase_file, variable=NEW_PASSPHRASE),
+        usual=Passphrases(file=signing.passphrase_file),
+    )
     consent = new.sign(Purpose.KEY_ROTATE, signing.ask(old.greet).network_id, old.key.public)
     only_warns = force or not signing.ask(has_checkpoint)
-    warn_of(signing.ask(lambda client: check_rotation(client, old.key.public, force=only_warns)))
+    names = _rotation_names(new_key, signing)
+    warn_of(signing.ask(lambda client: check_rotation(client, old.key.public, force=only_warns, names=names)))
     signing.submit(
         "rotation", Kind.KEY_ROTATE, KeyRotate(new_key=new.public, consent=consent), author=old.key
+    )
+
+
+def _rotation_names(new_key: str, signing: Signing) -> RotationNames:
+    """Collect the key names and the options that the user typed, for the commands in the advice."""
+    from facechain.node.client.administering.administrator_replacement import RotationNames
+    from facechain.node.client.base.node_url import without_credentials
+
+    def typed(parameter: str, value: object) -> tuple[str, ...]:
+        return (f"--{parameter.replace('_', '-')}", str(value)) if is_typed(parameter) else ()
+
+    return RotationNames(
+        old=signing.key,
+        new=new_key,
+        options=(*typed("api", without_credentials(signing.api)), *typed("data_dir", signing.data_dir.root)),
+        signing_options=typed("passphrase_file", signing.passphrase_file),
     )
 
 

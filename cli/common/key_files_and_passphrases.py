@@ -153,6 +153,32 @@ def open_key(data_dir: DataDir, key: str, passphrases: Passphrases) -> LedgerKey
         raise
 
 
+def open_new_key(data_dir: DataDir, key: str, *, new: Passphrases, usual: Passphrases) -> LedgerKey:
+    """Open the key that is to replace another, with the `new` passphrase or else with the `usual` one.
+
+    The usual passphrase is always tried, because the variable for the new one may have been set for `key export`.
+    """
+    from facechain.node.keys.keystore import KeyRefused
+
+    if not ledger_key_info(data_dir, key).encrypted:
+        return open_key(data_dir, key, usual)
+    if new.source is None:
+        try:
+            return open_key(data_dir, key, usual)
+        except KeyRefused as error:
+            if usual.source is not None:
+                error.advice = (
+                    f"if key {key} has its own passphrase, set {NEW_PASSPHRASE} or pass --new-passphrase-file"
+                )
+            raise
+    try:
+        return open_key(data_dir, key, new)
+    except (KeyRefused, UsageError):
+        with suppress(KeyRefused, UsageError):
+            return open_key(data_dir, key, usual)
+        raise
+
+
 def _blame_passphrase_file(error: Exception, file: Path | None, key: str) -> None:
     """Raise an error that names the passphrase file, if the key failed to load because of that file."""
     from facechain.node.keys.keystore import KeyRefused

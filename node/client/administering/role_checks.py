@@ -23,6 +23,7 @@ from facechain.node.settings.quorum_advice import (
     revoke_stolen_command,
 )
 
+from .administrator_replacement import RotationNames, replacement_advice
 from .proof_reach import LIMIT_ADVICE, limit_warning
 from .stolen_key import roles_of, roles_since
 
@@ -209,26 +210,33 @@ async def check_stolen_roles(client: NodeApi, revocations: Iterable[RoleProposal
     return warnings
 
 
-async def check_rotation(client: NodeApi, key: bytes, *, force: bool) -> list[Concern]:
-    """Return the warnings about rotating `key`.
+async def check_rotation(
+    client: NodeApi, key: bytes, *, force: bool, names: RotationNames | None = None
+) -> list[Concern]:
+    """Return the warnings about rotating `key`. `names` are used in the commands that the advice prints.
 
     Raises:
         RefusedError: without `force`, if auditors could no longer follow the administrators afterwards.
     """
+    names, warnings = names or RotationNames(), []
+    roles = [entry.role for entry in await roles_of(client, key) if entry.held]
+    if Role.PRODUCER.label in roles:
+        warnings.append(
+            Concern(
+                "this key has the producer role, so any node that mines with it will stop mining until it is given "
+                "the new key",
+                f'after the rotation is in a block, set mining_key = "{names.new}" on such a node, and restart it',
+            )
+        )
     checkpoints = await _checkpoints(client)
     if checkpoints is None or key not in checkpoints.administrators:
-        return []
+        return warnings
     concern, is_harmful = _departure(checkpoints, key)
     if is_harmful and not force:
         raise RefusedError(
-            concern.text,
-            advice=Step(
-                "first get the votes that ",
-                Command("facechain checkpoint show"),
-                " lists as missing, or add --force",
-            ),
+            concern.text, advice=await replacement_advice(client, checkpoints, key, roles, names)
         )
-    return [concern, *_link_limit(checkpoints)]
+    return [*warnings, concern, *_link_limit(checkpoints)]
 
 
 def check_version(version: int, height: int) -> list[Concern]:
