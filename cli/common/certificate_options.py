@@ -1,7 +1,8 @@
 """Options that choose the certificate and key with which C2PA manifests are signed.
 
 The key is in a file, or is held by an external signing command. The default is the self-issued trial
-certificate that `facechain certificate new` saves in the data directory.
+certificate that `facechain certificate new` saves in the data directory, or else the one that the node's
+settings name.
 """
 
 from __future__ import annotations
@@ -86,7 +87,10 @@ def open_marker(
     from facechain.media.marks import marker_from_certificate
     from facechain.node.keys.owner_only_files import read_private_file
 
-    chain, key_file = _files(options, data_dir)
+    chain, key_file, read_key = _moved_files(options, data_dir) or (
+        *_files(options, data_dir),
+        read_private_file,
+    )
     try:
         command = split_words(options.sign_command or "")
     except ValueError as error:
@@ -101,7 +105,7 @@ def open_marker(
         origin=origin,
         watermarks=watermarks,
         options=marking,
-        read_key_file=lambda path: read_private_file(path, max_bytes=marker_from_certificate.FILE_BYTES_MAX),
+        read_key_file=lambda path: read_key(path, max_bytes=marker_from_certificate.FILE_BYTES_MAX),
     ) as marker:
         yield marker
 
@@ -116,6 +120,32 @@ def write_trial_certificate(data_dir: DataDir, made: TrialChain) -> None:
     make_private_directory(data_dir.certificate)
     for file, content in ((KEY_FILE, made.key), (ROOT_FILE, made.root), (CHAIN_FILE, made.certificates)):
         create_private_file(data_dir.certificate / file, content)
+
+
+def _moved_files(options: MarkSigner, data_dir: DataDir) -> tuple[Path, Path, Callable[..., bytes]] | None:
+    """Return the certificate chain and the key that config.toml names, and the function that reads that key.
+
+    The settings apply only if neither the options nor the data directory provide a certificate with its key. A
+    `mark_sign_command` is never run from there.
+    """
+    from facechain.node.settings.configured_files import ConfiguredFiles
+
+    usual_chain, usual_key = data_dir.certificate / CHAIN_FILE, data_dir.certificate / KEY_FILE
+    is_chosen = options.certificate or options.certificate_key or options.sign_command is not None
+    if is_chosen or (usual_chain.exists() and usual_key.exists()):
+        return None
+    if (files := ConfiguredFiles.of(data_dir)) is None:
+        return None
+    chain, key = (
+        files.path("mark_certificate") or usual_chain,
+        files.path("mark_certificate_key") or usual_key,
+    )
+    try:
+        for path in (chain, key):
+            files.read(path, max_bytes=1)
+    except OSError:
+        return None
+    return chain, key, files.read
 
 
 def _files(options: MarkSigner, data_dir: DataDir) -> tuple[Path, Path | None]:

@@ -6,17 +6,20 @@ import asyncio
 import os
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from facechain.node.settings.last_start import has_node, is_own_api
 
 from .low_level_client import NodeApi
 from .node_requests import ADMIN_TOKEN_VARIABLE, COMMAND_PATIENCE_SECONDS, TOKEN_VARIABLE, read_without_token
+from .node_url import base_url, without_credentials
 
 if TYPE_CHECKING:
     from facechain.node.settings.data_dir import DataDir
 
 ResultT = TypeVar("ResultT")
+
+_TOKEN_BYTES_MAX: Final = 1024
 
 
 def api_token(data_dir: DataDir | None) -> str | None:
@@ -41,15 +44,34 @@ def _token(variable: str, path: Path | None) -> str | None:
         return None
 
 
+def _moved_token(data_dir: DataDir, setting: str, api: str) -> str | None:
+    """Return the token in the file that `setting` names, if it can be read and `api` is the directory's own node."""
+    if not os.path.lexists(data_dir.config_file):
+        return None
+    from facechain.node.settings.configured_files import ConfiguredFiles
+
+    files = ConfiguredFiles.of(data_dir)
+    path = None if files is None else files.path(setting)
+    if files is None or path is None or not is_own_api(data_dir, without_credentials(base_url(api))):
+        return None
+    try:
+        token = files.read(path, max_bytes=_TOKEN_BYTES_MAX).decode("ascii").strip()
+    except (OSError, UnicodeDecodeError):
+        return None
+    return token if token and token.isprintable() else None
+
+
 def client_for(
     api: str, data_dir: DataDir | None, *, token: str | None = None, as_admin: bool = False, **patience: float
 ) -> NodeApi:
     """Return a client of the node at `api`, with `token`, or else the environment's, or else the data directory's.
 
     The token of a directory that has its own node is that node's secret. So reads do not carry it to another
-    node, such as a partner's mirror.
+    node, such as a partner's mirror. A token that `config.toml` has moved is never sent to another node.
     """
     is_given = token is not None or os.environ.get(ADMIN_TOKEN_VARIABLE if as_admin else TOKEN_VARIABLE)
+    if not is_given and data_dir is not None:
+        token = _moved_token(data_dir, "api_admin_token_file" if as_admin else "api_token_file", api)
     if token is None:
         token = admin_token(data_dir) if as_admin and data_dir is not None else api_token(data_dir)
     client = NodeApi(api, token=token, **patience)

@@ -38,6 +38,17 @@ def root(folder: Path, capsys: pytest.CaptureFixture[str]) -> Path:
     return Path(json.loads(capsys.readouterr().out)["root"])
 
 
+def test_a_certificate_that_the_settings_have_moved_is_used(folder: Path, root: Path, capsys) -> None:
+    moved = root.parent.rename(folder.parent / "moved")
+    command = ["mark", str(folder / "a.png"), "--out", str(folder.parent / "out")]
+    assert run(command) == 3
+    settings = 'mark_certificate = "../moved/chain.pem"\nmark_certificate_key = "../moved/key.pem"\n'
+    (folder.parent / "data" / "config.toml").write_text(settings)
+    assert run(command) == 0
+    assert run(["read", str(folder.parent / "out" / "a.png"), "--trust", str(moved / root.name)]) == 0
+    assert "the signer is on your trust list" in capsys.readouterr().out
+
+
 def test_a_folder_is_marked_once(folder: Path, root: Path, capsys: pytest.CaptureFixture[str]) -> None:
     out = folder / "marked"
     command = ["mark", str(folder), "--out", str(out)]
