@@ -211,13 +211,38 @@ def flush_log() -> None:
             handler.flush()
 
 
+def _formatter(*, as_json: bool) -> LineFormatter:
+    return JsonFormatter() if as_json else LineFormatter(_LINE)
+
+
+def _file_handler(path: Path) -> TolerantFileHandler:
+    return TolerantFileHandler(
+        path, maxBytes=LOG_FILE_BYTES_MAX, backupCount=LOG_FILES_KEPT, encoding="utf-8"
+    )
+
+
+def log_failure(path: Path, cause: str, *, as_json: bool) -> None:
+    """Write why the node is exiting to the log file `path` alone, whether or not logging has started.
+
+    The command prints the same on standard error. Raises OSError if the file cannot be opened.
+    """
+    record = logging.LogRecord(
+        "facechain.node", logging.ERROR, "", 0, "the node cannot run: %s", (cause,), None
+    )
+    for handler in logging.getLogger("facechain").handlers:
+        # Opening the path again could follow a link that was made while the node ran.
+        if isinstance(handler, TolerantFileHandler) and handler.baseFilename == os.path.abspath(path):  # noqa: PTH100 - as logging does
+            handler.handle(record)
+            return
+    with contextlib.closing(_file_handler(path)) as own:
+        own.setFormatter(_formatter(as_json=as_json))
+        own.handle(record)
+
+
 def start_logging(path: Path, *, level: str, as_json: bool) -> None:
     """Send this process's log to the file `path` and to standard error."""
-    formatter = JsonFormatter() if as_json else LineFormatter(_LINE)
-    handlers: tuple[logging.Handler, ...] = (
-        TolerantFileHandler(path, maxBytes=LOG_FILE_BYTES_MAX, backupCount=LOG_FILES_KEPT, encoding="utf-8"),
-        _standard_error_handler(),
-    )
+    formatter = _formatter(as_json=as_json)
+    handlers: tuple[logging.Handler, ...] = (_file_handler(path), _standard_error_handler())
     logging.getLogger("aiohttp.server").addFilter(drop_malformed_requests)
     root = logging.getLogger("facechain")
     root.setLevel(level.upper())

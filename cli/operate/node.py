@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -16,7 +17,7 @@ from facechain.cli.common.options import examples, list_option, node_settings_op
 from facechain.cli.common.output import say
 from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.questions import can_ask, confirm
-from facechain.cli.errors import RefusedError, UsageError, changed_command
+from facechain.cli.errors import RefusedError, UsageError, changed_command, describe
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.consensus.base.steps import Command, Step
 from facechain.media.system.command_lines import join_words
@@ -133,7 +134,24 @@ def start(*, config: Path | None, passphrase_file: Path | None, print_config: bo
         click.echo(render_config(settings), nl=False)
         return
     with acting_for_owner(settings.data_dir, everywhere=True):
-        _run(settings, Passphrases(file=passphrase_file, typed=[]), named=given.keys())
+        try:
+            _run(settings, Passphrases(file=passphrase_file, typed=[]), named=given.keys())
+        except Exception as error:
+            _log_failure(settings, error)
+            raise
+
+
+def _log_failure(config: NodeConfig, error: Exception) -> None:
+    """Write the cause of a failure to node.log, unless another process has the store, and with it that log."""
+    from facechain.node.maintenance.find_and_stop_node import process_using_store
+    from facechain.node.node_logs import log_failure
+    from facechain.node.store.errors import StoreLocked
+
+    if isinstance(error, click.Abort | StoreLocked):
+        return
+    with suppress(OSError):  # standard error has the cause in any case
+        if process_using_store(config.layout.store) is None:
+            log_failure(config.layout.log_file, describe(error), as_json=config.log_json)
 
 
 @tuned_interpreter()  # already for the imports, which take a tenth less time
