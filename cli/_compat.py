@@ -172,13 +172,20 @@ def audit_many(
         CommandError: a request failed, or the output file `out` already contains something other than audit
             results. Results already written are kept.
     """
-    from facechain.cli.registry.audit_many import AuditRun
+    from facechain.cli.registry.audit_many import audit_list, read_subjects
+    from facechain.cli.registry.audit_run import AuditRun, open_results
     from facechain.node.client.auditing.image.regenerator import RegenerationPolicy
 
-    run = AuditRun(
-        policy=RegenerationPolicy(), trust_network=trust_network, api=api, data_dir=data_dir, as_json=as_json
-    )
-    return run.audit(subjects, out=out, proof=None, as_list=True)
+    with open_results(out, regenerate=False) as file:
+        run = AuditRun(
+            policy=RegenerationPolicy(),
+            trust_network=trust_network,
+            api=api,
+            data_dir=data_dir,
+            as_json=as_json,
+            file=file,
+        )
+        return audit_list(run, read_subjects(run, subjects))
 
 
 def say_and_report(

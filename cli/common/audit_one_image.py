@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import TYPE_CHECKING
 
 from facechain.node.client.auditing.image.audit import Audit, audit_hash, audit_image
@@ -11,6 +13,7 @@ from .hexadecimal import hash_or_file
 from .trusted_network import trusted_network
 
 if TYPE_CHECKING:
+    from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.settings.data_dir import DataDir
 
 
@@ -20,19 +23,25 @@ def run_audit(subject: str, *, trust_network: str | None, api: str, data_dir: Da
     Raises:
         CommandError: the subject cannot be read, or the node cannot be reached.
     """
-    from facechain.node.client.auditing.image.image_reading import open_image
     from facechain.node.client.base.api_tokens import ask_node
 
-    trusted, trust_store = network_and_trust_store(trust_network, data_dir)
+    return ask_node(api, data_dir, image_look_up(subject, *network_and_trust_store(trust_network, data_dir)))
+
+
+def image_look_up(
+    subject: str, trusted: bytes | None, trust_store: TrustStore | None
+) -> Callable[[NodeApi], Awaitable[Audit]]:
+    """Read the image that a path names, or parse a hash. Return the function that audits it through a node.
+
+    Raises:
+        UsageError: the subject is neither a hash nor a readable image.
+    """
+    from facechain.node.client.auditing.image.image_reading import open_image
+
     named = hash_or_file(subject)
     if isinstance(named, bytes):
-        return ask_node(
-            api, data_dir, lambda client: audit_hash(client, named, trusted=trusted, keeper=trust_store)
-        )
-    image = open_image(named)
-    return ask_node(
-        api, data_dir, lambda client: audit_image(client, image, trusted=trusted, keeper=trust_store)
-    )
+        return partial(audit_hash, digest=named, trusted=trusted, keeper=trust_store)
+    return partial(audit_image, image=open_image(named), trusted=trusted, keeper=trust_store)
 
 
 def network_and_trust_store(

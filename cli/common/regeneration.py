@@ -58,9 +58,9 @@ class RegenerationOptions:
 
 
 def regeneration_options(command: Callable[..., object]) -> Callable[..., object]:
-    """Add the options for regenerating an image, passed to the command as `means: RegenerationOptions`."""
+    """Add the options for regenerating an image, passed to the command as `regeneration: RegenerationOptions`."""
     return add_options(
-        bundle_options("means", RegenerationOptions)(command),
+        bundle_options("regeneration", RegenerationOptions)(command),
         *generator_name_options("the built-in one that the registration names"),
         click.option(
             "--seed",

@@ -11,12 +11,14 @@
 
 The headline is followed by the reasons, and by every caution that limits the verdict. The rows name the files that
 did not pass, and then the registration. `--verbose` adds rows and tables, and takes nothing away.
+
+An `Answer` is complete before any of it is printed, and its `result` gives both the first word and the exit code.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final, Self, TypeAlias
 
 from facechain.cli.common.output import emit_report, facts, say
@@ -24,9 +26,10 @@ from facechain.cli.terminal_text import next_lines
 from facechain.consensus.audit.anonymization_review_claims import describe_review
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.audit.model_terms import registered_terms
-from facechain.consensus.audit.privacy_claims import epsilon_warning
+from facechain.consensus.audit.privacy_claims import stage_warning
 from facechain.consensus.audit.revocation import Cause, Reason
 from facechain.consensus.base.display import date_text, short_batch_id
+from facechain.consensus.base.exit_codes import ExitCode
 from facechain.consensus.base.steps import Step
 from facechain.media.dataset.title import title_of
 from facechain.media.files.image_finder import SHOWN_MAX, join_names
@@ -53,6 +56,18 @@ USUAL_STEPS: Final[Mapping[str, Step]] = {
     Result.CANNOT_TELL: Step("ask another node"),
 }
 """The next step after a result whose reasons have no remedy of their own."""
+NOT_EXACT: Final = "not-exact"
+EXACT_RULE: Final = "--exact accepts only a folder that has what `fetch` writes, and nothing else"
+PASSED: Final = "passed"
+"""The result for a batch or a group of images without a fault, in a data set that has one elsewhere."""
+_EXIT_CODES: Final[Mapping[str, ExitCode]] = {
+    **{result: result.exit_code for result in Result},
+    **dict.fromkeys(("fetched", "marked", "valid", PASSED), ExitCode.OK),
+    **dict.fromkeys(("incomplete", "says-otherwise"), ExitCode.NOT_FOUND),
+    NOT_EXACT: ExitCode.FAILED,
+    "unreadable": ExitCode.USAGE,
+    "signer-not-trusted": ExitCode.UNVOUCHED,
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,6 +87,19 @@ class Answer:
     """The rows of `--verbose`. They replace the `rows` that have the same label."""
     details: Sequence[str] = ()
     """The lines of `--verbose`, such as a table of all checks."""
+
+    @property
+    def exit_code(self) -> ExitCode:
+        """The exit code that goes with the first word of the headline."""
+        return _EXIT_CODES[self.result]
+
+    def as_not_exact(self) -> Answer:
+        """Return the answer under `--exact`, for a subject that is not an exact folder."""
+        if self.exit_code is ExitCode.FAILED:
+            return self
+        if self.exit_code is ExitCode.OK:
+            return replace(self, result=NOT_EXACT, headline=f"{self.headline}, but {EXACT_RULE}")
+        return replace(self, result=NOT_EXACT, notes=[*self.notes, f"{EXACT_RULE}."])
 
     def lines(self, *, verbose: bool) -> list[str]:
         """Return the answer without its next step."""
@@ -104,6 +132,12 @@ class Answer:
         """Print the answer on stderr, because stdout has a line for each image."""
         for line in (*self.lines(verbose=verbose), *next_lines(self.step)):
             say(line)
+
+
+def result_with(exit_code: int) -> str:
+    """Return the most general result that has this exit code."""
+    general = (Result.VERIFIED, Result.NOT_FOUND, Result.WITHDRAWN, Result.CANNOT_TELL, "unreadable")
+    return next((result for result in general if _EXIT_CODES[result] == exit_code), Result.FAILED)
 
 
 def first_word(result: str) -> str:
@@ -171,7 +205,7 @@ def privacy_cautions(provenances: Iterable[Provenance]) -> Iterator[str]:
     """Yield a sentence for each stage of the registrations whose stated privacy guarantee is misleading."""
     for provenance in provenances:
         for fact in provenance.stages:
-            if warning := epsilon_warning(dict(fact.stage.details)):
+            if warning := stage_warning(dict(fact.stage.details)):
                 whose = "" if fact.author == provenance.author else f" by key {fact.author.hex()}"
                 yield f"Caution about the {fact.stage.stage_type.label} stage{whose}: {warning}."
 

@@ -24,7 +24,7 @@ from facechain.consensus.audit.model_terms import (
     has_declared_origin,
     registered_terms,
 )
-from facechain.consensus.audit.privacy_claims import epsilon_warning
+from facechain.consensus.audit.privacy_claims import stage_warning
 from facechain.consensus.audit.revocation import Reason
 from facechain.consensus.base.display import SHORT_ID_DIGITS, time_text
 from facechain.consensus.base.steps import Command, Step
@@ -313,7 +313,7 @@ def _stage_json(fact: StageFact | None) -> dict[str, Any] | None:
         "name": fact.stage.name,
         "artifact": fact.stage.artifact.hex(),
         "details": dict(fact.stage.details),
-        "warning": epsilon_warning(dict(fact.stage.details)),
+        "warning": stage_warning(dict(fact.stage.details)),
         "retractions": [{"author": author.hex(), "reason": reason} for author, reason in fact.retractions],
     }
 
@@ -615,7 +615,7 @@ def _stage_line(fact: StageFact | None, author: bytes) -> str:
     if fact is None:
         return NONE
     line = _stage_summary(fact.stage)
-    if warning := epsilon_warning(dict(fact.stage.details)):
+    if warning := stage_warning(dict(fact.stage.details)):
         line += f"; WARNING: {warning}"
     if fact.author != author:
         line += f", stated by {fact.author.hex()}"

@@ -53,6 +53,7 @@ class AuditFile:
         If an earlier run was killed in the middle of a line, that line is removed. With `regenerate`, an image
         gets a new line once it is generated again. Random samples add none, or the file would grow with each run.
         """
+        self.path = path
         self._file = file
         self._met: set[str] = set()
         """The subjects that this run has audited or skipped."""

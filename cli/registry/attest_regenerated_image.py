@@ -55,7 +55,9 @@ if TYPE_CHECKING:
 @click.option("--note", default="", help="A note on how you regenerated it. It is public on the chain.")
 @regeneration_options
 @statement_options
-def attest(*, image: Path, claim: int, note: str, means: RegenerationOptions, signing: Signing) -> None:
+def attest(
+    *, image: Path, claim: int, note: str, regeneration: RegenerationOptions, signing: Signing
+) -> None:
     """Generate an image again, and confirm the match on the chain.
 
     The command audits IMAGE to learn its model, seed and index, and generates it from those. You need the
@@ -66,7 +68,9 @@ def attest(*, image: Path, claim: int, note: str, means: RegenerationOptions, si
 
     audit = run_audit(str(image), trust_network=None, api=signing.api, data_dir=signing.data_dir)
     provenance, payload = draft_attestation(audit, claim=claim, note=note)
-    found = regenerate_registered(provenance, audit.image, means, api=signing.api, data_dir=signing.data_dir)
+    found = regenerate_registered(
+        provenance, audit.image, regeneration, api=signing.api, data_dir=signing.data_dir
+    )
     if not found.is_exact:
         raise CheckFailedError(
             f"generating the image again did not give the registered pixels, and only an exact match is attested. "

@@ -1,13 +1,20 @@
-"""`facechain audit` finds out whether an image is registered and by whom, and verifies the node's evidence."""
+"""`facechain audit` finds out whether an image is registered and by whom, and verifies the node's evidence.
+
+The command resolves its arguments, and then takes one of three routes: one image, one set, or a list. "The way of one
+audit" in `node/README.md` follows them into the library.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
+from facechain.cli.common.audit_one_image import image_look_up
 from facechain.cli.common.audit_one_image import run_audit as run_audit  # noqa: PLC0414 - a released name
 from facechain.cli.common.options import (
     LongNameOption,
@@ -19,6 +26,7 @@ from facechain.cli.common.options import (
     network_option,
     verbose_option,
 )
+from facechain.cli.common.output import say
 from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.regeneration import (
     regenerate_choice,
@@ -26,13 +34,27 @@ from facechain.cli.common.regeneration import (
     regeneration_options,
     regeneration_policy,
 )
+from facechain.cli.errors import ExitCode, UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.cli.output_formatting.audit import audit_answer, audit_json
+from facechain.consensus.base.steps import Step
+from facechain.node.client.auditing.data_set.subjects import (
+    BatchSubject,
+    DataSetSubject,
+    FoundBatch,
+    ImageSubject,
+    SetSubject,
+)
+from facechain.node.client.auditing.image.audit import Audit, with_cut_off
+from facechain.node.client.base.errors import UnreachableError
 
-from .audit_many import AuditRun
+from .audit_many import STANDARD_INPUT, SubjectList, audit_list, read_subjects
+from .audit_run import ONE_PROOF_ONLY, AuditRun, open_results
 from .data_set_options import exact_choice, exact_option, subset_option
 
 if TYPE_CHECKING:
     from facechain.cli.common.regeneration import RegenerationOptions
+    from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.settings.data_dir import DataDir
 
 
@@ -94,7 +116,7 @@ def audit(
     out: Path | None,
     regenerate: bool,
     no_regenerate: bool = False,
-    means: RegenerationOptions,
+    regeneration: RegenerationOptions,
     trust_network: str | None,
     api: str,
     data_dir: DataDir,
@@ -125,16 +147,92 @@ def audit(
     gives 3 without it.
     """
     choice = regenerate_choice(regenerate=regenerate, no_regenerate=no_regenerate)
-    policy = regeneration_policy(means, regenerate=exact_choice(choice, exact=exact))
-    subjects = (subject, *more)
-    run = AuditRun(
-        policy=policy,
-        trust_network=trust_network,
-        api=api,
-        data_dir=data_dir,
-        as_json=as_json,
-        subset=subset,
-        exact=exact,
-        verbose=verbose,
+    policy = regeneration_policy(regeneration, regenerate=exact_choice(choice, exact=exact))
+    arguments = (subject, *more)
+    with open_results(out, regenerate=bool(policy.regenerate)) as file:
+        run = AuditRun(
+            policy=policy,
+            trust_network=trust_network,
+            api=api,
+            data_dir=data_dir,
+            as_json=as_json,
+            subset=subset,
+            exact=exact,
+            verbose=verbose,
+            file=file,
+            proof=proof,
+        )
+        try:
+            exit_code = _audit(run, arguments)
+        except UnreachableError as error:
+            if commands := run.verify_commands(arguments, is_node_gone=True):
+                error.advice = Step("to check without a node, run ", commands)
+            raise
+    if exit_code in {ExitCode.NOT_FOUND, ExitCode.UNVOUCHED}:
+        _mention_fetched_batches(run, arguments)
+    return exit_code
+
+
+def _audit(run: AuditRun, arguments: Sequence[str]) -> int:
+    """Audit what the arguments name, print the verdict, and return its exit code."""
+    subject = _resolve(run, arguments)
+    match subject:
+        case ImageSubject():
+            return _audit_one_image(run, subject)
+        case DataSetSubject() | FoundBatch():
+            return _audit_one_set(run, subject)
+        case SubjectList():
+            return audit_list(run, subject)
+
+
+def _resolve(run: AuditRun, arguments: Sequence[str]) -> ImageSubject | SetSubject | SubjectList:
+    """Find out whether the arguments name one image, one set, or a list."""
+    is_typed_as_list = len(arguments) > 1 or arguments[0] == STANDARD_INPUT
+    if is_typed_as_list and run.proof is not None:
+        raise UsageError(ONE_PROOF_ONLY)
+    listed = read_subjects(run, arguments)
+    if len(listed.subjects) > 1:
+        return listed
+    (named,) = listed.subjects
+    # Scripts expect the lines of a list in these cases, even for one image. The last is an id whose batch is gone.
+    wants_lines = is_typed_as_list or run.file is not None or run.exact
+    wants_lines |= isinstance(named, BatchSubject) and named.is_whole_id
+    subject = run.ask(
+        partial(run.resolver.identify, subject=named, is_alone=run.file is None, prefers_batch=wants_lines)
     )
-    return run.with_advice(subjects, partial(run.audit, subjects, out=out, proof=proof))
+    if isinstance(subject, ImageSubject) and wants_lines:
+        return replace(listed, subjects=(subject,))
+    return subject
+
+
+def _audit_one_image(run: AuditRun, image: ImageSubject) -> int:
+    from facechain.node.client.auditing.image.regenerator import regenerate_one
+
+    trusted, trust_store = run.trust()
+    source = str(image.source)
+    look_up = image_look_up(source, trusted, trust_store)
+
+    async def check(client: NodeApi) -> Audit:
+        found = await with_cut_off(client, await look_up(client), trust_store)
+        return await regenerate_one(client, found, run.policy)
+
+    found = run.ask(check)
+    run.save_proof(found)
+    answer = audit_answer(found, detect=run.commands.detect(source))
+    answer.emit(audit_json(found), as_json=run.as_json, verbose=run.verbose)
+    return answer.exit_code
+
+
+def _audit_one_set(run: AuditRun, subject: SetSubject) -> int:
+    output = run.output(is_list=False)
+    run.audit_set(subject, output)
+    return output.finish()
+
+
+def _mention_fetched_batches(run: AuditRun, arguments: Sequence[str]) -> None:
+    """Name the command that checks images which this network does not know, if a fetched batch has them."""
+    if commands := run.verify_commands(arguments, is_node_gone=False):
+        say(
+            "note: a batch that you fetched from another network has such images. Its proof knows of no withdrawal "
+            f"since, unless you fetch it again. To check them, run {commands}"
+        )

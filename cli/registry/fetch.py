@@ -138,4 +138,4 @@ def fetch(
     answer.emit(fetched.to_json(), as_json=as_json, verbose=verbose)
     for line in next_lines(answer.step) if as_json and not fetched.is_complete else ():
         say(line)
-    return fetched.exit_code
+    return answer.exit_code

@@ -22,7 +22,6 @@ from facechain.cli.common.options import (
 )
 from facechain.cli.common.output import emit_report
 from facechain.cli.common.path_types import PathType
-from facechain.cli.common.progress import bars
 from facechain.cli.common.regeneration import (
     RegenerationOptions,
     regenerate_choice,
@@ -36,13 +35,14 @@ from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.cli.output_formatting.absence_proof import absence_answer, absence_json
 from facechain.cli.output_formatting.audit import audit_answer, claim_json, judgement_json, other_image_answer
 from facechain.consensus.base.steps import Command, Step
-from facechain.node.client.auditing.image.audit import Audit, Result
+from facechain.node.client.auditing.image.audit import Audit
 from facechain.node.client.auditing.image.image_reading import open_image
 from facechain.node.client.auditing.trust.trust_store import trust_store
 from facechain.node.client.base.asyncio_bridge import run_offline
 from facechain.node.client.base.hash_parsing import hash_unless_file
 
-from .audit_output import AuditOutput
+from .audit_output import AuditOutput, OutputOptions
+from .audit_set import SetOptions, follow_set
 from .data_set_options import exact_choice, exact_option, expected_batch, subset_option
 from .next_commands import PROOF_SUFFIX, NextCommands
 
@@ -140,7 +140,7 @@ def verify(
     more: tuple[Path, ...] = (),
     subset: bool = False,
     exact: bool = False,
-    means: RegenerationOptions | None = None,
+    regeneration: RegenerationOptions | None = None,
     batch: str | None = None,
 ) -> int:
     """Check a proof file or a signed result offline.
@@ -178,14 +178,14 @@ def verify(
             offline_auditor,
             [] if proof is None else [proof, *more],
             regenerate=choice,
-            policy=None if means is None else regeneration_policy(means, regenerate=choice),
+            policy=None if regeneration is None else regeneration_policy(regeneration, regenerate=choice),
             subset=subset,
             expected=expected_batch(batch, network),
             network=None if network is None else named,
             headers=headers,
             data_dir=data_dir.root,
         )
-        output = AuditOutput(None, None, commands, as_json=as_json, exact=exact, verbose=verbose)
+        output = AuditOutput(OutputOptions(as_json=as_json, exact=exact, verbose=verbose), commands)
         return _verify_data_set(image, auditor, output)
     _check_single_proof(regenerate=bool(choice), exact=exact, has_more=bool(more), batch=batch)
     _refuse_near_miss(image, proof, commands)
@@ -264,17 +264,12 @@ def _verify_role(
 
 
 def _verify_data_set(path: Path, make_auditor: Callable[..., Auditor], output: AuditOutput) -> int:
-    output.prints_loose_files = output.is_list = False
-    with bars(quiet=output.has_lines and output.is_on_terminal) as output.on_progress:
-        auditor, digest = make_auditor(listener=output), hash_unless_file(str(path))
-        try:
-            if digest is not None:
-                output.batch(run_offline(auditor.audit_proven_batch(digest)))
-                return output.finish()
-            found = run_offline(auditor.audit_data_set(path))
-        finally:
-            output.release()
-    output.end_data_set(found)
+    digest = hash_unless_file(str(path))
+    with follow_set(output, SetOptions(lists_loose_files=False)) as listener:
+        auditor = make_auditor(listener=listener)
+        work = auditor.audit_data_set(path) if digest is None else auditor.audit_proven_batch(digest)
+        found = run_offline(work)
+    output.report(listener.verdict(found))
     return output.finish()
 
 
@@ -301,7 +296,7 @@ def _verify_image(
         answer, verdict = absence_answer(result, is_trusted=named is not None), result.verdict
     answer = other_image_answer(verdict, commands.detect(str(image))) or answer
     answer.emit(content, as_json=as_json, verbose=verbose)
-    return Result(result.result.value).exit_code
+    return answer.exit_code
 
 
 def _verify_result(
@@ -315,5 +310,6 @@ def _verify_result(
     checked = check_result_file(
         saved, image, node_keys=node_keys, roots=load_trust_lists(trust, None).signers
     )
-    result_answer(checked).emit(result_json(checked), as_json=as_json, verbose=False)
-    return checked.exit_code
+    answer = result_answer(checked)
+    answer.emit(result_json(checked), as_json=as_json, verbose=False)
+    return answer.exit_code

@@ -132,6 +132,10 @@ class Auditor(AuditOptions):
 
     async def audit_named(self, given: BatchLink | bytes | str) -> BatchAudit:
         """Audit the records of the batch that a link, an id or the start of an id names."""
+        return await self.audit_found(*await self.find_named(given))
+
+    async def find_named(self, given: BatchLink | bytes | str) -> tuple[RegisteredBatch, BatchSource | None]:
+        """Read and verify the batch that a link, an id or the start of an id names. Return it with its source."""
         nodes = await find_nodes(self.trust, given)
 
         async def read(there: NodeAndNetwork) -> RegisteredBatch:
@@ -141,7 +145,10 @@ class Auditor(AuditOptions):
                 )
             return await self.read_batch(nodes.source.batch, there)
 
-        batch, source = await self._read_at_first(nodes, read)
+        return await self._read_at_first(nodes, read)
+
+    async def audit_found(self, batch: RegisteredBatch, source: BatchSource | None) -> BatchAudit:
+        """Audit the records of a verified batch, on the node and network that it came from."""
         async with self.trust.of(source) as there:
             return await replace(self, trust=there).audit_records(batch)
 
@@ -180,8 +187,7 @@ class Auditor(AuditOptions):
         for batch in batches:
             if batch_id in {batch.id, batch.plain_id, *(part.id for part in batch.parts)}:
                 source = self.trust.of_proof(batch.id, batch.provenance.network_id).source
-                async with self.trust.of(source) as there:
-                    return await replace(self, trust=there).audit_records(batch)
+                return await self.audit_found(batch, source)
         raise CheckFailedError(
             f"the proof is about batch {batches[0].id.hex()}, and not about {batch_id.hex()}",
             advice="name the hash with which the proof was saved, or the batch's folder",

@@ -34,13 +34,14 @@ _INCONCLUSIVE_SEVERITY: Final = 3
 """The rank of the exit code "inconclusive", and of any code without a rank."""
 
 
+def severity_of(code: int) -> int:
+    """Return the rank of an audit's exit code. A higher one is more serious."""
+    return _SEVERITY.get(ExitCode(code), _INCONCLUSIVE_SEVERITY)
+
+
 def most_severe_code(codes: Iterable[int]) -> int:
     """Return the exit code of a command that made audits with these exit codes."""
-    return max(
-        codes,
-        key=lambda code: _SEVERITY.get(ExitCode(code), _INCONCLUSIVE_SEVERITY),
-        default=int(ExitCode.OK),
-    )
+    return max(codes, key=severity_of, default=int(ExitCode.OK))
 
 
 @dataclass(slots=True, kw_only=True)

@@ -3,16 +3,15 @@
 1. An existing path is an image file or a data set, even if its name looks like a hash.
 2. These always mean a batch: a link, a prefix of an id, and the id of a batch that was fetched with this
    data directory.
-3. Any other hash is first looked up as an image, and then as the id of a batch. The order is reversed if the
-   hash is the only entry of a list, because the caller must know before the audit whether it gets a batch.
+3. Any other hash means an image if one is registered under it, and otherwise the batch with that id, if there is one.
 
-Steps 1 and 2 need no node. `SubjectResolver` performs all three steps.
+`SubjectResolver.subject` takes the first two steps, which need no node. `SubjectResolver.identify` asks the node for the rest.
 """
 
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -27,17 +26,16 @@ from facechain.node.client.base.errors import (
     UnreachableError,
     UsageError,
 )
-from facechain.node.client.base.hash_parsing import hash_unless_file, parse_short_id
+from facechain.node.client.base.hash_parsing import hash_unless_file, parse_short_id, read_digest
 
 if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import RegisteredBatch
     from facechain.node.client.auditing.image.audit import Audit
+    from facechain.node.client.auditing.trust.fetched_batches import BatchSource
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.settings.data_dir import DataDir
 
     from .auditor import Auditor
-    from .batch_download import BatchPruned
-    from .results import BatchAudit
 
 IDS_MAX: Final = 256
 """In a longer list, unknown hashes are not tried as the ids of batches, which takes further requests for each."""
@@ -61,7 +59,7 @@ class DataSetSubject:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchSubject:
-    """The link of a batch, its id, or the start of its id."""
+    """The link of a batch, its id, or the start of its id, before a node was asked for that batch."""
 
     text: str
 
@@ -69,51 +67,19 @@ class BatchSubject:
     def is_whole_id(self) -> bool:
         return hash_unless_file(self.text) is not None
 
-    async def audit(self, auditor: Auditor, *, is_alone: bool) -> BatchAudit | ImageSubject:
-        """Audit the batch, and return the result.
 
-        If the subject is an id for which the node has no batch, return an `ImageSubject` instead. The caller
-        then reports the id like any other hash. The start of a pixel hash is completed.
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FoundBatch:
+    """A batch that a node has shown, and whose registration was verified. Its images are still to be audited."""
 
-        Raises:
-            UsageError: the subject is the only one (`is_alone`), and is a prefix that matches no batch or image.
-        """
-        from facechain.node.client.base.links import complete_pixel_hash, read_link
-
-        from .batch_download import BatchPruned
-
-        is_link = is_web_address(self.text)
-        try:
-            return await auditor.audit_named(read_link(self.text) if is_link else self.text)
-        except BatchPruned as error:
-            if not self.is_whole_id:
-                error.exit_code = ExitCode.UNVOUCHED
-                raise
-        except NotFoundError as error:
-            if is_link:
-                raise
-            if start := parse_short_id(self.text):
-                with suppress(NotFoundError, UnreachableError):
-                    if digest := await complete_pixel_hash(auditor.trust.node, start):
-                        return ImageSubject(source=digest.hex())
-            self._refuse_cut_hash(error, is_alone=is_alone)
-        except UnreachableError as error:
-            if len(parse_short_id(self.text) or "") < CUT_HASH_DIGITS:
-                raise
-            self._refuse_cut_hash(error, is_alone=is_alone)
-        return _image(self.text)
-
-    def _refuse_cut_hash(self, error: ClientError, *, is_alone: bool) -> None:
-        """Raise UsageError if the only subject is a truncated hash.
-
-        Otherwise the hash would be reported as an unregistered image.
-        """
-        if is_alone and parse_short_id(self.text):
-            what = f"{self.text!r} is neither an existing file nor a hash of 64 hex digits"
-            raise UsageError(f"{what}; {error.message}", advice=advice_of(error)) from error
+    batch: RegisteredBatch
+    source: BatchSource | None = None
+    is_named_by_hash: bool = True
+    """False if the user gave a link, or only the start of the id."""
 
 
 Subject: TypeAlias = ImageSubject | DataSetSubject | BatchSubject
+SetSubject: TypeAlias = DataSetSubject | FoundBatch
 
 
 def listed_subject(line: str) -> ImageSubject | DataSetSubject:
@@ -126,19 +92,14 @@ def listed_subject(line: str) -> ImageSubject | DataSetSubject:
     return image
 
 
-def lone_hash(subjects: Sequence[Subject]) -> bytes | None:
-    """Return the hash if `subjects` consists of exactly one hash, or else None.
-
-    Such a hash is looked up as a batch id first.
-    """
-    match subjects:
-        case [ImageSubject(source=str(text))]:
-            return hash_unless_file(text)
-    return None
-
-
 def _image(text: str) -> ImageSubject:
     return ImageSubject(source=Path(text) if hash_unless_file(text) is None else text)
+
+
+def _cut_hash_error(text: str, error: ClientError) -> UsageError:
+    """Return the error for a truncated hash, which would otherwise be reported as an unregistered image."""
+    what = f"{text!r} is neither an existing file nor a hash of 64 hex digits"
+    return UsageError(f"{what}; {error.message}", advice=advice_of(error))
 
 
 @dataclass(slots=True, kw_only=True)
@@ -150,8 +111,10 @@ class SubjectResolver:
     """Returns the id of the network that the user trusts."""
     auditor: Callable[[NodeApi], Auditor]
     """Returns the auditor that reads a batch from a node. It is called only if a hash may be a batch's id."""
-    on_pruned: Callable[[BatchPruned], None]
-    """Called if the node has pruned the batch that an id names. The id then counts as an unknown hash."""
+    notify: Callable[[str], None]
+    """Shows the user a note on how a subject was understood."""
+    has_met_pruned_batch: bool = False
+    """Whether the node has pruned a batch that an id names. Such an id counts as an unknown hash."""
     _batches: dict[bytes, RegisteredBatch | None] = field(default_factory=dict)
 
     def subject(self, argument: str) -> Subject:
@@ -167,12 +130,77 @@ class SubjectResolver:
             return False
         return bool(FetchedBatches(self.data_dir.fetched).find(digest, self.trusted_network()))
 
+    async def identify(
+        self, client: NodeApi, subject: Subject, *, is_alone: bool, prefers_batch: bool = False
+    ) -> ImageSubject | SetSubject:
+        """Ask the node what a hash, a link or the start of an id stands for. Other subjects are returned as they are.
+
+        With `prefers_batch`, a batch's id means the batch even if somebody has registered it as an image's hash.
+
+        Raises:
+            UsageError: the subject is the only one (`is_alone`), and is a prefix that matches no batch or image.
+        """
+        if isinstance(subject, BatchSubject):
+            return await self._find_batch(self.auditor(client), subject, is_alone=is_alone)
+        if isinstance(subject, DataSetSubject) or isinstance(subject.source, Path):
+            return subject
+        digest = read_digest(subject.source)
+        if not prefers_batch and await client.claims(digest):
+            return subject
+        batch = await self.batch(client, digest)
+        return subject if batch is None else FoundBatch(batch=batch)
+
+    async def _find_batch(
+        self, auditor: Auditor, subject: BatchSubject, *, is_alone: bool
+    ) -> FoundBatch | ImageSubject:
+        """Read the batch that a subject names. An id for which the node has no batch is taken for an image's hash."""
+        from facechain.node.client.base.links import read_link
+
+        from .batch_download import BatchPruned
+
+        text, is_link, start = subject.text, is_web_address(subject.text), parse_short_id(subject.text)
+        try:
+            batch, source = await auditor.find_named(read_link(text) if is_link else text)
+        except BatchPruned as error:
+            if subject.is_whole_id:
+                return _image(text)
+            error.exit_code = ExitCode.UNVOUCHED
+            raise
+        except NotFoundError as error:
+            if is_link:
+                raise
+            if start and (image := await self._image_starting_with(auditor.trust.node, start)):
+                return image
+            if start and is_alone:
+                raise _cut_hash_error(text, error) from error
+            return _image(text)
+        except UnreachableError as error:
+            if len(start or "") < CUT_HASH_DIGITS:
+                raise
+            if is_alone:
+                raise _cut_hash_error(text, error) from error
+            return _image(text)
+        return FoundBatch(batch=batch, source=source, is_named_by_hash=subject.is_whole_id)
+
+    async def _image_starting_with(self, client: NodeApi, start: str) -> ImageSubject | None:
+        from facechain.node.client.base.links import complete_pixel_hash
+
+        with suppress(NotFoundError, UnreachableError):
+            if digest := await complete_pixel_hash(client, start):
+                self.notify(
+                    f"no batch id starts with {start}, so this is about the one image with the pixel hash "
+                    f"{digest.hex()}. Another image's hash can start alike; to be sure, audit the file"
+                )
+                return ImageSubject(source=digest.hex())
+        return None
+
     async def batch_instead_of(
         self, client: NodeApi, audit: Audit | None, *, list_length: int = 1
     ) -> RegisteredBatch | None:
-        """Look a hash up as a batch id, after `audit` has found no image with that hash.
+        """Look a hash of a list up as a batch id, after `audit` has found no image with that hash.
 
-        Return the batch, or None if the result of the image audit stands.
+        A list takes the third step this way, because its images are looked up in groups. Return the batch, or None if
+        the result of the image audit stands.
         """
         if audit is None or audit.image is not None or audit.claims or list_length > IDS_MAX:
             return None
@@ -189,5 +217,6 @@ class SubjectResolver:
             except NotFoundError:
                 return None
             except BatchPruned as error:
-                self.on_pruned(error)
+                self.has_met_pruned_batch = True
+                self.notify(str(error))
         return self._batches[digest]

@@ -1,0 +1,194 @@
+"""The options of one `facechain audit`, and the steps that its three routes share."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
+from dataclasses import dataclass
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Final, TypeVar
+
+from facechain.cli.common.audit_one_image import network_and_trust_store
+from facechain.cli.common.output import say
+from facechain.cli.common.saved_proof import write_proof
+from facechain.cli.common.trusted_network import is_api_named, trusted_network
+from facechain.cli.errors import UsageError
+from facechain.consensus.base.steps import Step, joined
+from facechain.media.files.image_finder import is_folder_or_archive
+from facechain.node.client.auditing.data_set.audit_options import AuditListener
+from facechain.node.client.auditing.data_set.subjects import (
+    DataSetSubject,
+    FoundBatch,
+    SetSubject,
+    SubjectResolver,
+)
+
+from .data_set_options import expected_batch
+from .next_commands import NextCommands
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from facechain.cli.output_formatting.audit_file import AuditFile
+    from facechain.node.client.auditing.data_set.auditor import Auditor
+    from facechain.node.client.auditing.data_set.results import BatchAudit, DataSetAudit
+    from facechain.node.client.auditing.image.audit import Audit
+    from facechain.node.client.auditing.image.regenerator import RegenerationPolicy
+    from facechain.node.client.auditing.trust.trust_store import TrustStore
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.settings.data_dir import DataDir
+
+    from .audit_output import AuditOutput
+
+ResultT = TypeVar("ResultT")
+
+ONE_PROOF_ONLY: Final = "--proof works with only one image or one registered batch"
+_ADVISED_MAX: Final = 3
+"""For how many arguments an error names a command."""
+
+
+def open_results(out: Path | None, *, regenerate: bool) -> AbstractContextManager[AuditFile | None]:
+    """Open the file of `--out`, if there is one, with the results of earlier runs."""
+    if out is None:
+        return nullcontext()
+    from facechain.cli.output_formatting.audit_file import open_audit_file
+
+    return open_audit_file(out, regenerate=regenerate)
+
+
+def say_note(text: str) -> None:
+    """Print a note on stderr."""
+    say(f"note: {text}")
+
+
+class NotePrinter(AuditListener):
+    """Prints the notes of an auditor."""
+
+    def note(self, text: str) -> None:
+        say_note(text)
+
+
+@dataclass(frozen=True, kw_only=True)
+class AuditRun:
+    """One run of `facechain audit`."""
+
+    policy: RegenerationPolicy
+    trust_network: str | None
+    api: str
+    data_dir: DataDir
+    as_json: bool
+    subset: bool = False
+    exact: bool = False
+    verbose: bool = False
+    file: AuditFile | None = None
+    """The open file of `--out`."""
+    proof: Path | None = None
+
+    @cached_property
+    def resolver(self) -> SubjectResolver:
+        """Finds out what the arguments name."""
+        return SubjectResolver(
+            data_dir=self.data_dir,
+            trusted_network=partial(trusted_network, self.trust_network, self.data_dir),
+            auditor=partial(self._auditor, listener=NotePrinter()),
+            notify=say_note,
+        )
+
+    @cached_property
+    def commands(self) -> NextCommands:
+        """Builds the commands that an answer suggests."""
+        return NextCommands(api=self.api, trust_network=self.trust_network, data_dir=self.data_dir)
+
+    def trust(self) -> tuple[bytes | None, TrustStore | None]:
+        """Return the id of the trusted network and its trust store, or None for both."""
+        return network_and_trust_store(self.trust_network, self.data_dir)
+
+    def ask(self, question: Callable[[NodeApi], Awaitable[ResultT]]) -> ResultT:
+        """Run `question` with a client of the node."""
+        from facechain.node.client.base.api_tokens import ask_node
+
+        return ask_node(self.api, self.data_dir, question)
+
+    def output(self, *, is_list: bool, listed_as: Mapping[str, Sequence[str]] | None = None) -> AuditOutput:
+        """Return the output for a set or a list."""
+        from .audit_output import AuditOutput, OutputOptions
+
+        options = OutputOptions(
+            as_json=self.as_json,
+            verbose=self.verbose,
+            exact=self.exact,
+            regenerate=bool(self.policy.regenerate),
+            is_list=is_list,
+            listed_as=listed_as or {},
+        )
+        return AuditOutput(options, self.commands, self.file)
+
+    def audit_set(self, subject: SetSubject, output: AuditOutput) -> None:
+        """Audit a batch or a data set, save its proof if that is wanted, and print the verdict.
+
+        A data set that cannot be read gets a line, so that the other subjects of a list are still audited.
+        """
+        from facechain.node.client.auditing.image.bulk_audit import Audited
+        from facechain.node.client.batch.batch_rejection import BatchRejected
+
+        from .audit_set import SetOptions, follow_set
+
+        options = SetOptions(
+            lists_every_image=isinstance(subject, FoundBatch) and subject.is_named_by_hash,
+            plain_folder_error=None if self.proof is None else UsageError(ONE_PROOF_ONLY),
+        )
+        try:
+            with follow_set(output, options) as listener:
+                found = self.ask(lambda client: _check_set(self._auditor(client, listener), subject))
+        except BatchRejected as error:
+            if isinstance(subject, FoundBatch):
+                raise
+            if not output.options.is_list and not is_folder_or_archive(subject.path):
+                raise
+            output.add_single(Audited(name=str(subject.path), audit=None, error=error))
+            return
+        self.save_proof(found)
+        output.report(listener.verdict(found))
+
+    def save_proof(self, found: Audit | BatchAudit | DataSetAudit) -> None:
+        """Write the file of `--proof`, if that option was given."""
+        if self.proof is not None:
+            write_proof(
+                found, self.proof, trust_network=self.trust_network, api=self.api, data_dir=self.data_dir
+            )
+
+    def verify_commands(self, arguments: Sequence[str], *, is_node_gone: bool) -> Step:
+        """Return the commands that check the first few arguments with a proof file. It is empty if none is at hand."""
+        chosen = {
+            "--regenerate": self.policy.regenerate is True,
+            "--no-regenerate": self.policy.regenerate is False,
+            "--subset": self.subset,
+            "--exact": self.exact,
+        }
+        flags = [flag for flag, is_set in chosen.items() if is_set]
+        first = arguments[:_ADVISED_MAX]
+        return joined(
+            " and ", *(self.commands.verify(item, flags, is_node_gone=is_node_gone) for item in first)
+        )
+
+    def _auditor(self, client: NodeApi, listener: AuditListener) -> Auditor:
+        from facechain.node.client.auditing.data_set.auditor import Auditor
+        from facechain.node.client.auditing.trust.node_and_network import NodeAndNetwork
+
+        trust = NodeAndNetwork(
+            client=client,
+            trusted=trusted_network(self.trust_network, self.data_dir),
+            data_dir=self.data_dir,
+            is_node_named=is_api_named(self.api),
+            is_network_named=self.trust_network is not None,
+        )
+        expected = expected_batch(None, self.trust_network)
+        return Auditor(
+            trust=trust, policy=self.policy, subset=self.subset, listener=listener, expected=expected
+        )
+
+
+async def _check_set(auditor: Auditor, subject: SetSubject) -> BatchAudit | DataSetAudit:
+    if isinstance(subject, DataSetSubject):
+        return await auditor.audit_data_set(subject.path)
+    return await auditor.audit_found(subject.batch, subject.source)
