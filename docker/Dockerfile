@@ -53,8 +53,9 @@ WORKDIR /data
 VOLUME /data
 EXPOSE 7440 7441
 STOPSIGNAL SIGTERM
+# The empty ProxyHandler keeps the check away from the proxy in http_proxy, which Docker may set in every container.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=30s --retries=3 \
-  CMD ["python3", "-c", "import urllib.request; urllib.request.urlopen('http://127.0.0.1:7441/healthz', timeout=4)"]
+  CMD ["python3", "-c", "from urllib.request import ProxyHandler, build_opener; build_opener(ProxyHandler({})).open('http://127.0.0.1:7441/healthz', timeout=4)"]
 ENTRYPOINT ["facechain"]
 CMD ["node", "start"]
 

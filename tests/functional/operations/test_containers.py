@@ -188,6 +188,18 @@ def test_compose_can_wait_for_every_service_that_keeps_running(compose: dict[str
             assert (kind, subprocess.run(command, check=False).returncode) == ("CMD", 0)
 
 
+def test_health_check_asks_the_node_and_not_the_proxy(image_node: ApiThread, silent: str) -> None:
+    (line,) = re.findall(r"^HEALTHCHECK .*\n +CMD (.+)", (DOCKER / "Dockerfile").read_text(), re.MULTILINE)
+
+    def is_healthy(node: str, proxy: str) -> bool:
+        _, *arguments = json.loads(line.replace("http://127.0.0.1:7441", node))
+        done = subprocess.run([sys.executable, *arguments], env={"http_proxy": proxy}, check=False)
+        return done.returncode == 0
+
+    assert is_healthy(image_node.url, proxy=silent)
+    assert not is_healthy(silent, proxy=image_node.url)
+
+
 def test_systemd_starts_a_witness_with_the_defaults():
     (line,) = re.findall(
         r"ExecStart=\S+ checkpoint witness (.+)", (DOCKER / "facechain-witness.service").read_text()
