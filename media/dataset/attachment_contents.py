@@ -20,7 +20,7 @@ from functools import partial
 from itertools import chain
 from typing import IO, Final, cast
 
-from facechain.media.files.tar_archive import BLOCK_BYTES, is_tar
+from facechain.media.files.tar_archive import BLOCK_BYTES, is_tar, open_tar
 from facechain.media.files.unreadable_forms import SPLIT_ZIP, why_unreadable
 from facechain.media.files.zip_archive import ARCHIVE_STARTS, MAX_NESTING, is_split_zip
 from facechain.media.files.zip_bomb_limits import NestingBudget
@@ -179,7 +179,7 @@ def _illustrations(names: list[str]) -> set[str]:
 
 
 def _tar_members(file: IO[bytes]) -> Iterator[tuple[str, IO[bytes]]]:
-    with tarfile.open(fileobj=file, mode="r:") as archive:
+    with open_tar(file) as archive:
         for member in archive:
             if member.isfile() and (inner := archive.extractfile(member)) is not None:
                 yield member.name, inner

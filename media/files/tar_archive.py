@@ -47,6 +47,11 @@ class _Header(tarfile.TarInfo):
         return cast("Self", super()._proc_member(archive))  # type: ignore[misc]
 
 
+def open_tar(file: IO[bytes]) -> tarfile.TarFile:
+    """Open an uncompressed tar archive at the file's position. A header that is too large raises `tarfile.ReadError`."""
+    return tarfile.open(fileobj=file, mode="r:", tarinfo=_Header)
+
+
 class TarSource:
     """A `StreamSource` for the files in a tar archive, hidden ones included. Threads may share it."""
 
@@ -73,7 +78,7 @@ class TarSource:
         size, start = self._file.seek(0, os.SEEK_END), 0
         while start < size:
             self._file.seek(start)
-            with tarfile.open(fileobj=self._file, mode="r:", tarinfo=_Header) as archive:
+            with open_tar(self._file) as archive:
                 while (member := archive.next()) is not None:
                     self._add(member, size)
                     archive.members.clear()  # type: ignore[attr-defined]  # it would keep every header

@@ -156,3 +156,15 @@ def test_ordinary_files_pass_and_closed_archives_do_not():
         assert reason(name, data) is None
     for data in (b"7z\xbc\xaf\x27\x1c", zipped({"a": b"1"})[:-9]):
         assert "unpack it" in reason("a", data)
+
+
+@pytest.mark.parametrize("form", [tarfile.GNU_FORMAT, tarfile.PAX_FORMAT])
+def test_tar_with_an_oversized_header_is_not_read(form):
+    def with_name(length):
+        packed = io.BytesIO()
+        with tarfile.open(fileobj=packed, mode="w:gz", format=form) as archive:
+            archive.addfile(tarfile.TarInfo("a" * length))
+        return packed.getvalue()
+
+    assert reason("notes.tar.gz", with_name(4_000)) is None
+    assert "cannot be checked" in reason("notes.tar.gz", with_name(2**20 + 1))
