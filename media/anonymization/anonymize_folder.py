@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from facechain.consensus.base.hashing import sha256
+from facechain.consensus.base.short_repr import short_repr
 from facechain.media.errors import ConfigError, ExplainedError, OutOfMemoryError
 from facechain.media.files.file_names import NAS_FOLDER_NAMES
 from facechain.media.files.image_finder import FoundImage, LeftOut, open_images
@@ -90,6 +91,7 @@ class RefusedFile:
     error: ExplainedError | ImageRejected
 
 
+@short_repr("files", "failed", "without_face", "warnings")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AnonymizationReport:
     """The result of `anonymize_files`: the photographs that are finished, and those that failed."""

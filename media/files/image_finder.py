@@ -15,6 +15,7 @@ from pathlib import Path
 from posixpath import splitext
 from typing import Final, NoReturn
 
+from facechain.consensus.base.short_repr import short_repr
 from facechain.media.errors import FileRejected
 from facechain.media.formats.identification import IMAGE_SUFFIXES, MAX_FILE_BYTES, format_of
 from facechain.media.system.file_access import valid_file_name
@@ -56,6 +57,7 @@ class FoundImage:
         return "/".join(names) or "image"
 
 
+@short_repr("path", "others", "litter")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LeftOut:
     """The files of one folder or archive that were skipped, as paths relative to it."""
