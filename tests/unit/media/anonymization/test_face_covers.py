@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 from functools import partial
+from itertools import product
 
 import numpy as np
 import pytest
@@ -9,7 +10,7 @@ import pytest
 from facechain.media.anonymization import anonymize_image
 from facechain.media.anonymization.anonymize_one_image import face_in_box, find_faces, treat_image
 from facechain.media.anonymization.detection import Face, FaceSearch
-from facechain.media.anonymization.face_covers import FILL, Cover
+from facechain.media.anonymization.face_covers import FILL, Cover, CoverArea
 from facechain.media.anonymization.replacement import Action, Treatment
 from facechain.media.anonymization.strip_metadata import read_bare
 from support.photographs import DETECTOR, drawn_faces, file_of, opened, scene
@@ -34,6 +35,27 @@ def test_a_cover_keeps_no_detail_of_the_face(cover):
     other = image.copy()
     other[60:140, 100:160] = 40 + 120 * (np.indices((80, 60, 1)).sum(axis=0) % 2)
     assert np.array_equal(covered(image, FACE, cover), covered(other, FACE, cover))
+
+
+SIDES = (1, 3, 4, 9, 18, 22, 23, 47, 120, 401)
+NOISE = np.random.default_rng(0).integers(0, 256, (440, 440, 3), np.uint8)
+PATCHES = NOISE[:55, :55].repeat(8, axis=0).repeat(8, axis=1)
+"""Squares of random colours, whose means differ from cell to cell even after rounding."""
+
+
+@pytest.mark.parametrize("cover", [Cover.BLUR, Cover.MOSAIC])
+@pytest.mark.parametrize("is_oval", [False, True], ids=["rectangle", "oval"])
+def test_a_cover_of_any_shape_keeps_at_most_25_colours(cover, is_oval):
+    for width, height, corner in product(SIDES, SIDES, (0, 20)):
+        area = CoverArea.of(
+            PATCHES, (corner, corner, corner + width, corner + height), cover, is_oval=is_oval
+        )
+        assert area.colours[..., 0].size <= 25, (width, height)
+        if cover is Cover.MOSAIC:
+            image, kept = PATCHES.copy(), np.full(PATCHES.shape[:2], 255, np.uint8)
+            area.erase(image, kept)
+            area.draw(image, kept)
+            assert len(np.unique(image[kept == 0] @ (1, 2**8, 2**16))) <= 25, (width, height)
 
 
 @pytest.mark.parametrize("ground", [(250, 250, 250), (150, 150, 150), (20, 120, 220)])
