@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import signal
-from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 from functools import cache, partial
@@ -108,6 +108,7 @@ def submit_request(
             say_warning(f"{RISKS}")
         new = [mistake for mistake in mistakes if mistake.warning not in said]
         warn_and_ask(new, may_ask=may_ask, must_ask=must_ask, folder=folder)
+        reporter.note_shown(mistake.warning for mistake in new)
 
     author = ledger_key_info(target.data_dir, request.key_name).public
     request, run_blocking = for_target(replace(request, author=author), target), in_this_thread()
@@ -279,6 +280,10 @@ class SubmissionReporter:
         if warning not in self._warned:
             self._warned.add(warning)
             say_warning(warning)
+
+    def note_shown(self, warnings: Iterable[str]) -> None:
+        """Remember warnings that were printed elsewhere, so that they are not repeated."""
+        self._warned.update(warnings)
 
     def _fail(self, error: CommandError, receipt: SubmissionReceipt | None) -> None:
         from facechain.node.client.submitting.delivery import add_resume_advice

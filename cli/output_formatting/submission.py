@@ -1,13 +1,13 @@
-"""Formats the receipt of a submitted batch as text."""
+"""Formats the receipt of a submitted batch as text, and the plan of a dry run in the same layout."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from facechain.cli.common.output import columns, facts
+from facechain.cli.common.output import columns, facts, plain
 from facechain.media.system.command_lines import quote_url
-from facechain.media.verdict.sentence_formatting import sentence
 from facechain.node.client.base.links import is_local_link
+from facechain.node.client.batch.provenance_stages import is_statement_id
 from facechain.node.client.submitting.uploads.upload_result import ONLY_LIST_HELD, UploadState
 
 from .short_texts import author_text, images_text
@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 
     from facechain.media.dataset.file_list import FolderSummary
     from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
+    from facechain.node.client.submitting.planning import BatchPlan
+    from facechain.node.client.submitting.request import SubmitRequest
 
 _LOCAL_LINK: Final = (
     "the link works on this machine only, until the node's setting public_url has a public address"
@@ -36,7 +38,8 @@ def receipt_lines(receipt: SubmissionReceipt, *, verbose: bool = False) -> list[
     if (cause := receipt.upload.transfer_error) is not None:
         return [f"UPLOAD FAILED: {cause}", "", *_statement_table(receipt), "", *facts(_facts(receipt))]
     if not (verbose or receipt.missing or receipt.upload.failed):
-        return brief_receipt_lines(receipt, rows=[("terms", _terms(receipt))])
+        terms = _terms_text(receipt.terms, has_earlier_model=receipt.has_earlier_model)
+        return brief_receipt_lines(receipt, rows=[("terms", terms)])
     return [*_statement_table(receipt), "", *facts(_facts(receipt)), *_how_to_fetch(receipt)]
 
 
@@ -75,10 +78,48 @@ def brief_receipt_lines(
         shown.append(("link", receipt.link_with_mirrors or receipt.link))
     elif receipt.batch is not None:
         shown.append(("batch", receipt.batch.hex()))
-    lines = [first, *facts(shown)]
-    if is_public and receipt.link is not None and is_local_link(receipt.link):
-        lines.insert(1, sentence(_LOCAL_LINK))  # scripts take the link from the last line
-    return lines
+    return [first, *facts(shown)]  # scripts take the link from the last line
+
+
+def plan_lines(
+    plan: BatchPlan,
+    request: SubmitRequest,
+    *,
+    author_name: str | None,
+    listed: Sequence[tuple[str, str]],
+    verbose: bool,
+) -> list[str]:
+    """Return what a submission would publish, by whom, on which terms and how publicly.
+
+    `listed` has the rows that name the registered and the attached files.
+    """
+    is_public = plan.publication == "published"
+    files = _PUBLISHED_AS["encrypted" if request.encrypt else plan.publication]
+    if is_public and not request.upload:
+        files = "not uploaded: the hashes are public, and the files may be uploaded later"
+    author = author_text(request.author, author_name) if request.author else "not chosen yet; pass --key"
+    has_earlier_model = plan.model is not None and is_statement_id(plan.model)
+    rows: list[tuple[str, object]] = [] if plan.title is None else [("title", plan.title)]
+    rows += [("author", author), ("terms", _terms_text(plan.terms, has_earlier_model=has_earlier_model))]
+    rows += [(name, text) for name, text in (("model", plan.model), ("replaces", plan.replaces)) if text]
+    rows.append(("files", files))
+    if plan.registered:
+        rows.append(registered_row(plan.registered))
+    if plan.folder is not None:
+        summary = public_folder_rows(plan.folder, is_uploaded=request.upload)
+        rows += [row for row in summary if row[0] not in {name for name, _ in listed}]
+    if verbose:
+        rows += _plan_details(plan)
+    word = "PUBLISH" if is_public and request.upload else "REGISTER"
+    return [f"WOULD {word}: {images_text(plan.images)}", *facts([*rows, *listed])]
+
+
+def _plan_details(plan: BatchPlan) -> Iterator[tuple[str, object]]:
+    sizes = plan.sizes or ((plan.images, plan.width, plan.height),)
+    yield "sizes", ", ".join(f"{width} x {height} ({images_text(count)})" for count, width, height in sizes)
+    yield "stages", plain(plan.stages)
+    yield "parts", f"{len(plan.parts)} ({plan.payload_bytes:,} bytes)"
+    yield "network", plan.network_id.hex()
 
 
 def public_folder_rows(folder: FolderSummary, *, is_uploaded: bool) -> Iterator[tuple[str, object]]:
@@ -137,10 +178,10 @@ def _version_rows(receipt: SubmissionReceipt) -> Iterator[tuple[str, object]]:
             )
 
 
-def _terms(receipt: SubmissionReceipt) -> str:
-    if receipt.has_earlier_model:
+def _terms_text(terms: str | None, *, has_earlier_model: bool) -> str:
+    if has_earlier_model:
         return "those of the model that was registered before; `facechain audit` shows them"
-    return receipt.terms or "not stated"
+    return terms or "not stated"
 
 
 def _statement_table(receipt: SubmissionReceipt) -> list[str]:

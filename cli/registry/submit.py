@@ -29,7 +29,7 @@ from facechain.cli.common.options import (
     usual_key_option,
     wait_options,
 )
-from facechain.cli.common.output import emit, facts, plain, say, say_warning
+from facechain.cli.common.output import emit, say, say_warning
 from facechain.cli.common.progress import bars
 from facechain.cli.common.questions import yes_option
 from facechain.cli.common.submit_image_batch import (
@@ -45,7 +45,7 @@ from facechain.cli.common.submit_image_batch import (
 from facechain.cli.common.submit_options import replaces_option, title_option, verbose_receipt_option
 from facechain.cli.errors import ARGUMENTS, CommandError, ExitCode, UsageError, changed_command
 from facechain.cli.help_pages import USUAL, SectionedCommand
-from facechain.cli.output_formatting.submission import public_folder_rows, receipt_lines, registered_row
+from facechain.cli.output_formatting.submission import plan_lines, receipt_lines
 from facechain.consensus.base.exit_codes import ReportedError
 from facechain.consensus.base.steps import Command, Step
 from facechain.node.client.submitting.request import SubmitRequest
@@ -61,16 +61,6 @@ if TYPE_CHECKING:
     from facechain.node.client.submitting.planning import BatchPlan
 
 T = TypeVar("T")
-_SHOWN_OTHERWISE = (
-    "width",
-    "height",
-    "left_out",
-    "warnings",
-    "folder",
-    "registered",
-    "attached",
-    "likely_mistakes",
-)
 
 
 @click.command(
@@ -225,8 +215,8 @@ def submit(
 
         resume_all(target, wait=wait, key=key, as_json=as_json, verbose=verbose)
     elif dry_run:
-        plan, folder = _plan(for_target(replace(request, author=_author(key, target)), target), target)
-        _emit_plan(plan, folder, is_uploaded=request.upload, as_json=as_json, verbose=verbose)
+        request = for_target(replace(request, author=_author(key, target)), target)
+        _dry_run(request, target, as_json=as_json, verbose=verbose)
     else:
         receipt = submit_request(
             replace(request, key_name=default_key(target.data_dir) if key is None else key),
@@ -306,8 +296,12 @@ def _check_mode(
             )
 
 
-def _plan(request: SubmitRequest, target: SubmissionTarget) -> tuple[BatchPlan, BatchFolder]:
-    """Make a dry run. With the data directory's genesis, it needs neither a valid address nor a valid token."""
+def _plan(request: SubmitRequest, target: SubmissionTarget) -> tuple[BatchPlan, BatchFolder, str | None]:
+    """Make a dry run, and return the plan, the batch and the author's name, if the node knows one.
+
+    With the data directory's genesis, it needs neither a valid address nor a valid token.
+    """
+    from facechain.node.client.submitting.checks.fixed_details import author_name
     from facechain.node.client.submitting.likely_mistakes import likely_mistakes, with_warnings
     from facechain.node.client.submitting.planning import plan_batch, read_request
     from facechain.node.settings.genesis_file import read_genesis
@@ -318,20 +312,21 @@ def _plan(request: SubmitRequest, target: SubmissionTarget) -> tuple[BatchPlan, 
     outbox, genesis_file = target.outbox, target.data_dir.genesis_file
     mistakes: list[LikelyMistake] = []
 
-    async def check(client: NodeApi | None) -> BatchPlan:
+    async def check(client: NodeApi | None) -> tuple[BatchPlan, str | None]:
         async def genesis() -> Genesis:
             return (
                 await client.genesis() if client and request.network is None else read_genesis(genesis_file)
             )
 
         mistakes.extend(() if client is None else await likely_mistakes(client, outbox, folder, request))
-        return await plan_batch(client, outbox, with_warnings(folder, mistakes), request, genesis)
+        plan = await plan_batch(client, outbox, with_warnings(folder, mistakes), request, genesis)
+        return plan, await author_name(client, request.author) if client and request.author else None
 
-    plan = _with_optional_node(target, check, needs_node=request.network is None)
-    for warning in (*plan.warnings, *plan.likely_mistakes):
+    plan, name = _with_optional_node(target, check, needs_node=request.network is None)
+    for warning in dict.fromkeys((*plan.warnings, *plan.likely_mistakes)):
         say_warning(warning)
     say_meant_command(mistakes, folder)
-    return plan, folder
+    return plan, folder, name
 
 
 def _with_optional_node(
@@ -363,39 +358,19 @@ def _author(key: str | None, target: SubmissionTarget) -> bytes:
     return b""
 
 
-def _emit_plan(
-    plan: BatchPlan, folder: BatchFolder, *, is_uploaded: bool, as_json: bool, verbose: bool
-) -> None:
+def _dry_run(request: SubmitRequest, target: SubmissionTarget, *, as_json: bool, verbose: bool) -> None:
+    """Check a batch, and print what submitting it would publish."""
     from facechain.node.client.batch.batch_listing import each_path, registered_folders
 
-    content = plan.to_json()
-    sizes = plan.sizes or ((plan.images, plan.width, plan.height),)
-    shown = {
-        **content,
-        "sizes": ", ".join(f"{width} x {height} ({count} images)" for count, width, height in sizes),
-        "parts": len(plan.parts),
-        "title": plan.title or "none",
-        "replaces": plan.replaces or "nothing",
-        "terms": plan.terms or "not stated",
-    }
-    if plan.registered:
-        shown |= [registered_row(plan.registered)]
-    if plan.folder is not None:
-        shown |= public_folder_rows(plan.folder, is_uploaded=is_uploaded)
-    for name in _SHOWN_OTHERWISE:
-        del shown[name]
-    listed = list(
-        each_path(folder)
-        if verbose
-        else listing_rows(plan.registered or registered_folders(folder), plan.attached)
-    )
+    plan, folder, author_name = _plan(request, target)
+    content, registered = plan.to_json(), plan.registered or registered_folders(folder)
     if verbose:
+        listed = list(each_path(folder))
         content["paths"] = {path: kind for kind, path in listed}
-    emit(
-        content,
-        as_json=as_json,
-        lines=facts((name, plain(value)) for name, value in (*shown.items(), *listed)),
-    )
+    else:  # the claim names a single group already
+        listed = list(listing_rows(() if len(plan.registered) == 1 else registered, plan.attached))
+    lines = plan_lines(plan, request, author_name=author_name, listed=listed, verbose=verbose)
+    emit(content, as_json=as_json, lines=lines)
 
 
 def _emit(receipt: SubmissionReceipt, *, as_json: bool, verbose: bool) -> None:

@@ -26,6 +26,12 @@ GUESSABLE_SEED: Final = (
 )
 
 
+def disclosure_warnings(folder: BatchFolder, kind: str | None = None) -> list[str]:
+    """Return the warnings about private data in the metadata of a batch's files, or only those about one `kind`."""
+    found = ((what, names) for what, names in folder.disclosures if kind in {None, what})
+    return [DISCLOSED.format(what=what, names=join_names(names)) for what, names in found]
+
+
 def apply_publication(folder: BatchFolder, *, private: bool, unpublished: bool, upload: bool) -> BatchFolder:
     """Prepare a batch for the level of privacy that the submitter chose.
 
@@ -42,8 +48,7 @@ def apply_publication(folder: BatchFolder, *, private: bool, unpublished: bool, 
     if private or not folder.public:
         publication = Publication.PRIVATE
     if publication is Publication.PUBLISHED:
-        found = folder.disclosures if upload else ()
-        warnings = (DISCLOSED.format(what=what, names=join_names(names)) for what, names in found)
+        warnings = disclosure_warnings(folder) if upload else ()
         return replace(folder, warnings=(*folder.warnings, *warnings))
     if any(PublishedModel.in_stage(stage.details) for stage in folder.stages):
         raise BatchRejected(NOT_FOR_PRIVATE, advice=f"produce {folder.path} again without that option")

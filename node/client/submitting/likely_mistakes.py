@@ -39,6 +39,7 @@ from facechain.node.client.base.attachment_download import download_list
 from facechain.node.client.base.errors import CheckFailedError, ClientError
 from facechain.node.client.base.links import batch_link
 from facechain.node.client.base.versions import newer_version
+from facechain.node.client.batch.apply_privacy_level import disclosure_warnings
 from facechain.node.client.batch.published_folder import matching_names
 from facechain.node.client.batch.stated_details import has_fixed_terms
 from facechain.node.client.submitting.checks.earlier_claims import still_claimed
@@ -114,15 +115,19 @@ async def likely_mistakes(
     erased: list[str] = []
     with suppress(ClientError):
         erased = await erased_pixel_warnings(client, outbox, folder, draft)
-    if not (erased or folder.image_groups or draft.replaces):
+    positions = _published_positions(folder, draft)
+    needs_all_checks = bool(erased or folder.image_groups or draft.replaces)
+    if not (needs_all_checks or positions):
         return []
     saved = await in_thread(_signed_batches, outbox, draft)
     same = [earlier for _, earlier in saved if _is_same(draft, earlier)]
     repeated = [earlier for earlier in same if _shows_as_much(earlier, draft)]
-    unserved = [LikelyMistake(warning=warning) for warning in erased]
+    of_files = [*(LikelyMistake(warning=warning) for warning in erased), *positions]
     if repeated:  # another key does sign anew
-        return [] if any(earlier.author == draft.author for earlier in repeated) else unserved
-    found += unserved
+        return [] if any(earlier.author == draft.author for earlier in repeated) else of_files
+    if not needs_all_checks:
+        return positions
+    found += of_files
     if draft.replaces is not None:
         found += await _privacy_mistakes(
             client, outbox, draft.replaces, draft.publication, is_uploaded=draft.with_objects
@@ -216,6 +221,18 @@ def _unlike_groups(folder: BatchFolder) -> LikelyMistake:
         warning="the folder has unlike groups of images, and all of them are registered as AI-generated: "
         f"{_described(folder.image_groups)}. {step}"
     )
+
+
+def _published_positions(folder: BatchFolder, draft: Draft) -> list[LikelyMistake]:
+    """Return a warning if nodes would publish files with a GPS position.
+
+    Prompts and workflows are not asked about, because their authors often publish them on purpose.
+    """
+    if not (folder.disclosures and draft.with_objects and draft.publication is Publication.PUBLISHED):
+        return []
+    from facechain.media.marks.facts.sensitive_metadata import POSITIONS
+
+    return [LikelyMistake(warning=warning) for warning in disclosure_warnings(folder, POSITIONS)]
 
 
 def _known_origin(folder: BatchFolder) -> list[LikelyMistake]:

@@ -130,8 +130,8 @@ def test_the_node_makes_batches_final_under_its_name_also_after_a_restart_and_a_
     with node_of(lab) as node:
         assert publish(capsys, monkeypatch, node, 1) == "Example Lab"
         assert node.status().content["witness"]["state"] == "vouched"
-        assert run(["submit", "--batch", "images-1"]) == 0
-        assert "The link works on this machine only" in capsys.readouterr().out
+        assert run(["submit", "--batch", "images-1", "--verbose"]) == 0
+        assert "the link works on this machine only" in capsys.readouterr().out
         # It locks the vote file while it asks the node, and the node's witness uses that file too.
         output(capsys, "checkpoint", "create", "1", "--key", "admin")
     with node_of(lab) as node:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from PIL import Image
+from PIL.PngImagePlugin import PngInfo
 
 from facechain.cli.main import run
 from facechain.node.client import NodeClient
@@ -87,6 +88,58 @@ def test_script_gets_a_warning_and_a_plain_set_none(typed, capsys):
     assert "unlike groups" in output(capsys, *PUBLISH)["likely_mistakes"][0]
     write_tree("plain", {f"{name}/1.png": image(10 + number) for number, name in enumerate("abcde")})
     assert "warning" not in typed("submit", "--batch", "plain", "--publish-folder", *SIGNED)
+
+
+def save_with_metadata(name, number, *, has_position):
+    exif, text = Image.Exif(), PngInfo()
+    text.add_text("parameters", "a cat\nSteps: 20, Sampler: Euler a, CFG scale: 7, Seed: 1")
+    if has_position:
+        exif.get_ifd(0x8825).update({1: "N", 2: (52.0, 31.0, 12.0)})
+    Path(name).parent.mkdir(exist_ok=True)
+    Image.open(io.BytesIO(image(number))).save(name, exif=exif.tobytes(), pnginfo=text)
+
+
+@pytest.mark.parametrize("batch", ["ours", "ours/1.png"], ids=["folder", "one file"])
+def test_gps_position_is_asked_about_before_it_is_published(typed, capsys, batch):
+    save_with_metadata("ours/1.png", 1, has_position=True)
+    submit = ("submit", "--batch", batch, *SIGNED)
+    assert words(typed(*submit, "--dry-run")).count("GPS positions") == 1
+    assert "GPS positions" in words(typed(*submit, code=5))
+    assert words(typed(*submit, answer="y")).count("GPS positions") == 1
+    assert "[y/N]" not in typed(*submit)
+    assert any("GPS positions" in warning for warning in output(capsys, *submit)["warnings"])
+
+
+def test_metadata_is_not_asked_about_in_a_pipe_for_prompts_or_if_it_stays_unpublished(typed):
+    for number, name in enumerate(("piped", "prompt", "unpublished", "later")):
+        save_with_metadata(f"{name}/1.png", number, has_position=name != "prompt")
+    assert "GPS positions" in words(typed("submit", "--batch", "piped", *SIGNED, is_piped=True))
+    assert "prompts" in typed("submit", "--batch", "prompt", *SIGNED)
+    assert "warning" not in typed("submit", "--batch", "unpublished", "--unpublished", *SIGNED)
+    assert "warning" not in typed("submit", "--batch", "later", "--no-objects", *SIGNED)
+    assert "GPS positions" in words(typed("submit", "--batch", "later", *SIGNED, code=5))
+
+
+@pytest.mark.parametrize(
+    "options, headline, files",
+    [
+        ((), "WOULD PUBLISH", "public"),
+        (("--no-objects",), "WOULD REGISTER", "not uploaded"),
+        (("--unpublished",), "WOULD REGISTER", "unpublished"),
+        (("--private",), "WOULD REGISTER", "private"),
+        (("--encrypt",), "WOULD REGISTER", "encrypted"),
+    ],
+)
+def test_dry_run_says_what_would_be_published_by_whom_and_how(typed, capsys, options, headline, files):
+    write_tree("ours", {f"{number}.png": image(number) for number in range(2)})
+    assert run([*PLAIN, "--dry-run", "--title", "Two", "--terms", "CC0", "--model", "sdxl", *options]) == 0
+    first, *rest = capsys.readouterr().out.splitlines()
+    rows = dict(line.split(maxsplit=1) for line in rest)
+    assert first == f"{headline}: 2 images"
+    assert list(rows) == ["title", "author", "terms", "model", "files", "claim"]
+    assert (rows["title"], rows["terms"], rows["model"]) == ("Two", "CC0", "sdxl")
+    assert SUBMITTER.public.hex() in rows["author"]
+    assert rows["files"].startswith(files)
 
 
 def test_register_needs_a_published_folder_and_a_match(typed):
