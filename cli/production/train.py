@@ -21,7 +21,6 @@ from facechain.cli.common.generator_options import (
     device_option,
     folders_are_people_option,
     load_faces,
-    show,
     training_holdout_option,
 )
 from facechain.cli.common.options import (
@@ -29,15 +28,17 @@ from facechain.cli.common.options import (
     bundle_options,
     examples,
     file_option,
+    is_default,
     json_option,
     path_option,
 )
-from facechain.cli.common.output import say, say_warning
+from facechain.cli.common.output import emit, say, say_warning
 from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.progress import progress_bar
 from facechain.cli.common.stop_signals import exit_code_of, stop_on_signals
 from facechain.cli.errors import ExitCode
 from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.cli.output_formatting.training_result import training_lines
 
 from .privacy_report import dp_options, made_private, with_privacy
 from .training_advice import TrainingAdvice, advising_to_resume, explaining_lack_of_memory
@@ -223,6 +224,7 @@ def train(
     `torchrun --nproc-per-node 4 -m facechain.cli train …`.
     """
     from facechain.gan.model.config import override
+    from facechain.gan.training.checkpoint_interval import read_checkpoint_interval
     from facechain.gan.training.resumed_settings import read_resumed_settings
     from facechain.gan.training.starting_weights import open_start
 
@@ -234,6 +236,10 @@ def train(
     else:
         config, holdout_share = own.config, own.holdout_share
         _report_ignored_options(own, weights, assignments)
+    if resume and out is not None and is_default("checkpoint_images"):
+        checkpoint_images = read_checkpoint_interval(out) or checkpoint_images
+    if dry_run:
+        device = _device_for_dry_run(device)
     if dry_run and data is None:
         _check_weights(config, None if own else weights, are_needed=False)
         _print_plan(config)
@@ -264,6 +270,24 @@ def train(
     return exit_code_of(finished=finished, quiet=not group.leads)
 
 
+def _device_for_dry_run(name: str) -> str:
+    """Return the device for the checks of a dry run. A missing GPU is no error, since the run may be meant for another machine."""
+    from facechain.gan.device import DeviceError, select_gpu
+    from facechain.gan.errors import ConfigError
+
+    if name != "cuda":
+        return name
+    try:
+        select_gpu(0)
+    except (ConfigError, DeviceError, RuntimeError) as error:
+        reason = str(getattr(error, "message", error)).strip().partition("\n")[0]
+        say_warning(
+            f"the real run cannot use --device cuda on this machine: {reason}. This dry run uses the CPU"
+        )
+        return "cpu"
+    return name
+
+
 def _rehearse(
     options: TrainingAdvice,
     scratch: Path,
@@ -273,7 +297,7 @@ def _rehearse(
     resume: bool,
     compiled: bool,
 ) -> None:
-    """Raise what the real run would raise before its first step, by setting it up in the folder `scratch`.
+    """Print and raise what the real run would before its first step, by setting it up in the folder `scratch`.
 
     For a new portrait generator, the faces are only read and counted, because labelling them takes minutes.
     """
@@ -295,9 +319,10 @@ def _rehearse(
         if evaluate:
             evaluated_count(evaluate, training=len(training), held_out=len(held_out))
         return
-    run, _ = _open_run(replace(options, out=scratch), ALONE, weights, resume=resume, compiled=compiled)
+    run, faces = _open_run(replace(options, out=scratch), ALONE, weights, resume=resume, compiled=compiled)
     with closing(run):
         _check_evaluation(run, evaluate)
+        _warn_of_data(run, faces)
 
 
 def _open_run(
@@ -377,23 +402,30 @@ def _finish(
 
     In distributed training, only the first process prints.
     """
+    from facechain.gan.training.checkpoint_interval import save_checkpoint_interval
+
+    announced: tuple[str, ...] = ()
     with advice.after_failure(), closing(run):
         _check_evaluation(run, evaluate)
-        announced = _announce(run, faces) if run.group.leads else ()
+        if run.group.leads:
+            save_checkpoint_interval(run.folder, advice.checkpoint_images)
+            _announce(run)
+            announced = _warn_of_data(run, faces)
         result = _run(run, advice.checkpoint_images)
     if not run.group.leads:
         return result.finished
     distances = _evaluate(run, evaluate) if evaluate and result.finished else {}
     person, verdict = run.person_guarantee(), run.verdict()
-    content = {**_facts(run, result), **person.facts, **distances}
-    if as_json:
-        content |= {
-            "variety": verdict.variety,
-            "variety_is_low": not verdict.is_varied,
-            "losses_settled": verdict.has_settled,
-            "warnings": list(dict.fromkeys((*announced, *person.warnings))),
-        }
-    show(content, as_json=as_json)
+    content = {
+        **_facts(run, result),
+        **person.facts,
+        **distances,
+        "variety": verdict.variety,
+        "variety_is_low": not verdict.is_varied,
+        "losses_settled": verdict.has_settled,
+        "warnings": list(dict.fromkeys((*announced, *person.warnings))),
+    }
+    emit(content, as_json=as_json, lines=training_lines(run, result, distances))
     for warning in person.warnings:
         if warning not in announced:
             say_warning(warning)
@@ -458,29 +490,31 @@ def _check_weights(
 
 
 def _print_plan(config: "TrainingConfig") -> None:
+    """Print the routine notes on a configuration on stderr, and then the configuration and its cost as JSON."""
     from facechain.gan.model.config import to_json
+    from facechain.gan.model.presets import deviations, slow_start_notice
     from facechain.gan.model.training_cost_estimate import training_cost
 
+    for line in deviations(config.preset):
+        say(f"deviation from the paper: {line}")
+    if notice := slow_start_notice(config):
+        say(notice)
     click.echo(json.dumps({"config": json.loads(to_json(config)), **training_cost(config)}, sort_keys=True))
 
 
-def _announce(run: "TrainingRun", faces: "FaceSet") -> tuple[str, ...]:
-    """Describe the run on stderr before it starts, and return the warnings that were printed."""
-    from facechain.gan.model.config import Family
+def _announce(run: "TrainingRun") -> None:
+    """Describe the run on stderr before it starts."""
     from facechain.gan.model.networks import parameter_count
     from facechain.gan.model.presets import deviations, slow_start_notice
-    from facechain.gan.privacy.dataset_warnings_before_training import data_warnings, later_steps
 
     trainer, preset = run.trainer, run.config.preset
     say(
         f"{preset}: generator {parameter_count(trainer.generator):,} weights, discriminator "
         f"{parameter_count(trainer.discriminator):,}; {run.training_images:,} faces of "
-        f"{run.training_images + run.heldout_images:,} for training; {trainer.device.name}"
+        f"{run.training_images + run.heldout_images:,} for training; {trainer.device.label}"
     )
-    if run.training_images < run.config.batch:
-        say(f"fewer faces than a batch of {run.config.batch}: they are repeated, and will be memorised")
-    for line in deviations(preset):
-        say(f"deviation from the paper: {line}")
+    if count := len(deviations(preset)):
+        say(f"this preset deviates from the paper in {count} ways, which --dry-run lists")
     if trainer.images_seen:
         say(f"resumed after {trainer.images_seen:,} images")
     elif notice := slow_start_notice(run.config):
@@ -490,6 +524,15 @@ def _announce(run: "TrainingRun", faces: "FaceSet") -> tuple[str, ...]:
             f"removed the statistics and samples of an earlier attempt in {run.folder}. The ε of this run does not "
             "count them, so delete any copy too"
         )
+
+
+def _warn_of_data(run: "TrainingRun", faces: "FaceSet") -> tuple[str, ...]:
+    """Print the notes and warnings about a run's data set, and return the warnings."""
+    from facechain.gan.model.config import Family
+    from facechain.gan.privacy.dataset_warnings_before_training import data_warnings, later_steps
+
+    if run.training_images < run.config.batch:
+        say(f"fewer faces than a batch of {run.config.batch}: they are repeated, and will be memorised")
     for line in later_steps(run, faces):
         say(line)
     checks_framing = run.config.generator.family is not Family.PORTRAIT

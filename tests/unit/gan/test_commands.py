@@ -199,14 +199,17 @@ def test_produce_uses_the_embedded_generator_by_default_and_marks_name_it(
         assert registration["generator"] == open_generator(None)[0].digest.hex()
 
 
-def test_paper_preset_prints_its_deviations_and_when_faces_appear(tmp_path: Path) -> None:
+def test_paper_preset_says_when_faces_appear_and_lists_its_deviations_in_a_dry_run(tmp_path: Path) -> None:
     data = write_folder(made_faces(people=40, per_person=4, side=32), tmp_path / "faces")
     result = invoke(
         "train", "--data", data, "--out", tmp_path / "run", "--preset", "ppsa-paper", "--images", "128"
     )
     assert result.exit_code == 0, result.exception
-    assert result.stderr.count("deviation from the paper:") >= 5
-    assert "28x28" in result.stderr
+    assert result.stdout.startswith("TRAINED: ppsa-paper, on 128 images")
+    assert "deviation from the paper:" not in result.stderr
+    planned = invoke("train", "--preset", "ppsa-paper", "--dry-run")
+    assert planned.stderr.count("deviation from the paper:") >= 5
+    assert "28x28" in planned.stderr
     assert "needs about 150,000 images before rough faces appear, and this run has only 128." in result.stderr
     assert "--preset ppsa-plus" in result.stderr
 

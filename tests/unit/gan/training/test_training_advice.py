@@ -15,7 +15,7 @@ import torch
 
 from facechain.cli.main import run
 from facechain.cli.production import train as train_command
-from facechain.gan.model.checkpoints import newest_state
+from facechain.gan.model.checkpoints import load_generator, newest_state
 from facechain.gan.model.config import override
 from facechain.gan.model.presets import PRESETS, TINY
 from facechain.gan.training import collapse, loop, next_run
@@ -67,6 +67,63 @@ def test_without_a_terminal_each_checkpoint_has_a_line(capsys):
     lines = [line for line in train(capsys, "--checkpoint-images", 24).splitlines() if "left" in line]
     assert [line.partition(" images,")[0] for line in lines] == ["24 of 64", "48 of 64", "64 of 64"]
     assert re.search(r"discriminator loss [\d.]+, generator loss [\d.]+, .* 0:00:00 left", lines[-1])
+
+
+def stop_after(patch, images):
+    """Make the next run stop as after Ctrl-C, once it has seen this many images."""
+    train_until = TrainingRun.run
+
+    def stopped(run, **options):
+        return train_until(run, **options | {"stop": lambda: run.trainer.images_seen >= images})
+
+    patch.setattr(TrainingRun, "run", stopped)
+
+
+def test_a_resumed_run_keeps_its_latest_checkpoint_interval(capsys, monkeypatch):
+    with monkeypatch.context() as patch:
+        stop_after(patch, 16)
+        assert run([*TRAIN, "--images", "80", "--checkpoint-images", "8"]) == 130
+    assert capsys.readouterr().out.startswith("STOPPED: tiny, after 16 of 80 images")
+    for images, options in ((32, ()), (48, ("--checkpoint-images", 16))):
+        with monkeypatch.context() as patch:
+            stop_after(patch, images)
+            train(capsys, "--resume", *options, code=130)
+    train(capsys, "--resume")
+    assert sorted(int(path.name) for path in Path("run/checkpoints").iterdir()) == [8, 16, 24, 32, 48, 64, 80]
+    Path("run/checkpoint-interval.json").write_text("{}")
+    assert "--checkpoint-images" in train(capsys, "--resume", code=3)
+
+
+@pytest.mark.usefixtures("_teachers_loaded_once")
+def test_a_stopped_adaptation_keeps_its_matching_side_when_the_preset_changes(capsys, monkeypatch):
+    train(capsys, "--out", "public", "--images", 8)
+    write_zip(made_faces(people=12, per_person=3, seed=7), Path("private.zip"))
+    preset = replace(TINY, preset="ppsa-adapt", adapt=True, matching_side=32, flip=False, total_images=16)
+    monkeypatch.setitem(PRESETS, "ppsa-adapt", preset)
+    command = ("--data", "private.zip", "--preset", "ppsa-adapt", "--from", "public", "--dp-epsilon", 10)
+    with monkeypatch.context() as patch:
+        stop_after(patch, 8)
+        train(capsys, *command, code=130)
+    monkeypatch.setitem(PRESETS, "ppsa-adapt", replace(preset, matching_side=64))
+    said = train(capsys, *command, "--resume")
+    assert "resumed after 8 images" in said
+    assert "ignores" not in said
+    trained = load_generator(Path("run/generator.safetensors"))
+    assert (trained.config.matching_side, trained.images_seen) == (32, 16)
+
+
+@pytest.mark.parametrize("data", [(), ("--data", "my faces.zip")], ids=["without data", "with data"])
+def test_a_dry_run_for_a_gpu_elsewhere_prints_the_plan_with_a_warning(capsys, monkeypatch, data):
+    monkeypatch.setattr(torch.cuda, "is_available", lambda: False)
+    assert run(["train", *data, "--preset", "tiny", "--device", "cuda", "--dry-run"]) == 0
+    plan, said = capsys.readouterr()
+    assert json.loads(plan)["config"]["preset"] == "tiny"
+    assert re.search("warning: .*--device cuda", said)
+
+
+def test_a_dry_run_warns_of_images_that_are_not_aligned_faces(capsys):
+    write_zip(made_faces(people=5, per_person=1, side=48), Path("my faces.zip"))
+    assert re.search("warning: .*facechain crop", train(capsys, "--preset", "ppsa-plus", "--dry-run"))
 
 
 def test_slow_steps_are_reported_between_checkpoints_and_change_no_weights(capsys, monkeypatch):
