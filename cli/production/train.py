@@ -334,6 +334,7 @@ def _open_run(
     compiled: bool,
 ) -> "tuple[TrainingRun, FaceSet]":
     """Load the faces, and open a new or resumed run on them."""
+    from facechain.gan.data.reading_rules import rules_to_train
     from facechain.gan.device import open_device
 
     config, out, data = options.config, options.out, options.data
@@ -341,7 +342,8 @@ def _open_run(
         options.refuse_to_overwrite_finished_run()
     with explaining_lack_of_memory():
         where = open_device(options.device, bf16=config.bf16, number=group.local_rank)
-        faces = load_faces(data, config.generator.resolution, people=config.people, quiet=not group.leads)
+        side, rules = config.generator.resolution, rules_to_train(out, resume=resume)
+        faces = load_faces(data, side, people=config.people, quiet=not group.leads, rules=rules)
         make_run = _run_maker(
             config, out, data, faces, options.detector, device=where, group=group, resume=resume
         )
