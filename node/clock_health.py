@@ -14,7 +14,7 @@ from typing import Final
 
 from facechain.consensus.base.steps import Step
 
-from .repair_advice import command_in
+from .repair_advice import DOCTOR, command_in
 
 SETTLE_MS: Final = 60_000
 """After the system clock jumps, the node distrusts it and pauses mining for this many milliseconds."""
@@ -41,17 +41,26 @@ class ClockTrouble:
         return f"{self.reason}; {self.cure}"
 
 
-def future_tip_advice(chain: BlockTimes | None, latest_ms: int, data_dir: Path | None = None) -> str:
+def future_tip_advice(
+    chain: BlockTimes | None, latest_ms: int, data_dir: Path | None = None, *, lowest_rollback: int = 0
+) -> str:
     """Return advice for an operator whose newest block has a timestamp in the future.
 
     `latest_ms` is the latest timestamp that a block may have now. If `chain` is given, the advice names the
-    height to roll back to. Leave out `data_dir` if visitors can read the advice.
+    height to roll back to. If that is below `lowest_rollback`, as with final blocks, a plain rollback would be refused,
+    so the advice points to the plan of `doctor`. Leave out `data_dir` if visitors can read the advice.
     """
     advice, target = f"{CLOCK_ADVICE}; if the clock is right, other nodes refuse the newest blocks", "HEIGHT"
     if chain is not None:
         tip_height, time_ms_at = chain
         target = str(bisect_right(range(1, tip_height + 1), latest_ms, key=time_ms_at))
         advice += f", and block {target} is the last with a possible time"
+        if int(target) < lowest_rollback or time_ms_at(0) > latest_ms:
+            return Step(
+                f"{CLOCK_ADVICE}; if the clock is right, run ",
+                DOCTOR,
+                " on the node, which says how to go on",
+            )
     rollback = command_in(data_dir, "db", "rollback", "--to", target, "--refuse")
     where = " with the node's --data-dir" if data_dir is None else ""
     return Step(f"{advice}: stop the node and run ", rollback, where)
@@ -80,6 +89,7 @@ class ClockHealth:
         blocks_ahead_ms: int,
         peers_ahead_ms: int | None,
         chain: BlockTimes | None = None,
+        lowest_rollback: int = 0,
     ) -> ClockTrouble | None:
         """Return the current clock problem, or None if there is none.
 
@@ -89,6 +99,7 @@ class ClockHealth:
                 clock.
             peers_ahead_ms: the median offset of the peers' clocks; None if no peer has reported its time.
             chain: the times of all blocks, so that the advice can name the height to go back to.
+            lowest_rollback: the lowest height to which the chain can be rolled back without losing final blocks.
         """
         jump, ahead = self._jump_ms(), tip_ms - self._wall_ms()
         set_back = f", which was set back by {_seconds(-jump)}" if jump < 0 else ""
@@ -100,7 +111,9 @@ class ClockHealth:
         if ahead > self._limit_ms:
             return ClockTrouble(
                 reason=f"the tip of the chain is {_seconds(ahead)} ahead of this machine's clock{set_back}",
-                cure=future_tip_advice(chain, self._wall_ms() + self._limit_ms),
+                cure=future_tip_advice(
+                    chain, self._wall_ms() + self._limit_ms, lowest_rollback=lowest_rollback
+                ),
                 pauses_mining=True,
             )
         if jump:

@@ -104,3 +104,11 @@ def test_after_a_correction_the_advice_names_the_last_block_with_a_possible_time
     )
     assert found.reason.endswith("which was set back by 3,600 s")
     assert found.cure.command == "facechain db rollback --to 2 --refuse"
+    final = clocks.health.trouble(
+        tip_ms=times[-1],
+        blocks_ahead_ms=0,
+        peers_ahead_ms=None,
+        chain=(4, times.__getitem__),
+        lowest_rollback=3,
+    )
+    assert final.cure.commands == ("facechain doctor",)
