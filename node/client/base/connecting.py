@@ -5,8 +5,12 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import ssl
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from functools import cached_property
 from typing import Final, TypeAlias
+
+from facechain.node.wire.stall_limit import Stalled, stall_limit
 
 from .connection_errors import NoRoute
 
@@ -75,14 +79,14 @@ class Connector:
         return True
 
     async def _directly(self) -> Streams:
-        async with asyncio.timeout(self._seconds):
+        async with _time_limit(self._seconds):
             return await self._open(self._host, self._port, is_secure=self._is_secure)
 
     async def _through(self, address: str) -> Streams:
         from .proxy_tunnel import open_tunnel, read_proxy
 
         proxy, port = read_proxy(address)
-        async with asyncio.timeout(self._seconds):
+        async with _time_limit(self._seconds):
             reader, writer = await self._open(proxy.hostname or "", port, is_secure=proxy.scheme == "https")
             try:
                 await open_tunnel(reader, writer, proxy, self._host, self._port)
@@ -97,6 +101,19 @@ class Connector:
         return await asyncio.open_connection(
             host, port, ssl=tls, limit=READ_BYTES, happy_eyeballs_delay=_race_seconds(host)
         )
+
+
+@asynccontextmanager
+async def _time_limit(seconds: float) -> AsyncIterator[None]:
+    """Raise TimeoutError after `seconds`, not counting the time in which this process was blocked or suspended.
+
+    A plain timeout would expire during such a pause, although the system has long made the connection.
+    """
+    try:
+        async with stall_limit(seconds, lambda: 0):
+            yield
+    except Stalled:
+        raise TimeoutError from None
 
 
 def _race_seconds(host: str) -> float | None:

@@ -12,6 +12,7 @@ from aiohttp.test_utils import TestServer
 from facechain.node.client.base.connection_errors import _reason
 from facechain.node.client.base.errors import UnreachableError
 from facechain.node.client.base.low_level_client import NodeApi
+from facechain.node.client.base.node_requests import CONNECT_SECONDS
 from facechain.node.wire.tls import open_identity, server_context
 from support.web import Serve
 
@@ -38,6 +39,16 @@ async def test_requests_share_a_connection_and_those_at_one_time_do_not(serve: S
     assert first["path"] == "/a?peer=%5B%3A%3A1%5D%3A80&name=%C3%A4+%26"
     assert (second["from"], second["body"]) == (first["from"], '{"x": 1}')
     assert len({answer["from"] for answer in both}) == 2
+
+
+async def test_a_pause_of_this_process_is_not_taken_for_a_node_that_does_not_answer(
+    serve, monkeypatch
+) -> None:
+    loop = asyncio.get_running_loop()
+    real_time = loop.time
+    async with NodeApi(await serve(told)) as client:
+        loop.call_soon(monkeypatch.setattr, loop, "time", lambda: real_time() + 2 * CONNECT_SECONDS)
+        assert (await client.get("/a"))["path"] == "/a"
 
 
 async def test_a_connection_that_the_server_closed_is_replaced(serve: Serve) -> None:
