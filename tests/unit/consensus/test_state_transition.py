@@ -467,6 +467,17 @@ def test_checkpoint_is_in_force_with_a_quorum() -> None:
     assert chain.view().checkpoint() == (parent.header.height, parent.hash)
 
 
+def test_a_late_vote_in_the_same_block_does_not_lower_the_checkpoint() -> None:
+    chain = three_administrators()
+    lower, higher = (
+        Checkpoint(height=block.header.height, block_hash=block.hash) for block in chain.mine_many(2)
+    )
+    chain.mine([chain.statement(ADMIN, lower), chain.statement(SECOND, higher)])
+    chain.mine([chain.statement(ADMIN, higher), chain.statement(THIRD, lower)])
+    assert len(chain.view().endorsers(lower.height, lower.block_hash)) == 2
+    assert chain.view().checkpoint() == (higher.height, higher.block_hash)
+
+
 def test_batch_without_its_header_is_refused() -> None:
     chain = ChainBuilder()
     stage = chain.statement(SUBMITTER, make_stage())
