@@ -160,8 +160,8 @@ def import_into_node(
 ) -> tuple[SnapshotSummary, Concern | None]:
     """Create a node's store from a snapshot, and its genesis file if it has none.
 
-    Return the summary, and a warning if the node will be unable to prove checkpoints to auditors. The errors are those
-    of `import_snapshot`.
+    Return the summary, and a warning if the node cannot yet prove checkpoints to auditors. The errors are those of
+    `import_snapshot`.
     """
     has_genesis = layout.genesis_file.exists()
     network = read_genesis(layout.genesis_file).network_id if has_genesis else None
@@ -172,8 +172,15 @@ def import_into_node(
         is_pruned = bool(stored_number(reader, PRUNED_KEY))
     if not has_genesis:
         write_document(layout.genesis_file, GenesisDocument.of(genesis))
-    if not has_other_administrators(genesis, administrators, quorum):
+    if not summary.height:
         return summary, None
+    if not has_other_administrators(genesis, administrators, quorum):
+        reindex = old_checkpoints_advice(layout.root, is_pruned=False, is_running=False)
+        return summary, Concern(
+            "a snapshot lacks the data that proves its checkpoints, so audits at this node can give UNVOUCHED "
+            "until the next checkpoint",
+            "wait for that checkpoint" if is_pruned else Step("wait for that checkpoint, or, ", reindex),
+        )
     return summary, Concern(
         "the administrators have changed, and a snapshot lacks the data that proves this, "
         "so audits at this node can give UNVOUCHED",

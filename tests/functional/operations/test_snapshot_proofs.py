@@ -114,7 +114,8 @@ def test_pruned_snapshot_names_another_node(tmp_path):
 
 
 def test_snapshot_with_the_first_administrators_needs_only_the_next_checkpoint(tmp_path):
-    assert "warning" not in import_snapshot(tmp_path, is_changed=False)
+    printed = import_snapshot(tmp_path, is_changed=False)
+    assert ("UNVOUCHED" in printed, "next checkpoint" in printed) == (True, True)
     with new_node(tmp_path) as node:
         (vote,) = re.findall("`facechain (.*?)`", doctors_cure(node))
     Keystore(node.data_dir / "keys").add("ADMIN", ADMIN, None)
