@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from facechain.consensus.base.display import duration_text
 from facechain.consensus.base.steps import Command, Step, StepKind
 
+from .options import DefaultTimeout
 from .output import say, say_detail, say_warning
 
 if TYPE_CHECKING:
@@ -41,17 +44,17 @@ def await_checkpoint(
     resume: Step | None = None,
 ) -> None:
     """Wait as `wait_until_final` does, and report on stderr why that may take long, and when it has ended."""
-    from facechain.node.client.base.node_requests import line_of
+    from facechain.node.client.base.node_requests import line_of, persistent_for
     from facechain.node.client.submitting.finality import wait_until_final
     from facechain.node.client.witnessing.overdue import explain_overdue
 
     if not is_quiet:
         say_detail("waiting for a checkpoint, which takes some minutes")
 
-    def note_delay(block: int, blocks_left: int) -> None:
+    def note_delay(spacing_ms: int, block: int, blocks_left: int) -> None:
         say(
             f"note: this may take long. Witnesses do not vote early for block {block}, so it becomes final with the "
-            f"next regular checkpoint, in about {blocks_left} blocks."
+            f"next regular checkpoint, in about {duration_text(blocks_left * spacing_ms / 1_000)} ({blocks_left} blocks)."
         )
 
     async def wait(client: NodeApi) -> int:
@@ -68,7 +71,10 @@ def await_checkpoint(
             all_blocks=all_blocks,
             resume=resume,
             on_overdue=warn,
-            on_delay=None if is_quiet else note_delay,
+            on_delay=None
+            if is_quiet
+            else partial(note_delay, (await persistent_for(client, target.timeout).params()).spacing_ms),
+            outlasts_delay=isinstance(target.timeout, DefaultTimeout),
         )
 
     final = target.ask(wait)

@@ -277,6 +277,10 @@ class Wait(IntEnum):
     FINAL = 1
 
 
+class DefaultTimeout(float):
+    """The timeout of `--wait final` without `--timeout`. The module `final_wait` extends it to the regular checkpoint."""
+
+
 class _ConfirmationsOrFinal(click.IntRange):
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         if value is Wait.FINAL or str(value).strip().lower() == "final":
@@ -289,7 +293,11 @@ class _ConfirmationsOrFinal(click.IntRange):
 
 def _timeout(context: click.Context, _: click.Parameter, seconds: float) -> float:
     is_unset = context.get_parameter_source("timeout") is click.core.ParameterSource.DEFAULT
-    return FINAL_WAIT_SECONDS if is_unset and context.params.get("wait") is Wait.FINAL else seconds
+    return (
+        DefaultTimeout(FINAL_WAIT_SECONDS)
+        if is_unset and context.params.get("wait") is Wait.FINAL
+        else seconds
+    )
 
 
 def wait_options(command: Command) -> Command:
@@ -311,7 +319,8 @@ def wait_options(command: Command) -> Command:
             default=DEFAULT_WAIT_SECONDS,
             callback=_timeout,
             metavar="SECONDS",
-            help=f"Give up --wait after this long. With `--wait final`, the default is {FINAL_WAIT_SECONDS:g}.",
+            help=f"Give up --wait after this long. With `--wait final`, the default is {FINAL_WAIT_SECONDS:g}, "
+            "plus the time until the regular checkpoint if the statement has to wait for that.",
         ),
     )
 

@@ -33,6 +33,7 @@ async def wait_until_final(
     resume: Step | None = None,
     on_overdue: Callable[[Checkpoints, Overdue], Awaitable[None]] | None = None,
     on_delay: Callable[[int, int], None] | None = None,
+    outlasts_delay: bool = False,
 ) -> int:
     """Wait until a checkpoint that auditors can follow covers the statements and `height`, and return its height.
 
@@ -41,19 +42,21 @@ async def wait_until_final(
 
     `on_overdue` is called when the node begins to report a registration as overdue. The wait goes on, because a
     witness may still start. `on_delay` is called at the start if witnesses will not vote early. It gets the height
-    of the last statement's block, and the number of blocks until the regular vote.
+    of the last statement's block, and the number of blocks until the regular vote. With `outlasts_delay`, the timeout
+    then begins only when that vote is due.
 
     Raises:
         CheckFailedError: the timeout expired, or a reorganisation made the node drop one of the statements.
     """
     clock = asyncio.get_running_loop().time
     client = persistent_for(client, timeout_seconds)
-    deadline, waiting = clock() + timeout_seconds, list(statements)
+    started, waiting = clock(), list(statements)
+    deadline = started + timeout_seconds
     if all_blocks:
         height = max(height, _last_registration(await client.checkpoints()))
-    if on_delay is not None and waiting:
-        await _report_delay(client, waiting[-1], on_delay)
-    was_overdue = False
+    due = await _regular_vote_height(client, waiting[-1], on_delay) if waiting else 0
+    spacing_seconds = (await client.params()).spacing_ms / 1_000 if due and outlasts_delay else 0
+    was_overdue, tip = False, -1
     while True:
         # The checkpoint is read first, because a statement at or below it can no longer move.
         checkpoints = await client.checkpoints()
@@ -65,27 +68,35 @@ async def wait_until_final(
         if on_overdue is not None and checkpoints.overdue is not None and not was_overdue:
             await on_overdue(checkpoints, checkpoints.overdue)
         was_overdue = checkpoints.overdue is not None
+        if spacing_seconds and tip < checkpoints.height <= due:  # each block corrects the estimate
+            tip = checkpoints.height
+            deadline = clock() + (due - tip) * spacing_seconds + timeout_seconds
         if clock() + POLL_SECONDS > deadline:
+            waited = f"{round(deadline - started) if spacing_seconds else timeout_seconds:g} s"
             reach = (
                 f"proofs verify on other machines up to block {final}"
                 if final
                 else "there is no checkpoint yet"
             )
             raise CheckFailedError(
-                f"what you sent is on the chain, but not final after {timeout_seconds:g} s: {reach}",
+                f"what you sent is on the chain, but not final after {waited}: {reach}",
                 advice=Plan(resume and Step("to keep waiting, ", resume), _SHOW_VOTES),
-            ).with_values(expected=f"a checkpoint within {timeout_seconds:g} s", got=f"one at height {final}")
+            ).with_values(expected=f"a checkpoint within {waited}", got=f"one at height {final}")
         await asyncio.sleep(POLL_SECONDS)
 
 
-async def _report_delay(client: NodeApi, statement: bytes, on_delay: Callable[[int, int], None]) -> None:
+async def _regular_vote_height(
+    client: NodeApi, statement: bytes, on_delay: Callable[[int, int], None] | None
+) -> int:
+    """Return the height of the tip at which witnesses vote for a statement's block, or 0 if they vote for it early."""
     status, checkpoints = await status_if_held(client, statement), await client.checkpoints()
-    if status is None or status.height is None:
-        return
     early = (*checkpoints.registrations, *checkpoints.removals, *checkpoints.changes)
-    if status.height > max((checkpoints.final_height, *early)):
-        regular = status.height + -status.height % BLOCKS_BETWEEN
-        on_delay(status.height, max(regular + MARGIN_BLOCKS - checkpoints.height, 1))
+    if status is None or status.height is None or status.height <= max((checkpoints.final_height, *early)):
+        return 0
+    due = status.height + -status.height % BLOCKS_BETWEEN + MARGIN_BLOCKS
+    if on_delay is not None:
+        on_delay(status.height, max(due - checkpoints.height, 1))
+    return due
 
 
 def _last_registration(checkpoints: Checkpoints) -> int:

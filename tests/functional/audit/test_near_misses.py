@@ -1,11 +1,14 @@
 """A command that is nearly right gets the right one, and paths and `--wait` mean the same in all commands."""
 
+import asyncio
 import hashlib
 import re
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from facechain.cli.common.options import FINAL_WAIT_SECONDS
 from facechain.node.client.submitting import finality
 from support.governance import LAB, governance
 from support.pictures import make_picture
@@ -72,6 +75,21 @@ def test_wait_final_waits_for_a_checkpoint_and_says_when_that_takes_long(net, mo
     code, text = net.run(f"{command} --wait final --timeout 0.5")
     assert (code, "not final after" in text, "--resume" in text) == (2, True, False), text
     assert ("this may take long" in text) == is_slow, text
+
+
+def test_wait_final_without_a_timeout_lasts_until_the_regular_checkpoint(net, monkeypatch):
+    async def vote_instead_of_sleeping(_seconds):
+        await asyncio.to_thread(net.checkpoint)
+
+    monkeypatch.setattr(
+        finality,
+        "asyncio",
+        SimpleNamespace(get_running_loop=asyncio.get_running_loop, sleep=vote_instead_of_sleeping),
+    )
+    monkeypatch.setattr(finality, "POLL_SECONDS", 2 * FINAL_WAIT_SECONDS)  # longer than the usual limit
+    code, text = net.run("role propose --grant submitter new --key alice --wait final")
+    assert (code, "final: proofs verify" in text) == (0, True), text
+    assert re.search(r"about \d+ days", text)
 
 
 def test_wait_final_of_the_last_vote_ends_at_once(net):
