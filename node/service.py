@@ -182,6 +182,8 @@ class Node:
             self.hub.work.on_admitted = self.miner.on_statements
         if self.hub.images.upkeep is not None:
             self.hub.images.upkeep.may_lack_blocks = self._may_lack_blocks
+            if self._catch_up.knows_its_past:
+                self.hub.images.upkeep.first_new_height = self._start_height + 1
 
     @classmethod
     @contextlib.contextmanager
@@ -604,6 +606,7 @@ class Node:
             blocks_ahead_ms=self.chain.clock_watch.ahead_ms(clock_ms()),
             peers_ahead_ms=self.hub.clocks.median_ms(at_least=1),
             chain=(self.chain.tree.tip.height, lambda height: self.chain.tree.active[height].time_ms),
+            lowest_rollback=self.chain.lowest_fork,
         )
         cure = None if found is None else found.cure
         if found is not None and cure != self._logged_clock_advice:

@@ -82,6 +82,11 @@ class CatchUp:
         self.is_waiting = holds_miner and self._has_forgotten
         """Whether a miner is being held back. It is set before the API opens, because witnesses wait too."""
 
+    @property
+    def knows_its_past(self) -> bool:
+        """Whether the node has blocks, and has forgotten none. Ask this before it has caught up."""
+        return self._has_blocks and not self._has_forgotten
+
     def awaits_forgotten_blocks(self) -> bool:
         """Return whether the node may have forgotten blocks, and a peer may still bring them back."""
         if not self._has_forgotten:

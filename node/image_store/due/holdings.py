@@ -118,6 +118,8 @@ class FileCounts:
     """The groups of other sets that have this set's stored files too. None if the set has certainly been uploaded."""
     is_own: bool = False
     """Whether the author publishes through this node: the key is here, or has uploaded attached files."""
+    is_elsewhere: bool = False
+    """Whether that author has submitted this set through another node."""
     is_never_uploaded: bool = False
     """Whether no node was given more than the file list, which `--no-objects` uploads."""
 
@@ -145,7 +147,9 @@ class FileCounts:
     @property
     def has_lost_attached(self) -> bool:
         """After a restore, the list of uploads is as old as the backup, so an own author's files count too."""
-        return Holding.LOST in self.attached or (self.is_own and self.lacks_recorded)
+        return Holding.LOST in self.attached or (
+            self.is_own and self.lacks_recorded and not self.is_elsewhere
+        )
 
     @property
     def has_unseen_files(self) -> bool:
@@ -260,13 +264,15 @@ class SetCount:
     has_peers: bool
     earlier: SetTally
     """What is known of the sets that this round does not count."""
+    first_new_height: int | None = None
+    """From this block on, the list of uploads is known to be complete, because no restore can have set it back."""
     sets: dict[bytes, FileCounts] = field(default_factory=dict)
 
     def run(self, ids: Collection[bytes]) -> Iterator[bool]:
         """Fill `sets`, and save what the next start must know. Yields True after each short step.
 
         1. Compare each set with the storage, and find the sets with which it shares its stored files.
-        2. Decide from all those results which sets were never uploaded.
+        2. Decide from all those results which sets were never uploaded, and which went to another node.
         """
         listed = self.contents.folders.uploaded.listed
         at_no_peer = listed.noted(SetNote.AT_NO_PEER)
@@ -288,6 +294,21 @@ class SetCount:
                 set_id in denied or counts.is_submitted or not self._awaits_peers(counts)
             )
         listed.replace_noted(SetNote.AT_NO_PEER, listed.noted(SetNote.AT_NO_PEER).difference(ids) | denied)
+        self._note_sets_elsewhere()
+
+    def _note_sets_elsewhere(self) -> None:
+        """Mark the own authors' sets whose file list or labels this node has certainly never had.
+
+        Later, such a set would look like one that was lost in a restore, so the mark is saved.
+        """
+        listed = self.contents.folders.uploaded.listed
+        noted = listed.noted(SetNote.ELSEWHERE)
+        for set_id, counts in self.sets.items():
+            is_new = self.first_new_height is not None and counts.facts.place.height >= self.first_new_height
+            is_absent = counts.is_own and counts.lacks_recorded and not counts.is_submitted
+            counts.is_elsewhere = is_absent and (set_id in noted or (is_new and self.has_peers))
+        found = {set_id for set_id, counts in self.sets.items() if counts.is_elsewhere}
+        listed.replace_noted(SetNote.ELSEWHERE, listed.noted(SetNote.ELSEWHERE).difference(self.sets) | found)
 
     def _awaits_peers(self, counts: FileCounts) -> bool:
         facts, is_own = counts.facts, counts.is_own

@@ -104,6 +104,9 @@ class ImageUpkeep:
         self._runner = runner
         self.may_lack_blocks: Callable[[], bool] = lambda: False
         """Returns whether the node is still catching up. The node sets this."""
+        self.first_new_height: int | None = None
+        """The first block whose uploads cannot have been lost in a restore. The node sets this if it was not restored."""
+        self._started_ms = time.time_ns() // 1_000_000
         self._catalogue, self._tally = SetCatalogue(runner.chain), SetTally()
         self._reading, self._counting = asyncio.Lock(), asyncio.Lock()
         self._rounds = itertools.count()
@@ -125,6 +128,9 @@ class ImageUpkeep:
     def _on_update(self, update: ChainUpdate, _drops: Sequence[Drop]) -> None:
         blocks = list(blocks_in_memory(update.connected))
         statements = [item for block in blocks for item in block.body.statements]
+        if self.first_new_height is None:
+            newer = (block.header.height for block in blocks if block.header.time_ms >= self._started_ms)
+            self.first_new_height = min(newer, default=None)
         self._filled_blocks += bool(statements)
         self._chain_losses += len(update.disconnected) + len(update.connected) - len(blocks)
         self._chain_losses += sum(item.kind in DECISIONS or is_removal(item) for item in statements)
@@ -264,6 +270,7 @@ class ImageUpkeep:
             unavailable=self._fetcher.on_demand.unavailable,
             has_peers=self._fetcher.has_peers,
             earlier=earlier,
+            first_new_height=self.first_new_height,
         )
         async for _ in _with_rests(found.run(ids)):
             pass
@@ -288,7 +295,7 @@ class ImageUpkeep:
             by_height.update(counts.sought)
             if counts.has_lost_attached:
                 labels.append(counts.facts.batch.id.hex())
-            elif counts.lacks_recorded and not counts.facts.is_mirrored:
+            elif counts.lacks_recorded and not counts.facts.is_mirrored and not counts.is_elsewhere:
                 elsewhere.append(counts.facts.batch.id.hex())
         unavailable = [digest for counts in sets for digest in counts.unavailable]
         if not is_full:

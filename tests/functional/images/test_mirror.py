@@ -26,6 +26,7 @@ from facechain.node.maintenance.doctor_checks import examine_files
 from facechain.node.maintenance.doctor_set_checks import set_rows
 from facechain.node.settings.config import load_config
 from facechain.node.settings.value_types import PeerPattern
+from facechain.node.store.catch_up_marker import mark_behind
 from facechain.node.wire.errors import DisconnectReason
 from facechain.node.wire.limits import MAX_FILE_BYTES, MAX_SET_REQUESTS
 from facechain.node.wire.limits import MAX_FILE_CHUNK_BYTES as CHUNK
@@ -492,6 +493,23 @@ async def test_mirror_of_other_authors_still_misses_its_own_files(lab, authors, 
     shutil.rmtree(folder_of(node))
     async with start(mirror_authors=(STRANGER.public.hex(),)) as node:
         await counted(node, 0, (batch, "lost"))
+
+
+@pytest.mark.parametrize("is_restored", [False, True])
+async def test_list_that_went_to_another_node_is_not_lost(lab, authors, start, tmp_path, is_restored):
+    await publish(lab, authors, PICTURES[:1], key=STRANGER)
+    async with start(lab, name="home", mirror=False) as home:
+        await home.until(lambda: home.height == lab.height)
+    Keystore(tmp_path / "home/keys").add("publisher", SUBMITTER, None)
+    if is_restored:
+        mark_behind(tmp_path / "home/store")
+    batch = await publish(lab, authors, PICTURES[1:2], TABLE)
+    for _ in range(2):
+        async with start(lab, name="home", mirror=False) as home:
+            await home.until(lambda: home.height == lab.height)
+            missing = await home.node.hub.images.upkeep.count()
+            assert missing.lost_label_batches == ((batch.id.hex(),) if is_restored else ())
+            assert any("lost" in item.found for item in await findings(home)) == is_restored
 
 
 @pytest.mark.parametrize("is_lab_named", [True, False])
