@@ -49,6 +49,7 @@ from facechain.node.client.submitting.uploads.pieces import statement_in_pieces
 from .batch_splitting_and_receipts import MISSING, Part, StatementProgress, part_header
 from .prepared_batch import BatchProgress, PreparedBatch
 from .reuse import reusable
+from .signing_again import check_in_step, check_really_lost
 from .statement_signing import sign_now
 
 if TYPE_CHECKING:
@@ -141,9 +142,12 @@ class StatementSender:
         Any unused sequence numbers below its own are first filled with `cancel` statements.
         """
         self._deadline = asyncio.get_running_loop().time() + self._timeout_seconds
-        check_final_blocks(await self._client.status())
+        status = await self._client.status()
+        check_final_blocks(status)
         async with signing_lock(self.batch.outbox.root, statement.author):
-            for sequence in range(await next_sequence(self._client, statement.author), statement.sequence):
+            if unused := range(await next_sequence(self._client, statement.author), statement.sequence):
+                await check_in_step(self._client, self.batch, status)
+            for sequence in unused:
                 key, network = self.signing_key(), self.batch.genesis.network_id
                 await self._send(
                     await sign_now(key, network, Kind.CANCEL, Cancel(note=""), sequence=sequence)
@@ -243,6 +247,7 @@ class StatementSender:
             await self._check_models()
             await self._check_not_withdrawn(item, header)
             if statement is None:
+                await check_really_lost(self._client, self.batch, item.slot, self.pause_in_time)
                 self.signing_key()  # it may ask for a passphrase, for which no other program should wait
             try:
                 async with signing_lock(self.batch.outbox.root, self.batch.keys[0]):
