@@ -24,6 +24,7 @@ from facechain.media.dataset.link import is_web_address
 from facechain.media.system.trial_advice import QUICK_WAY, own_server
 from facechain.node.client.base.default_node import default_address
 from facechain.node.client.base.errors import ClientError, UnreachableError
+from facechain.node.client.base.final_blocks import RESUME_AFTER_REPAIR, FinalBlocksLost
 from facechain.node.client.base.links import is_local_link, read_link
 from facechain.node.client.base.node_requests import TOKEN_CODE, NodeRefused
 from facechain.node.client.base.node_url import DEFAULT_API, base_url, without_credentials
@@ -63,6 +64,8 @@ class _Situation:
             return self._get_node()
         if StepKind.JOINS_NETWORK in kind:
             return self._get_network()
+        if isinstance(error, FinalBlocksLost):
+            return Plan(*map(self._resuming_here, error.steps))
         if isinstance(error, UnreachableError) and self._lacks_first_node():
             return Step(own_server(), "; once it runs, repeat your command in another terminal")
         if isinstance(error, click.MissingParameter) and self._command in {"retract", "erase"}:
@@ -83,11 +86,19 @@ class _Situation:
             return self._get_token()
         return None
 
-    def with_resuming(self, advice: str) -> str:
-        """Add to the advice how the batch that waits in the outbox is sent afterwards."""
+    def _resume_command(self) -> Command:
+        """Return `submit --resume` for the node and the data directory that the user typed."""
         api = self._typed("--api")
         same_node = f" --api {shlex.quote(without_credentials(api))}" if api else ""
-        resume = Command(f"facechain submit --resume{same_node}{self._same_data_dir()}")
+        return Command(f"facechain submit --resume{same_node}{self._same_data_dir()}")
+
+    def _resuming_here(self, step: Step) -> Step:
+        parts = (self._resume_command() if part == RESUME_AFTER_REPAIR else part for part in step.parts)
+        return Step(*parts, kind=step.kind)
+
+    def with_resuming(self, advice: str) -> str:
+        """Add to the advice how the batch that waits in the outbox is sent afterwards."""
+        resume = self._resume_command()
         *earlier, last = steps_of(advice)
         kind = kind_of(advice)
         if kind == StepKind.RESUMES and not earlier:

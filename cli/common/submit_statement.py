@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import cache, partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
 import click
 
@@ -53,6 +53,8 @@ class Signing:
     data_dir: DataDir
     as_json: bool
 
+    is_removal: ClassVar[bool] = False
+
     def open_key(self, name: str | None = None) -> LedgerKey:
         """Load and decrypt the signing key `name`, by default the one that `--key` names."""
         return open_key(
@@ -81,7 +83,7 @@ class Signing:
         from facechain.node.client.base.api_tokens import ask_node
 
         async def checked(client: NodeApi) -> T:
-            check_final_blocks(await client.status())
+            check_final_blocks(await client.status(), is_removal=self.is_removal)
             return await action(client)
 
         return ask_node(self.api, self.data_dir, checked)
@@ -130,6 +132,12 @@ class Signing:
             await_checkpoint(target, ids, height=height)
 
 
+class _RemovalSigning(Signing):
+    """The options of `retract` and `erase`."""
+
+    is_removal = True
+
+
 def statement_options(command: Callable[..., object]) -> Callable[..., object]:
     """Add the options for signing and submitting a statement. The command receives them as `signing: Signing`."""
     return signing_options(bundle_options("signing", Signing)(command))
@@ -137,7 +145,7 @@ def statement_options(command: Callable[..., object]) -> Callable[..., object]:
 
 def removal_options(command: Callable[..., object]) -> Callable[..., object]:
     """Add `statement_options` with a `--key` that may be left out. Pass the result through `with_usual_key`."""
-    return signing_options(bundle_options("signing", Signing)(command), key=usual_key_option)
+    return signing_options(bundle_options("signing", _RemovalSigning)(command), key=usual_key_option)
 
 
 def with_usual_key(signing: Signing, action: str, *, yes: bool) -> Signing:

@@ -314,5 +314,7 @@ def add_resume_advice(error: ClientError) -> ClientError:
         error.add_note(KEPT_NOTE)
         error.advice = error.advice or RESUME_ADVICE
     if isinstance(error, FinalBlocksLost):  # only resuming sends the lost batches before this one
-        error.advice = Plan(*(step for step in error.steps if StepKind.REPEATS not in step.kind))
+        error.advice = Plan(
+            *(step for step in error.steps if not step.kind & (StepKind.REPEATS | StepKind.RESUMES))
+        )
     return error

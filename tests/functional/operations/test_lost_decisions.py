@@ -253,6 +253,22 @@ def test_a_lost_withdrawal_is_named_between_two_that_the_node_has(lab):
         assert [item["what"] for item in named(lab)] == [f"the withdrawal of image 1 of {lab.batch}"]
 
 
+@pytest.mark.parametrize(
+    "removal",
+    ["retract set/00000000.png --reason mistake", "retract set --reason x", "erase set/00000000.png"],
+)
+@pytest.mark.parametrize("has_resumed", [False, True])
+def test_a_removal_before_resuming_goes_ahead_and_names_the_link_at_stake(lab, capsys, removal, has_resumed):
+    with lab.running():
+        (lost,) = lab.publish("second")
+    lab.restore("--replace", "--abandon-final-blocks")
+    with lab.running():
+        if has_resumed:
+            lab.json("submit --resume")
+        assert run([*removal.split(), "--key", "publisher"]) == 0
+    assert (lost in capsys.readouterr().err) != has_resumed
+
+
 def test_nothing_is_signed_while_final_blocks_are_lost(lab, capsys):
     with lab.running():
         (lost,) = lab.publish("second")
@@ -275,7 +291,10 @@ def test_nothing_is_signed_while_final_blocks_are_lost(lab, capsys):
             ("retract", "set", "--reason", "x"),
         ):
             code, error = failure(capsys, *removal, "--key", "publisher")
-            assert (code, "repeat your command" in error) == (4, True)
+            assert (code, "facechain node picture hide" in error) == (4, True)
+            assert error.index("facechain submit --resume") < error.index("repeat your command")
+        error = failure(capsys, "erase", lost, "--key", "publisher", "--api", url)[1]
+        assert f"facechain submit --resume --api {url}" in " ".join(error.split())
 
     async def serve():
         async with live_node(lab.layout.root, GENESIS) as server:

@@ -32,7 +32,7 @@ from facechain.node.client.base.links import batch_link
 from facechain.node.client.base.versions import versions_of
 from facechain.node.client.submitting.batch_parts import all_parts, author_of_pruned, stage_details
 from facechain.node.client.submitting.key_rotation_lookup import is_administrator
-from facechain.node.client.submitting.upkeep.lost_batches import batches_with
+from facechain.node.client.submitting.upkeep.lost_batches import batches_with, warn_of_lost_links
 
 from .pending_erasures import PendingErasures
 from .withdrawal_targets import claims_of
@@ -83,11 +83,12 @@ async def erase_attachments(
 
     `on_warning` gets a warning for each other version that still has attachments.
     """
-    check_final_blocks(await client.status())  # the lost blocks may have the target
+    check_final_blocks(await client.status(), is_removal=True)  # the lost blocks may have the target
     request = await _plan(client, target, author.key.public)
     with suppress(ClientError):  # the request does not depend on these remarks
         for warning in await _copies_that_stay(client, outbox, request.batch):
             on_warning(warning)
+    await warn_of_lost_links(client, outbox, author.key.public, on_warning)
     sent = await author.say(client, Kind.CANCEL, request.payload(), wait=0, timeout=0)
     await in_thread(_remember, outbox, request, sent.id)
     return await client.wait(sent.id, confirmations=wait, timeout_seconds=timeout_seconds) if wait else sent

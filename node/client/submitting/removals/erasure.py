@@ -36,6 +36,7 @@ from facechain.node.client.submitting.batch_parts import author_of_pruned
 from facechain.node.client.submitting.key_rotation_lookup import is_administrator, predecessors
 from facechain.node.client.submitting.outbox.archive import with_archived
 from facechain.node.client.submitting.statement_signing import status_if_held
+from facechain.node.client.submitting.upkeep.lost_batches import warn_of_lost_links
 from facechain.node.client.submitting.uploads.thumbnails_and_privacy_warnings import predates_erasure
 
 from .attachment_erasure import attachment_warnings
@@ -116,7 +117,7 @@ async def erase(
             raise
         guard.on_warning(PIXELS_BARRED)
         return ErasureReceipt(statements=(), files=0, warnings=(NODE_NOT_ASKED,), waiting=len(withheld))
-    check_final_blocks(status)  # the lost blocks may have the target
+    check_final_blocks(status, is_removal=True)  # the lost blocks may have the target
     is_old_node, is_admin = predates_erasure(status), await is_administrator(client, key)
     if others := [item for item in waiting if item.author != key]:
         earlier = await predecessors(client, key)
@@ -144,6 +145,8 @@ async def erase(
     guard = guard.without_question() if withheld else guard  # the erasure has begun, so it is too late to ask
     warnings += await guard.check(client, "erase", mined, is_image=all(at is not None for _, at in mined))
     warnings += await attachment_warnings(client, target, named, is_erasure=True)
+    if requests:
+        await warn_of_lost_links(client, outbox, key, guard.on_warning)
     sent = await _send(client, author, requests, withheld, timeout_seconds)
     await in_thread(_remember, outbox, dict(zip(requests, sent, strict=True)))
     if wait:

@@ -27,7 +27,11 @@ from facechain.node.client.base.final_blocks import check_final_blocks
 from facechain.node.client.base.node_requests import NodeRefused
 from facechain.node.client.batch.batch_rejection import BatchRejected
 from facechain.node.client.submitting.key_rotation_lookup import NO_ROLE, is_administrator
-from facechain.node.client.submitting.upkeep.lost_batches import batches_with, note_withdrawals
+from facechain.node.client.submitting.upkeep.lost_batches import (
+    batches_with,
+    note_withdrawals,
+    warn_of_lost_links,
+)
 
 from .deciding_claims import image_claims, valid_elsewhere
 from .shared_images import DEFAULT_GUARD, LossGuard
@@ -81,7 +85,7 @@ async def plan_retractions(
 
     With `keep_attached`, they ask nodes to go on serving the files as attachments of the author's batches.
     """
-    check_final_blocks(await client.status())  # the lost blocks may have the target
+    check_final_blocks(await client.status(), is_removal=True)  # the lost blocks may have the target
     reason += KEEP_ATTACHED_TAG if keep_attached else ""
     parts = await target_parts(client, outbox, target, allows_part=guard.force or record is not None)
     if record is not None and target.digest in parts and not target.is_whole_batch:
@@ -112,6 +116,7 @@ async def plan_retractions(
     elif still_valid and not chosen:
         guard.on_warning(_describe_still_valid(still_valid))
     await guard.check(client, "withdraw", targets, is_image=bool(chosen), keep_attached=keep_attached)
+    await warn_of_lost_links(client, outbox, key, guard.on_warning)
     disputed = _warn_of_disputed(chosen, guard)
     return RetractionPlan(
         payloads=payloads, still_valid=still_valid, unfinished=unfinished, disputed=disputed
@@ -138,7 +143,7 @@ async def plan_image_retractions(
         NotFoundError: no image is left to withdraw.
         RefusedError: only other keys can withdraw the images that are left.
     """
-    check_final_blocks(await client.status())  # the lost blocks may have the target
+    check_final_blocks(await client.status(), is_removal=True)  # the lost blocks may have the target
     reason += KEEP_ATTACHED_TAG if keep_attached else ""
     is_admin = await is_administrator(client, key)
     images = await in_thread(_hash_images, paths)
@@ -175,6 +180,7 @@ async def plan_image_retractions(
     targets = [(item.batch, item.record) for item in chosen]
     await draft_retraction(client, outbox, targets[0][0], record=targets[0][1], reason=reason)
     await guard.check(client, "withdraw", targets, is_image=True, keep_attached=keep_attached)
+    await warn_of_lost_links(client, outbox, key, guard.on_warning)
     payloads = [Retract(target=part, record=record, reason=reason) for part, record in targets]
     valid, disputed = _deciding_batches(left), _warn_of_disputed(list(chosen), guard)
     return RetractionPlan(payloads=payloads, still_valid=valid, unfinished=unfinished, disputed=disputed)

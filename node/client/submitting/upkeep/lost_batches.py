@@ -30,7 +30,8 @@ from facechain.node.client.base.errors import CheckFailedError, ClientError, Not
 from facechain.node.client.base.responses import Fields
 from facechain.node.client.submitting.key_rotation_lookup import is_administrator
 from facechain.node.client.submitting.outbox.archive import OutboxArchive, with_archived
-from facechain.node.client.submitting.outbox.store import drop_command
+from facechain.node.client.submitting.outbox.sequence_numbers import next_sequence
+from facechain.node.client.submitting.outbox.store import OutboxBatch, drop_command
 from facechain.node.client.submitting.statement_signing import status_if_held
 from facechain.node.client.submitting.uploads.attachment_upload import (
     PublishedFiles,
@@ -44,7 +45,7 @@ from facechain.node.repair_advice import command_in
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
-    from facechain.node.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
+    from facechain.node.client.submitting.outbox.store import Draft, Outbox
 
 FINAL_FILE: Final = "final"
 """An empty file in the folder of a batch that a checkpoint covers."""
@@ -175,18 +176,54 @@ async def _lost_though_final(
     client: NodeApi, outbox: Outbox, network: bytes
 ) -> tuple[list[OutboxBatch], list[OutboxBatch]]:
     """Return the final batches and the archived batches that the node has lost, each list newest first."""
-
-    async def until_held(newest_first: Iterable[OutboxBatch]) -> list[OutboxBatch]:
-        lost = []
-        for group in newest_first:
-            if not await is_lost(client, group):
-                break
-            lost.append(group)
-        return lost
-
     final = sorted(published(filter(is_final, outbox.groups()), network), key=lambda group: -group.height())
     archived = published(OutboxArchive(outbox, network).newest_first(), network)
-    return await until_held(final), await until_held(archived)
+    return await _until_held(client, final), await _until_held(client, archived)
+
+
+async def _until_held(client: NodeApi, newest_first: Iterable[OutboxBatch]) -> list[OutboxBatch]:
+    lost = []
+    for group in newest_first:
+        if not await is_lost(client, group):
+            break
+        lost.append(group)
+    return lost
+
+
+async def warn_of_lost_links(
+    client: NodeApi, outbox: Outbox, key: bytes, warn: Callable[[str], object]
+) -> None:
+    """Warn if the next statement of `key` ends the chance of a lost batch to come back under its link.
+
+    A withdrawal or an erasure may be urgent, so this neither refuses nor fails.
+    """
+    with suppress(ClientError, DecodeError, *_UNREADABLE):
+        network, following = (await client.status()).network_id, await next_sequence(client, key)
+
+        def of_key(groups: Iterable[OutboxBatch]) -> Iterator[OutboxBatch]:
+            return (
+                group
+                for group in published(groups, network)
+                if (group.receipt() or {}).get("author") == key.hex()
+            )
+
+        own = await in_thread(list, of_key(reversed(outbox.groups())))
+        mined = sorted(filter(OutboxBatch.height, own), key=OutboxBatch.height, reverse=True)
+        archived = of_key(OutboxArchive(outbox, network).newest_first())
+        lists = (mined, (group for group in own if not group.height()), archived)
+        lost = [group for groups in lists for group in await _until_held(client, groups)]
+        at_stake = [
+            group
+            for group in lost
+            if following <= _signed_sequence(group) < math.inf and not any(group.path.glob("*.withdrawn"))
+        ]
+        if at_stake:
+            first = min(at_stake, key=_signed_sequence)
+            warn(
+                f"the node lacks {len(at_stake):,} of this key's batches, and this command takes the next sequence "
+                f"number, so their links may never work again, beginning with {first.given_link()}; afterwards, run "
+                f"`{command_in(outbox.data_dir, 'submit', '--resume')}` to register them again, and pass on any new link"
+            )
 
 
 def in_signed_order(batches: Sequence[tuple[OutboxBatch, Draft]]) -> list[tuple[OutboxBatch, Draft]]:
@@ -318,7 +355,7 @@ async def lost_batches(
             if height is None and not any(group.path.glob("*.withdrawn")):
                 source = group.draft().source
                 warn(
-                    f"the batch from {source} has left the chain; if it is sent again, repeat any withdrawal or erasure that was made from another data directory"
+                    f"the batch from {source} is not on this node's chain; if it is sent again, repeat any withdrawal or erasure that was made from another data directory"
                 )
             if height is None or await _lacks_files(client, group, receipt):
                 lost.append(group)
