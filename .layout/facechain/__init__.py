@@ -1,4 +1,4 @@
-"""facechain is a peer-to-peer network that keeps proof that a face is synthetic, unaltered and of known origin.
+"""facechain is a peer-to-peer ledger of synthetic faces.
 
 Importing this package installs the import hook that keeps old module paths working. The import must stay
 fast, so `__version__` is computed on first access.

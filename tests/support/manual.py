@@ -4,6 +4,7 @@ How a page is read:
 
 - A `sh` block is typed into the shell. If "In a second terminal" (or a third) introduces it, it keeps running.
 - The `text` block after it has lines that the commands must print, in that order. `…` stands for any text.
+- A step with `marks_every_cut` must print nothing else, except where the block has a line with only `…`.
 - The exit code is 0, unless the page names another one before the next `sh` block.
 - A command with `…` in it is copied from the output of an earlier command.
 - `LINK` stands for the newest link to a batch when the page first uses it.
@@ -40,6 +41,7 @@ class Step:
     keeps_running: bool = False
     shown: str = ""
     exit_code: int = 0
+    marks_every_cut: bool = False
 
 
 def steps_of(name: str, folder: Path = TUTORIALS, *, section: str = "") -> list[Step]:
@@ -69,14 +71,24 @@ def shell_steps_of(guide: str, section: str = "") -> list[Step]:
     return [step for step in steps if not step.commands.startswith("cat > ")]
 
 
+def line_pattern(line: str) -> str:
+    """Return what matches one line of a page. Spaces and line breaks may differ, because they depend on the terminal."""
+    parts = (r"\s+".join(map(re.escape, part.split())) for part in line.split("…"))
+    return f"^ *{ANY_TEXT.join(parts)} *$"
+
+
 def find(lines: str, output: str) -> re.Match[str] | None:
-    """Find the lines in the output. Spaces and line breaks may differ, because they depend on the terminal."""
-    patterns = (
-        "^ *" + ANY_TEXT.join(r"\s+".join(map(re.escape, part.split())) for part in line.split("…")) + " *$"
-        for line in lines.splitlines()
-        if line.strip()
-    )
+    """Find the lines in the output, in their order."""
+    patterns = (line_pattern(line) for line in lines.splitlines() if line.strip() not in {"", "…"})
     return re.search(r"(?s:.*?)".join(patterns), output, re.MULTILINE)
+
+
+def is_shown_in_full(lines: str, output: str) -> bool:
+    """Return whether the lines are the whole output, apart from the cuts that they mark with `…`."""
+    patterns = (
+        r"(?:.*\n)*?" if line == "…" else rf"{line_pattern(line)}\n+" for line in lines.splitlines() if line
+    )
+    return re.fullmatch("".join(patterns), output, re.MULTILINE) is not None
 
 
 class Terminal:
@@ -112,6 +124,8 @@ class Terminal:
         output = log.read_text("utf-8")
         assert exit_code == step.exit_code, f"$ {commands}{output}"
         assert find(step.shown, output), f"$ {commands}{output}\nThe page shows:\n{step.shown}"
+        if step.marks_every_cut:
+            assert is_shown_in_full(step.shown, output), f"$ {commands}{output}\nA cut is not marked with …"
         self.printed += output
         return output
 

@@ -1,6 +1,7 @@
 """The README and the hand-written reference pages agree with the product."""
 
 import re
+import tomllib
 from pathlib import Path
 
 import click
@@ -16,6 +17,12 @@ README = (ROOT / "README.md").read_text(encoding="utf-8")
 def test_the_name_is_told_apart() -> None:
     assert "portrait generator" in README
     assert "`facechain-node`" in README
+
+
+def test_one_sentence_says_what_facechain_is() -> None:
+    sentence = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]["description"]
+    assert README.splitlines()[2] == sentence
+    assert sentence in (ROOT / "node/explorer/templates/index.html").read_text("utf-8")
 
 
 def test_every_exit_code_is_documented() -> None:

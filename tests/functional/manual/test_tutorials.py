@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -10,7 +11,17 @@ from huggingface_hub import try_to_load_from_cache
 from PIL import Image
 
 from facechain.media.anonymization.detection import yunet
-from support.manual import OWN_HOST, ROOT, Step, Terminal, find, shell_steps_of, steps_of, terminal
+from support.manual import (
+    OWN_HOST,
+    ROOT,
+    Step,
+    Terminal,
+    find,
+    is_shown_in_full,
+    shell_steps_of,
+    steps_of,
+    terminal,
+)
 from support.photographs import YUNET
 
 PHOTOS = os.environ.get("FACECHAIN_TEST_PHOTOS", "")
@@ -107,8 +118,9 @@ def test_anonymize(tmp_path: Path) -> None:
 
 
 def test_readme(tmp_path: Path) -> None:
+    steps = [replace(step, marks_every_cut=True) for step in steps_of("README", ROOT)]
     with terminal(tmp_path) as reader:
-        follow_and_examine(reader, steps_of("README", ROOT), tmp_path)
+        follow_and_examine(reader, steps, tmp_path)
     assert len(list(tmp_path.glob("test-people/images/*.png"))) == 24
     assert not (tmp_path / "data/facechain-testnet").exists()
 
@@ -119,3 +131,13 @@ def test_a_line_that_was_not_printed_is_noticed() -> None:
     assert not find("peers 2\n", output)
     assert not find("height 1\n", output)
     assert not find("peers 1\nheight …\n", output)
+
+
+def test_a_cut_that_is_not_marked_is_noticed() -> None:
+    output = "PUBLISHED: 4 images\nwarning: no seed was\n  registered\nlink http://node/1\n"
+    assert is_shown_in_full("PUBLISHED: 4 images\n…\nlink …\n", output)
+    assert is_shown_in_full("PUBLISHED: 4 images\nwarning: …\nlink …\n", output)
+    assert not is_shown_in_full("PUBLISHED: 4 images\nlink …\n", output)
+    assert not is_shown_in_full("PUBLISHED: 4 images\nwarning: …\n", output)
+    assert not is_shown_in_full("link …\n", output)
+    assert not is_shown_in_full("", output)
