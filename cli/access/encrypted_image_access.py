@@ -19,10 +19,10 @@ from facechain.cli.common.options import (
     json_option,
     passphrase_file_option,
 )
-from facechain.cli.common.output import emit, facts, say
+from facechain.cli.common.output import emit, facts, say, say_warning
 from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.submit_statement import Signing, statement_options
-from facechain.cli.errors import UsageError
+from facechain.cli.errors import RefusedError, UsageError
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.media.dataset.link import is_web_address
 from facechain.node.settings.data_dir import known_network
@@ -103,7 +103,7 @@ def key(*, out: Path, no_passphrase: bool, passphrase_file: Path | None, as_json
     exists=True,
     cls=LongNameOption,
     metavar="FILE",
-    help="The batch's content key: a file of 32 bytes that only you can read.  [default: that of `submit "
+    help="The batch's content key: a file of 32 bytes that only you can read. It is tested on the stored images.  [default: that of `submit "
     "--encrypt`]",
 )
 @click.option(
@@ -132,12 +132,26 @@ def grant(
     viewer_key = public_key(signing.data_dir, viewer)
     given = None if content_key is None else _content_key(content_key)
     author, trusted = signing.open_key(), known_network(signing.data_dir)
+    warnings: list[str] = []
     payload = signing.ask(
         lambda client: draft_grant(
-            client, batch_id, viewer_key, key=given or author, until_height=until_height, trusted=trusted
+            client,
+            batch_id,
+            viewer_key,
+            key=given or author,
+            until_height=until_height,
+            trusted=trusted,
+            on_warning=warnings.append,
         )
     )
-    signing.submit("view grant", Kind.VIEW_GRANT, payload, author=author)
+    try:
+        signing.submit("view grant", Kind.VIEW_GRANT, payload, author=author)
+    except RefusedError:
+        warnings.clear()  # they are about a grant that does not exist
+        raise
+    finally:
+        for warning in warnings:
+            say_warning(warning)
 
 
 @view.command("open", epilog=examples("facechain view open 51ac…7e --view-key viewer.pem --out batch.key"))

@@ -10,12 +10,13 @@ of the decrypted images are all checked here.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Iterable
-from contextlib import suppress
+import logging
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.hashing import sha256
@@ -29,7 +30,7 @@ from facechain.media.formats.identification import format_of
 from facechain.media.system.role_advice import grant_advice
 
 from .base.asyncio_bridge import in_thread
-from .base.errors import CheckFailedError, NotFoundError, RefusedError, UsageError
+from .base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError, UsageError
 from .base.file_errors import reading_input
 from .base.responses import Fields
 from .submitting.batch_parts import all_parts, registered_parts
@@ -45,7 +46,13 @@ if TYPE_CHECKING:
 
     from .base.low_level_client import NodeApi
 
+_log = logging.getLogger(__name__)
+
 FETCHED_AT_ONCE: Final = 8
+KEY_TESTS_MAX: Final = 8
+"""A content key counts as wrong once it has failed on this many images, or on all that the node has."""
+_NO_KEY: Final = (CheckFailedError, RefusedError, NotFoundError)
+"""The errors which mean that a key does not open one batch, the most telling first."""
 
 DecryptionKey: TypeAlias = "bytes | X25519PrivateKey | LedgerKey"
 """A key that can decrypt a private batch's images.
@@ -63,6 +70,13 @@ class PrivateBatch:
     author: bytes
     header: BatchHeader
     payload: ImageBatch
+
+
+class _Selection(NamedTuple):
+    """The id of a batch, and each of its parts with the positions of the wanted images."""
+
+    batch: bytes
+    parts: list[tuple[PrivateBatch, range]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -191,17 +205,27 @@ async def _find_parts(
     return parts
 
 
-async def granted_key(client: NodeApi, batch: bytes, viewer: X25519PrivateKey, network_id: bytes) -> bytes:
+async def granted_key(
+    client: NodeApi,
+    batch: bytes,
+    viewer: X25519PrivateKey,
+    network_id: bytes,
+    *,
+    test: Callable[[bytes], Awaitable[bool | None]] | None = None,
+) -> bytes:
     """Return the symmetric key of an encrypted batch, taken from the newest valid grant of access to `viewer`.
+
+    A grant is skipped if `test` returns False for its key.
 
     Raises:
         NotFoundError: the viewer has no grant for the batch.
         RefusedError: all of the viewer's grants have expired.
+        CheckFailedError: the grants that have not expired all have a wrong key.
     """
     from facechain.node.keys import view_keys
 
     answer = Fields.of("grants", await client.get(f"/v1/batches/{batch.hex()}/grants"))
-    height, ended = answer.number("height"), None
+    height, ended, wrong = answer.number("height"), None, None
     for item in reversed(answer.objects("grants")):
         about = view_keys.KeyWrapContext(network_id=network_id, batch=batch, viewer=item.hash("viewer"))
         try:
@@ -219,7 +243,14 @@ async def granted_key(client: NodeApi, batch: bytes, viewer: X25519PrivateKey, n
                 f"the node sent a key that is not the one in grant {item.text('id')}",
                 advice="ask another node",
             ).with_values(expected="the key that its statement has", got="another one")
-        return key
+        if test is None or await test(key) is not False:
+            return key
+        wrong = item.text("id")
+    if wrong is not None:
+        raise CheckFailedError(
+            f"the key in grant {wrong} does not decrypt the images of batch {batch.hex()}",
+            advice="ask the author of the batch to run `facechain view grant` again, with this batch's key",
+        )
     if ended is not None:
         raise ended
     raise NotFoundError(
@@ -290,14 +321,12 @@ async def authors_key(client: NodeApi, batch_id: bytes, author: LedgerKey, netwo
     key = content_key(author, batch.header.manifest_hash)
     if await _opens_any(client, batch, key, [0]):
         return key
-    others = await all_parts(client, batch_id) if batch.header.part_count > 1 else ()
     is_all_gone = True
-    for part_id in dict.fromkeys((batch_id, *others)):
-        part = await find_batch(client, part_id, network_id)
-        left = await _remaining_images(client, part)
-        if await _opens_any(client, part, key, left[:FETCHED_AT_ONCE]):
-            return key
-        is_all_gone &= not left
+    async with aclosing(_samples(client, batch, network_id)) as samples:
+        async for part, numbers in samples:
+            if await _opens_any(client, part, key, numbers):
+                return key
+            is_all_gone &= not numbers
     if is_all_gone:
         raise NotFoundError(f"all images of batch {batch_id.hex()} were withdrawn or erased")
     raise NotFoundError(
@@ -315,6 +344,56 @@ async def _opens_any(client: NodeApi, batch: PrivateBatch, key: bytes, numbers: 
         if image.data is not None:
             return True
     return False
+
+
+async def _test_key(
+    client: NodeApi, batch: PrivateBatch, network_id: bytes, key: bytes, *, first: int = 0
+) -> bool | None:
+    """Return whether `key` decrypts any of several images of a batch, or None if the node has no file to test it on.
+
+    The image at the position `first` is tried first, which usually settles it.
+    """
+    if result := await _decrypts(client, batch.payload.records[first], key):
+        return result
+    failures = 0
+    async with aclosing(_samples(client, batch, network_id)) as samples:
+        async for part, numbers in samples:
+            outcomes = [await _decrypts(client, part.payload.records[at], key) for at in numbers]
+            if any(outcomes):
+                return True
+            failures += outcomes.count(False)
+            if failures >= KEY_TESTS_MAX:
+                break
+    return False if failures else result
+
+
+async def _samples(
+    client: NodeApi, batch: PrivateBatch, network_id: bytes
+) -> AsyncGenerator[tuple[PrivateBatch, list[int]], None]:
+    """Yield each part of a batch, beginning with `batch`, with the positions of a few images to test a key on."""
+    yield batch, (await _remaining_images(client, batch))[:KEY_TESTS_MAX]
+    for part_id in await _other_parts(client, batch):
+        part = await find_batch(client, part_id, network_id)
+        yield part, (await _remaining_images(client, part))[:KEY_TESTS_MAX]
+
+
+async def _other_parts(client: NodeApi, batch: PrivateBatch) -> list[bytes]:
+    parts = await all_parts(client, batch.id) if batch.header.part_count > 1 else ()
+    return [part for part in parts if part != batch.id]
+
+
+async def _decrypts(client: NodeApi, record: Record, key: bytes) -> bool | None:
+    """Return whether `key` decrypts an image. A missing, damaged or unencrypted file says nothing, and gives None."""
+    from facechain.node.keys.image_encryption import EncryptedFileInvalid, decrypt_image, is_encrypted_image
+
+    data = await client.image_object(record.file_hash)
+    if data is None or sha256(data) != record.file_hash or not is_encrypted_image(data):
+        return None
+    try:
+        await asyncio.to_thread(decrypt_image, data, key)
+    except EncryptedFileInvalid:
+        return False
+    return True
 
 
 async def _remaining_images(client: NodeApi, part: PrivateBatch) -> list[int]:
@@ -346,9 +425,9 @@ async def save_images(
     are numbered consecutively.
     """
     network_id = trusted or (await client.status()).network_id
-    named, wanted = await _wanted_images(client, subject, network_id, is_whole_batch=is_whole_batch)
+    choices = await _wanted_images(client, subject, network_id, is_whole_batch=is_whole_batch)
+    (named, wanted), key = await _choose_batch(client, choices, opener, network_id)
     saved = SavedImages(batch=named, folder=folder)
-    key = await _content_key(client, wanted[0][0], opener, network_id)
     make_folders(folder, mode=0o700)
     first = 0
     for batch, numbers in wanted:
@@ -364,8 +443,8 @@ async def save_images(
 
 async def _wanted_images(
     client: NodeApi, subject: Path | bytes, network_id: bytes, *, is_whole_batch: bool
-) -> tuple[bytes, list[tuple[PrivateBatch, range]]]:
-    """Return the id of the batch that `subject` names, and each part with the positions of its wanted images.
+) -> list[_Selection]:
+    """Return the images that `subject` names. For one image, there is a selection for each batch that contains it.
 
     The node's list of parts is asked last where possible, since a node has none while it builds its index.
     """
@@ -374,14 +453,49 @@ async def _wanted_images(
     ids = await whole_batch_parts(client, subject) if is_whole_batch and isinstance(subject, bytes) else ()
     if isinstance(subject, Path) or not ids:
         try:
-            batch, numbers = await _resolve_subject(client, subject, network_id)
+            found = await _resolve_subject(client, subject, network_id)
         except NotFoundError:
             if isinstance(subject, Path) or not (ids := await registered_parts(client, subject)):
                 raise
         else:
-            return batch.id, [(batch, numbers)]
+            return [_Selection(batch.id, [(batch, numbers)]) for batch, numbers in found]
     parts = await _find_parts(client, subject, ids, network_id)
-    return subject, [(part, range(len(part.payload.records))) for part in parts]
+    return [_Selection(subject, [(part, range(len(part.payload.records))) for part in parts])]
+
+
+async def _choose_batch(
+    client: NodeApi, choices: Sequence[_Selection], opener: DecryptionKey, network_id: bytes
+) -> tuple[_Selection, bytes]:
+    """Return the oldest of `choices` that `opener` decrypts, with its content key.
+
+    If there is none, return one for which `opener` has a key, so that saving it reports what is wrong with the files.
+    """
+    if isinstance(opener, LedgerKey):
+        choices = [choice for choice in choices if choice.parts[0][0].author == opener.public] or choices
+    errors: list[ClientError] = []
+    untested: list[tuple[_Selection, bytes]] = []
+    wrong: list[tuple[_Selection, bytes]] = []
+    for choice in choices:
+        batch, numbers = choice.parts[0]
+        try:
+            key = await _content_key(client, batch, opener, network_id, first=numbers[0])
+        except _NO_KEY as error:
+            errors.append(error)
+            continue
+        if len(choices) == 1:
+            return choice, key
+        outcome = await _decrypts(client, batch.payload.records[numbers[0]], key)
+        if outcome:
+            return choice, key
+        (untested if outcome is None else wrong).append((choice, key))
+    if untested or wrong:
+        return (untested or wrong)[0]
+    raise _most_telling(errors)
+
+
+def _most_telling(errors: Sequence[ClientError]) -> ClientError:
+    """Choose the error to report. A wrong or expired grant says more than that another batch or part has none."""
+    return next(error for kind in _NO_KEY for error in errors if isinstance(error, kind))
 
 
 async def _save(image: DecryptedImage, saved: SavedImages) -> None:
@@ -395,8 +509,8 @@ async def _save(image: DecryptedImage, saved: SavedImages) -> None:
 
 async def _resolve_subject(
     client: NodeApi, subject: Path | bytes, network_id: bytes
-) -> tuple[PrivateBatch, range]:
-    """Find the private batch that the user wants to decrypt, and the positions of the wanted images in it.
+) -> list[tuple[PrivateBatch, range]]:
+    """Find the private batches that the user may mean, oldest first, each with the positions of the wanted images.
 
     `subject` is a batch's id, which selects all its images, or the hash or path of one image.
     """
@@ -409,35 +523,38 @@ async def _resolve_subject(
         digest = subject
         with suppress(NotFoundError):
             batch = await find_batch(client, digest, network_id)
-            return batch, range(len(batch.payload.records))
+            return [(batch, range(len(batch.payload.records)))]
+    batches = []
     for found in await client.registrations(digest):
         if found.batch is not None and found.record is not None:
-            with suppress(UsageError):  # the image may also be in a public batch
+            with suppress(UsageError, NotFoundError):  # that batch may be public, or pruned
                 batch = await find_batch(client, found.batch, network_id)
                 if found.record < len(batch.payload.records):
-                    return batch, range(found.record, found.record + 1)
-    raise NotFoundError(f"{digest.hex()} is neither a private batch nor an image of one")
+                    batches.append((batch, range(found.record, found.record + 1)))
+    if not batches:
+        raise NotFoundError(f"{digest.hex()} is neither a private batch nor an image of one")
+    return batches
 
 
 async def _content_key(
-    client: NodeApi, batch: PrivateBatch, opener: DecryptionKey, network_id: bytes
+    client: NodeApi, batch: PrivateBatch, opener: DecryptionKey, network_id: bytes, *, first: int
 ) -> bytes:
+    """Return the batch's content key. A viewer's grants are tested, beginning with the image at position `first`."""
     if isinstance(opener, bytes):
         return opener
     if isinstance(opener, LedgerKey):
         return await authors_key(client, batch.id, opener, network_id)
+    test = partial(_test_key, client, batch, network_id, first=first)
     try:
-        return await granted_key(client, batch.id, opener, network_id)
-    except (NotFoundError, RefusedError) as error:
+        return await granted_key(client, batch.id, opener, network_id, test=test)
+    except _NO_KEY as error:
         errors = [error]
-    parts = await all_parts(client, batch.id) if batch.header.part_count > 1 else ()
-    for part in (other for other in parts if other != batch.id):
+    for part in await _other_parts(client, batch):
         try:
-            return await granted_key(client, part, opener, network_id)
-        except (NotFoundError, RefusedError) as error:
+            return await granted_key(client, part, opener, network_id, test=test)
+        except _NO_KEY as error:
             errors.append(error)
-    # That a grant has ended says more than that another part has none.
-    raise next((error for error in errors if isinstance(error, RefusedError)), errors[0])
+    raise _most_telling(errors)
 
 
 def _write(folder: Path, image: DecryptedImage, data: bytes) -> str:
@@ -463,12 +580,15 @@ async def draft_grant(
     key: bytes | LedgerKey,
     until_height: int | None,
     trusted: bytes | None,
+    on_warning: Callable[[str], None] = _log.warning,
 ) -> ViewGrant:
     """Build the unsigned statement that lets `viewer` decrypt a private batch.
 
     The statement carries the batch's symmetric key, encrypted for the viewer. `key` is that symmetric key, or
     the author's signing key from which it is derived. The viewer's public encryption key is taken from the
     node, unverified. The grant for a batch of several parts names the first part, and opens all.
+
+    A symmetric key is tested on the batch's images. If the node has none, `on_warning` is told so.
     """
     from facechain.node.keys import view_keys
 
@@ -489,6 +609,8 @@ async def draft_grant(
     except NotFoundError:
         if ids := await registered_parts(client, batch):
             batch = (await _find_parts(client, batch, ids, network_id))[0].id
+    if isinstance(key, bytes):
+        await _check_content_key(client, batch, key, network_id, on_warning)
     secret = key if isinstance(key, bytes) else await authors_key(client, batch, key, network_id)
     about = view_keys.KeyWrapContext(network_id=network_id, batch=batch, viewer=viewer)
     try:
@@ -498,3 +620,23 @@ async def draft_grant(
             f"viewer {viewer.hex()} has an invalid X25519 encryption key: {error}"
         ).with_values(expected="an X25519 key", got=str(error)) from error
     return ViewGrant(batch=batch, viewer=viewer, wrapped_key=wrapped, until_height=until_height)
+
+
+async def _check_content_key(
+    client: NodeApi, batch_id: bytes, key: bytes, network_id: bytes, on_warning: Callable[[str], None]
+) -> None:
+    """Raise CheckFailedError if `key` decrypts none of the batch's images that were tried, and warn if none could be."""
+    outcome = None
+    with suppress(
+        NotFoundError, UsageError
+    ):  # if there is no such private batch, the chain refuses the grant
+        outcome = await _test_key(client, await find_batch(client, batch_id, network_id), network_id, key)
+    if outcome is None:
+        on_warning(
+            f"the content key could not be tested, because the node has no encrypted image of batch {batch_id.hex()}"
+        )
+    elif not outcome:
+        raise CheckFailedError(
+            f"the content key does not decrypt the images of batch {batch_id.hex()}, so no grant was signed",
+            advice="pass this batch's key, or leave out --content-key if the batch was submitted with --encrypt",
+        )

@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
@@ -13,6 +13,7 @@ from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.client import NodeClient
 from facechain.node.keys.image_encryption import is_encrypted_image
 from facechain.node.keys.keystore import Keystore
+from facechain.node.keys.owner_only_files import create_private_file
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from support.api_thread import ApiThread
 from support.chain import ADMIN, SUBMITTER, keys
@@ -126,6 +127,63 @@ def test_one_image_is_found_by_its_hash_and_by_its_file(private: Private, capsys
     for subject in (digest, str(file)):
         assert output(capsys, *private.shown(subject))["files"] == ["00000001.png"]
     assert contents(private.out) == [file.read_bytes()]
+
+
+def saved_key(capsys: Capture, private: Private) -> str:
+    """Grant Vera the batch, and return the file in which she has saved its content key."""
+    file = str(private.out.with_name("saved.key"))
+    output(capsys, "view", "open", grant(capsys, private), "--view-key", str(private.view_key), "--out", file)
+    return file
+
+
+def second_version(capsys: Capture, private: Private) -> Private:
+    (private.images / "added.png").write_bytes(make_picture(30).data)
+    receipt = output(capsys, *submit(private.images, "--encrypt", "--replaces", private.id, "--wait", "1"))
+    return replace(private, id=receipt["batches"][0])
+
+
+def test_an_image_of_two_batches_is_taken_from_the_one_that_the_key_opens(private, capsys) -> None:
+    second, file = second_version(capsys, private), min(private.images.iterdir())
+    assert failure(capsys, *private.shown(str(file)))[0] == 1
+    key = saved_key(capsys, second)
+    assert output(capsys, *private.shown(str(file)))["batch"] == second.id
+    by_key = ("view", "show", str(file), "--content-key", key, "--out", str(private.out))
+    assert output(capsys, *by_key)["batch"] == second.id
+    assert contents(private.out) == [file.read_bytes()]
+
+
+def test_a_content_key_is_tested_before_it_is_granted(private, image_node, capsys) -> None:
+    own_files = private.files()
+    key, second = saved_key(capsys, private), second_version(capsys, private)
+    signing = ("vera", "--content-key", key, "--key", "sam", "--wait", "1")
+    height = image_node.node.chain.tree.tip.height
+    code, error = failure(capsys, "view", "grant", second.id, *signing)
+    assert (code, "does not decrypt" in error) == (2, True)
+    assert image_node.node.chain.tree.tip.height == height
+    for file in own_files[1:]:
+        file.unlink()
+    assert run(["view", "grant", private.id, *signing]) == 0
+    assert "warning" not in capsys.readouterr().err
+
+
+def test_a_grant_with_a_wrong_key_does_not_hide_one_that_works(
+    private, tmp_path, capsys, monkeypatch
+) -> None:
+    create_private_file(tmp_path / "wrong.key", bytes(range(32)))
+
+    def grant_untested():
+        with monkeypatch.context() as patch:
+            patch.setattr(ImageFileStore, "get", lambda *_, **__: None)
+            signing = ("--content-key", str(tmp_path / "wrong.key"), "--key", "sam", "--wait", "1")
+            assert run(["view", "grant", private.id, "vera", *signing]) == 0
+        assert "could not be tested" in capsys.readouterr().err
+
+    grant_untested()
+    code, error = failure(capsys, *private.shown())
+    assert (code, "the key in grant" in error) == (2, True)
+    grant(capsys, private)
+    grant_untested()
+    assert output(capsys, *private.shown())["images"] == 3
 
 
 def test_who_has_no_grant_sees_nothing(private: Private, image_node: ApiThread, capsys: Capture) -> None:
