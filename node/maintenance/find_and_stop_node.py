@@ -33,8 +33,10 @@ def process_using_store(store: Path) -> str | None:
             return None
         text = os.read(descriptor, 32).decode("ascii", "replace").strip()
         number = int(text) if text.isdigit() else 0
+        # This process has just opened the file, so for its own id, only the lock itself can tell.
+        has_it_open = number != os.getpid() and _holder(number, descriptor) is not None
         # Try the lock only as a last resort: a node that starts at that moment would fail to get it.
-        if _holder(number, descriptor) is None and _is_free(descriptor):
+        if not has_it_open and _is_free(descriptor):
             return None
         return f"process {number}" if number else "another process"
 

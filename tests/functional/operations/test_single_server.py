@@ -3,6 +3,7 @@
 import json
 import re
 import shlex
+import socket
 from contextlib import AsyncExitStack, aclosing
 from pathlib import Path
 from urllib.request import urlopen
@@ -21,6 +22,7 @@ from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.config import load_config
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.genesis_file import read_genesis
+from facechain.node.store.instance_lock import InstanceLock
 from support.commands import failure, output
 from support.deadline import wait_until
 from support.node_processes import WarmNodeProcess, error_line, run_command
@@ -190,6 +192,66 @@ def test_a_miner_whose_key_was_rotated_is_reported_as_paused(lab, capsys, monkey
         text = capsys.readouterr().out
         assert re.search(r"(?m)^mining +paused: .*producer role", text)
         assert "change mining_key" in text
+
+
+def test_the_only_administrator_is_replaced_by_following_the_advice(lab, capsys, monkeypatch):
+    output(capsys, *INIT, "--no-passphrase", *CHEAP_BLOCKS)
+    output(capsys, "key", "new", "admin-2", "--no-passphrase")
+    with node_of(lab) as node:
+        publish(capsys, monkeypatch, node, 1)
+        code, advice = failure(capsys, "key", "rotate", "admin-2", "--key", "admin")
+        assert (code, "--force" in advice) == (5, False)
+        grant, show, revoke = map(shlex.split, re.findall(r"`facechain ([^`]+)`", advice))
+        granted = output(capsys, *grant)["height"]
+        assert output(capsys, *show)["height"] >= granted
+        assert node.end() == 0
+    setting, settings = re.search(r'witness_key = "[^"]+"', advice)[0], lab / "config.toml"
+    settings.write_text(re.sub(r"(?m)^witness_key = .*", setting, settings.read_text()))
+    with node_of(lab) as node:
+        monkeypatch.setenv("FACECHAIN_API", node.api)
+        assert output(capsys, *revoke)["in_force"]
+        publish(capsys, monkeypatch, node, 2)
+        output(capsys, "audit", str(max(Path("images-2").glob("*.png"))), "--proof", "later.fcproof")
+    elsewhere = ("--trust-network", str(lab / "genesis.json"), "--data-dir", "stranger")
+    image = str(max(Path("images-2").glob("*.png")))
+    assert output(capsys, "verify", image, "later.fcproof", *elsewhere)["result"] == "verified"
+
+
+def test_commands_find_the_tokens_that_the_settings_have_moved(lab, capsys, monkeypatch):
+    output(capsys, *INIT, "--no-passphrase", *CHEAP_BLOCKS)
+    with (lab / "config.toml").open("a") as settings:
+        settings.write('api_token_file = "../secrets/write"\napi_admin_token_file = "../secrets/admin"\n')
+    with node_of(lab) as node:
+        publish(capsys, monkeypatch, node, 1)
+        assert run(["peers", "ban", "192.0.2.1"]) == 0
+    assert not (lab / "api-token").exists()
+
+
+@pytest.mark.parametrize("as_json", [False, True])
+def test_the_log_says_why_the_node_did_not_start(lab, capsys, as_json):
+    output(capsys, *INIT, "--no-passphrase")
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        address = f"127.0.0.1:{taken.getsockname()[1]}"
+        form = "--log-json" if as_json else "--no-log-json"
+        done = run_command(
+            "node", "start", "--data-dir", str(lab), "--listen", address, "--api", "127.0.0.1:0", form
+        )
+    last = (lab / "node.log").read_text().splitlines()[-1]
+    assert address in (json.loads(last)["message"] if as_json else last)
+    assert (done.returncode != 0, "cannot run" in done.stderr) == (True, False), (
+        "stderr has the cause only once"
+    )
+
+
+def test_an_early_failure_is_logged_unless_another_process_has_the_store(lab, capsys):
+    output(capsys, *INIT, "--no-passphrase")
+    start = ("node", "start", "--data-dir", str(lab), "--listen", "127.0.0.1:0", "--api", "127.0.0.1:0")
+    with InstanceLock.acquire(lab / "store"):
+        for options in ((), ("--mining-key", "absent")):
+            assert run_command(*start, *options).returncode != 0
+    assert (lab / "node.log").read_text() == ""
+    assert run_command(*start, "--mining-key", "absent").returncode != 0
+    assert "absent" in (lab / "node.log").read_text()
 
 
 def test_the_node_goes_on_while_its_witness_cannot_record_votes(lab, capsys, monkeypatch):
