@@ -21,13 +21,12 @@ from facechain.cli.common.options import (
     passphrase_file_option,
 )
 from facechain.cli.common.output import columns, emit, facts, say
-from facechain.cli.common.submit_statement import Signing, report_receipt, statement_options
+from facechain.cli.common.submit_statement import Signing, report_decision, report_receipt, statement_options
 from facechain.cli.errors import NotFoundError, UsageError
 from facechain.cli.terminal_text import next_lines
 from facechain.media.system.signals import call_on_signals
 from facechain.media.system.systemd import notify_ready
 from facechain.node.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS
-from facechain.node.client.base.responses import Receipt
 from facechain.node.settings.data_dir import known_network
 
 if TYPE_CHECKING:
@@ -76,9 +75,7 @@ def create(*, height: int | None, signing: Signing) -> None:
     )
     if status is None:
         approvals = signing.ask(lambda client: votes_for_checkpoint(client, author.key.public, signed_height))
-        content = {"id": None, "receipt": Receipt.QUEUED.value, "height": None, "confirmations": 0}
-        counts = {"approvals": approvals.count, "quorum": approvals.quorum, "in_force": approvals.in_force}
-        emit(content | counts, as_json=signing.as_json, lines=facts([("decision", approvals)]))
+        report_decision(approvals, as_json=signing.as_json)
         return
     report_receipt(
         "statement id",

@@ -254,6 +254,18 @@ def report_receipt(
         say_warning(f"cannot tell whether the decision is in force: {error.diagnostics()}")
     content = receipt_json(status)
     if approvals is not None:
-        content |= {"approvals": approvals.count, "quorum": approvals.quorum, "in_force": approvals.in_force}
+        content |= _approvals_json(approvals)
     lines = receipt_lines(what, status, approvals)
     emit(content, as_json=as_json, lines=lines if headline is None else [headline, *lines])
+
+
+def report_decision(approvals: Approvals, *, as_json: bool) -> None:
+    """Print the state of a decision for which no new statement was needed, with the JSON fields of a receipt."""
+    from facechain.node.client.base.responses import Receipt
+
+    content = {"id": None, "receipt": Receipt.QUEUED.value, "height": None, "confirmations": 0}
+    emit(content | _approvals_json(approvals), as_json=as_json, lines=facts([("decision", approvals)]))
+
+
+def _approvals_json(approvals: Approvals) -> dict[str, Any]:
+    return {"approvals": approvals.count, "quorum": approvals.quorum, "in_force": approvals.in_force}

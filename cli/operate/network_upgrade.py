@@ -8,8 +8,8 @@ import click
 
 from facechain.cli.common.concerns import warn_of
 from facechain.cli.common.options import api_option, data_dir_option, examples, json_option
-from facechain.cli.common.output import columns, emit, facts
-from facechain.cli.common.submit_statement import Signing, statement_options
+from facechain.cli.common.output import columns, emit, facts, say
+from facechain.cli.common.submit_statement import Signing, report_decision, statement_options
 from facechain.cli.errors import RefusedError
 from facechain.consensus.enums_and_permissions import Kind
 
@@ -39,12 +39,24 @@ def propose(*, version: int, height: int, signing: Signing) -> None:
     """Propose to switch to VERSION at HEIGHT.
 
     Each administrator runs this with the same numbers. Once a quorum has done so, it replaces any upgrade
-    that was scheduled before.
+    that was scheduled before. Proposing the version in force is a vote to cancel the scheduled upgrade. If there
+    is none, the command says that there is nothing to do, and succeeds.
     """
     from facechain.node.client.administering.role_checks import check_version
+    from facechain.node.client.base.admin_approval_counts import approvals_of_current_version
 
     warn_of(check_version(version, height))
-    _submit_request(signing, "upgrade request", version=version, height=height)
+    try:
+        _submit_request(signing, "upgrade request", version=version, height=height)
+    except RefusedError as error:
+        # The node is asked first, because it also counts an upgrade whose votes are not in a block yet.
+        if error.code != "state-conflict":
+            raise
+        approvals = signing.ask(lambda client: approvals_of_current_version(client, version))
+        if approvals is None:
+            raise
+        say(f"note: nothing to do, because version {version} is in force and no upgrade is scheduled")
+        report_decision(approvals, as_json=signing.as_json)
 
 
 @upgrade.command(epilog=examples("facechain network upgrade cancel --key alice --wait 1"))

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from facechain.consensus.payloads import AnyPayload
 
     from .low_level_client import NodeApi
-    from .responses import StatementStatus
+    from .responses import StatementStatus, Upgrades
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,6 +71,17 @@ async def votes_for_checkpoint(client: NodeApi, author: bytes, height: int) -> A
     return _counted({author, *checkpoints.approvals(height)}, checkpoints.quorum, in_force=is_final)
 
 
+async def approvals_of_current_version(client: NodeApi, version: int) -> Approvals | None:
+    """Return a completed decision if this protocol version is in force and no other is scheduled, and otherwise None."""
+    return _if_current(await client.upgrades(), version)
+
+
+def _if_current(upgrades: Upgrades, version: int) -> Approvals | None:
+    if upgrades.scheduled is None and upgrades.block_version == version:
+        return Approvals(count=upgrades.quorum, quorum=upgrades.quorum, in_force=True)
+    return None
+
+
 async def _of_upgrade(
     client: NodeApi, author: bytes, payload: ProtocolUpgrade, status: StatementStatus
 ) -> Approvals | None:
@@ -78,10 +89,9 @@ async def _of_upgrade(
     request = next((item for item in upgrades.requests if (item.version, item.height) == wanted), None)
     if request is not None or status.height is None:
         return _counted({author.hex(), *(request.approvals if request else ())}, upgrades.quorum)
-    is_cancelled_or_begun = upgrades.scheduled is None and upgrades.block_version == payload.version
-    if upgrades.scheduled == wanted or is_cancelled_or_begun:
+    if upgrades.scheduled == wanted:
         return Approvals(count=upgrades.quorum, quorum=upgrades.quorum, in_force=True)
-    return None
+    return _if_current(upgrades, payload.version)  # the upgrade was cancelled, or has begun
 
 
 def _counted(keys: Collection[object], quorum: int, *, in_force: bool = False) -> Approvals:
