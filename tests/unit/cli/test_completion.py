@@ -25,6 +25,9 @@ COMPLETED = {
     "audit sam": "sample.png",
     "retract sample.png --key gen": "genesis.json",
     "list --data-dir=ava": "avatars",
+    "list --data-dir=~/ava": "avatars",
+    "list --data-dir ava": "avatars",
+    "network upgr": "upgrade",
     "fetch --trust-network=~/gen": "genesis.json",
 }
 SILENCE_SECONDS = 30
@@ -54,7 +57,7 @@ def test_tab_completes_files(shell, tmp_path, capsys):
         preexec_fn=lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0),  # noqa: PLW1509 - fish needs a controlling terminal
     ) as process:
         try:
-            echoed(terminal, f"{prelude}source script; echo LINE ready END\n")
+            echoed(terminal, f"{prelude}source ./script; echo LINE ready END\n")
             for typed, name in COMPLETED.items():
                 assert name in echoed(terminal, f"facechain {typed}\t\x01echo LINE \x05 END\n").split()[-1]
         finally:
