@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from histories.history import format_step
 from histories.plots import PLOTS
-from histories.steps import administrators, authors, operators, readers, removals, repairs  # noqa: F401 - they fill the table
+from histories.steps import administrators, authors, clocks, operators, readers, removals, repairs  # noqa: F401 - they fill the table
 from histories.steps.table import STEPS
 from histories.targets import suitability
 from histories.world.network import NETWORKS
@@ -40,12 +40,15 @@ SEQUELS = {
     "reinstate": ("fetch", "audit", "withdraw_images"),
     "replace_key": ("audit", "verify_old_proof", "start_from_snapshot"),
     "vote": ("audit", "prune", "roll_back", "restore"),
+    "move_witness": ("vote_with_wrong_clock", "step_clock"),
     "split": ("publish_version", "withdraw_images", "erase_image"),
     "back_up": ("lose_disk", "publish_version", "vote"),
     **dict.fromkeys(("withdraw_images", "withdraw_set", "withdraw_model"), AFTER_WITHDRAWAL),
     **dict.fromkeys(("erase_image", "erase_set", "erase_attachments"), AFTER_ERASURE),
     **dict.fromkeys(("hide", "hide_set"), AFTER_HIDING),
-    **dict.fromkeys(("restore", "lose_disk", "damage_store"), AFTER_LOSS),
+    **dict.fromkeys(
+        ("restore", "lose_disk", "damage_store", "step_clock", "publish_with_wrong_clock"), AFTER_LOSS
+    ),
 }
 """For a step, those that build on its effect or put it to the test."""
 

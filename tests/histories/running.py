@@ -63,6 +63,7 @@ def run(history, log=lambda _: None, *, is_saved=False):
             patch.multiple(logging.getLogger("facechain"), handlers=[tracebacks], propagate=False)
         )
         world = World(history.network, stack.enter_context(node_thread()), log)
+        stack.enter_context(world.clocks.installed())
         stack.callback(world.stop)
         try:
             world.start()

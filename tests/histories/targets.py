@@ -161,6 +161,9 @@ RATINGS = {
     "damage_store": lambda it: it.can_restore and not (it.how == "block" and it.at.is_pruned),
     "restore": lambda it: it.can_restore,
     "lose_disk": lambda it: it.can_restore,
+    "publish_with_wrong_clock": lambda it: _has_room(it) and can_rejoin(it.world, it.at),
+    "vote_with_wrong_clock": lambda it: bool(it.world.witness) and it.has_quorum and it.chain.height > 0,
+    "audit_with_wrong_clock": lambda it: _prefer(it.has_removals, it.batch),
     "roll_back": lambda it: (
         can_rejoin(it.world, it.at)
         and it.depth <= it.chain.height

@@ -33,6 +33,9 @@ PROMISES = {
     "folder-fault-noticed": "The check of a folder notices a changed, missing or withdrawn image.",
     "statement-waits-again": "What a rollback or a reorganisation drops waits for a new block, if it is still valid.",
     "nodes-agree": "Connected nodes choose the same chain.",
+    "clock-distrusted": "A node distrusts a clock that has jumped, does not mine behind its tip, and takes no future block.",
+    "clock-recovers": "A minute after all clocks are right and `doctor`'s plan is done, every node is healthy.",
+    "clock-named": "A reader with a wrong clock gets the right result, or is told of the clock.",
     "no-traceback": "No command or node ends with a traceback.",
 }
 

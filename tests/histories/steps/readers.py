@@ -27,7 +27,7 @@ def _is_current(world, at):
     return at in world.genuine and world.voting_side is None
 
 
-def _ask(world, at, reader, line):
+def ask(world, at, reader, line):
     """Run an online check. At a current node, whose operator confirms the chain, follow the advice to accept it."""
     chain, trusted = world.chain(at), world.chain_to(reader.checkpoint)
     answer = world.read(line, at, reader)
@@ -42,7 +42,7 @@ def _ask(world, at, reader, line):
         for path in Path(advice[1]).parent.glob(Path(advice[1]).name):
             path.unlink()
         reader.checkpoint, reader.proofs = None, []
-        return _ask(world, at, reader, line)
+        return ask(world, at, reader, line)
     has_evidence = answer.out or answer.code == WITHDRAWN  # `fetch` prints no result for a withdrawn set
     if chain.final_height > trusted.height and has_evidence:
         reader.checkpoint = chain.final
@@ -50,7 +50,7 @@ def _ask(world, at, reader, line):
     if advice and _is_current(world, at) and chain.height <= int(advice[1]):
         while world.chain(at).height <= int(advice[1]):
             world.mine(at)
-        return _ask(world, at, reader, line)
+        return ask(world, at, reader, line)
     return answer
 
 
@@ -68,7 +68,7 @@ def _expects_newcomers_answer(world, at, reader):
 def audit(world, *, at, reader, data, image):
     named, proof = data.images[image], Path(f"{next(world.numbers)}.fcproof")
     line = f"audit {path_of(named)}"
-    answer = _ask(world, at, reader, f"{line} --proof {proof}")
+    answer = ask(world, at, reader, f"{line} --proof {proof}")
     chain = world.chain(at)
     expected = chain.result(named.pixel_hash)
     if answer.result in PROVEN and proof.exists():
@@ -174,7 +174,7 @@ def fetch(world, *, at, reader, data):
     if data.has_attachments and data.kind != "labelled" and (folder / "metadata.jsonl").exists():
         succeeds = None  # it was first fetched without the file list, and stays without the attachments
     line = f"fetch {world.name_of(batch, at)} --out {folder}"
-    answer = _ask(world, at, reader, line)
+    answer = ask(world, at, reader, line)
     world.expect(answer, succeeds=succeeds)
     if any(folder.glob("*.fcproof")):
         _check_unaltered(world, world.read(f"verify {folder}", at))
@@ -198,7 +198,7 @@ def fetch(world, *, at, reader, data):
         fresh, files = fetch_as_newcomer(world, at, data)
         if "fetch into a new folder" in answer.err:
             suffix = f"-{next(world.numbers)}"
-            answer = _ask(world, at, reader, line + suffix)
+            answer = ask(world, at, reader, line + suffix)
             after = hashes_of(Path(f"{folder}{suffix}").rglob("*.png"))
         lacking = {claim.file for claim in chain.sets[batch]} & files - after
         is_same = answer.code == fresh.code or {answer.code, fresh.code} == {0, 1}

@@ -14,7 +14,7 @@ from histories.world.data_sets import UPLOADED, hashes_of
 from histories.world.network import KEYS
 
 
-def _follow(world, at, line):
+def follow(world, at, line):
     """Run an advised command on a stopped server, which must keep its intact uploads."""
     intact = {digest for path in at.uploads for digest in hashes_of([path]) if digest.hex() == path.name}
     answer = world.run(line.replace("BACKUP", str(at.backup and at.backup.folder)), at)
@@ -47,7 +47,7 @@ def _may_lack_final_blocks(world, server):
     return any(branch.final and branch.final not in world.chain(server).hashes for branch in world.branches)
 
 
-def _rejoin(world, at):
+def rejoin(world, at):
     """Take the blocks of the peer, and give up the final blocks that no server has."""
     world.heal()
     for server in world.genuine:
@@ -55,13 +55,13 @@ def _rejoin(world, at):
         if lines := advised(findings(world, server), "db restore --abandon-final-blocks"):
             tip = server.tip
             with server.stopped():
-                answer = _follow(world, server, lines[0])
+                answer = follow(world, server, lines[0])
                 if newer := advised(answer.err, "db restore /"):  # a backup has some of the blocks
-                    _follow(world, server, newer[0])
+                    follow(world, server, newer[0])
                     tip = None
-                    answer = _follow(world, server, lines[0])
+                    answer = follow(world, server, lines[0])
                 if confirmed := advised(answer.err, "db restore --abandon-final-blocks"):
-                    answer = _follow(world, server, confirmed[0])
+                    answer = follow(world, server, confirmed[0])
             is_kept = tip in {None, server.tip}
             world.check("advice-works", is_kept and not server.status()["lost_final_blocks"], answer)
         server.is_in_repair = False
@@ -112,7 +112,7 @@ def damage_files(world, *, at, data, image, how, what):
     world.check("loss-noticed", restores and uploads, advice)
     if at.backup:
         with at.stopped():
-            answer = _follow(world, at, restores[0])
+            answer = follow(world, at, restores[0])
         world.check("repair-loses-nothing", at.tip == tip, answer)
         world.check("advice-works", named.file_hash not in at.backup.uploads or is_served(at, named), answer)
     if at in world.genuine:
@@ -153,7 +153,7 @@ def damage_store(world, *, at, how, depth):
         )
         for _ in range(3):
             lines = advised(advice, "db re")
-            if not lines or (answer := _follow(world, at, lines[0])).code == 0:
+            if not lines or (answer := follow(world, at, lines[0])).code == 0:
                 break
             advice = answer.err
         answer = world.run("db verify", at)
@@ -162,7 +162,7 @@ def damage_store(world, *, at, how, depth):
     if content:
         _check_former_store(world, at, before, content)
     _check_loss_is_noticed(world, at, before)
-    return _rejoin(world, at)
+    return rejoin(world, at)
 
 
 @step(1.5)
@@ -172,11 +172,11 @@ def restore(world, *, at):
     before = world.chain(at)
     with at.stopped():
         content = (at.layout.store / "data.mdb").read_bytes()
-        answer = _follow(world, at, "db restore BACKUP --replace")
+        answer = follow(world, at, "db restore BACKUP --replace")
     world.check("advice-works", answer.code == 0, answer)
     _check_former_store(world, at, before, content)
     _check_loss_is_noticed(world, at, before)
-    return _rejoin(world, at)
+    return rejoin(world, at)
 
 
 @step(1)
@@ -189,7 +189,7 @@ def lose_disk(world, *, at):
         world.check("advice-works", answer.code == 0, answer)
     at.backup.describe(at)
     world.acts = [act for act in world.acts if act.home is not at or act in at.backup.acts]
-    return _rejoin(world, at)
+    return rejoin(world, at)
 
 
 @step(1.5, depth=(1, 1, 2, 4))
@@ -210,7 +210,7 @@ def roll_back(world, *, at, depth):
         succeeds = None  # the node may remember a final block whose votes it has lost
     if not world.expect(answer, succeeds=succeeds):
         return False
-    _rejoin(world, at)
+    rejoin(world, at)
     for server in world.genuine:  # a node announces its mempool when it connects
         world.pass_waiting(at, server)
     return True

@@ -11,6 +11,7 @@ from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from histories.model import Chain
 from histories.promises.names import PROMISES, Violation
+from histories.world.clocks import Clocks
 from histories.world.commands import facechain
 from histories.world.server import Server
 from support.chain import keys, make_genesis
@@ -69,6 +70,7 @@ class World:
         self.genesis = genesis_of(is_shared=network == "shared")
         self.servers, self.sets, self.blocks, self.acts = {}, {}, {}, []
         self.readers = {name: Reader(Path(name)) for name in ("rita", "rob")}
+        self.clocks = Clocks()
         self.voting_side = None
         """During a split, the server that a quorum of administrators can reach."""
         self.used_keys, self.checks, self.numbers = set(), Counter(), itertools.count()
@@ -191,8 +193,9 @@ class World:
 
     def run(self, line, at, data_dir=None):
         if at is self.lab and at.node:  # as its miner would, so that the node knows whether it mines alone
-            self.call(at.node.mining_situation(self.public_key("miner", at)))
-        answer = self.last_answer = facechain(line, data_dir or at.folder, at.url)
+            at.call(at.node.mining_situation(self.public_key("miner", at)))
+        with self.clocks.command_on(data_dir or at.folder):
+            answer = self.last_answer = facechain(line, data_dir or at.folder, at.url)
         if line.startswith("submit --resume"):  # it may sign a batch anew
             self._note(at.waiting)
         self.log(f"    {(data_dir or at.folder).name} at {at.name}$ facechain {line}\n      {answer}")
@@ -259,7 +262,7 @@ class World:
     def pass_waiting(self, source, target):
         """Offer one server's mempool to another, as the relay would."""
         if source is not target and (waiting := source.waiting):
-            self.call(target.node.submit(waiting))
+            target.call(target.node.submit(waiting))
 
     def mine(self, at):
         """Mine the statements that wait at all connected servers. Return False at a mirror that is cut off."""

@@ -13,6 +13,8 @@ from pathlib import Path
 from unittest.mock import patch
 
 from facechain.consensus.block import Block, seal_header
+from facechain.node.chain.slow_clock_warning import RECENT_MS
+from facechain.node.clock_health import SETTLE_MS
 from facechain.node.image_store.exchange import on_demand, upkeep
 from facechain.node.image_store.exchange.sets import mirror
 from facechain.node.mining import catch_up
@@ -20,6 +22,7 @@ from facechain.node.peers import dialer
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.last_start import note_start
 from facechain.node.wire.length_prefixed_files import split_objects
+from histories.world.clocks import NodeLoop, node_on
 from histories.world.hidden import Hidden
 from support.chain import solve
 from support.live import live_node
@@ -40,7 +43,7 @@ def node_thread():
     with ExitStack() as stack:
         for module, values in PAUSES.items():
             stack.enter_context(patch.multiple(module, **values))
-        loop = stack.enter_context(asyncio.Runner(loop_factory=asyncio.new_event_loop)).get_loop()
+        loop = stack.enter_context(asyncio.Runner(loop_factory=NodeLoop)).get_loop()
         thread = threading.Thread(target=loop.run_forever, daemon=True)
         thread.start()
         stack.callback(thread.join)
@@ -56,7 +59,7 @@ async def until(condition):
 
 class Server:
     def __init__(self, name, genesis, call, *, has_peer):
-        self.name, self.genesis, self.call, self.has_peer = name, genesis, call, has_peer
+        self.name, self.genesis, self._call, self.has_peer = name, genesis, call, has_peer
         self.folder = Path(name).absolute()
         self.layout = DataDir(root=self.folder)
         self.node = self.backup = self._last_tip = None
@@ -71,6 +74,10 @@ class Server:
         self.given = set()
         """The numbers of the sets that were uploaded to this disk in full."""
         self._running = AsyncExitStack()
+
+    def call(self, work):
+        with node_on(self.folder):
+            return self._call(work)
 
     def start(self):
         settings = {"mirror": self.name == "second", "max_outbound": 0, "fetched_images_mib": 0}
@@ -94,6 +101,18 @@ class Server:
     def end_wait_for_peers(self):
         """Let the seconds pass in which a restored node expects a peer to bring its blocks back."""
         self.node._catch_up._started -= catch_up.REDIAL_SECONDS
+
+    def let_a_minute_pass(self):
+        """Age the node's memory of its clock's last jump, and of the last block from the future."""
+
+        async def age():
+            self.node.clock_trouble()
+            self.node.clock._jumped_at_ms -= SETTLE_MS
+            if seen := self.node.chain.clock_watch._last_seen:
+                self.node.chain.clock_watch._last_seen = tuple(time_ms - RECENT_MS for time_ms in seen)
+            self.node.clock_trouble()
+
+        self.call(age())
 
     @contextmanager
     def stopped(self):
@@ -146,7 +165,9 @@ class Server:
         return json.loads(self.get("/v1/status"))
 
     def mine(self, key):
-        template = self.call(self.node.build_template(producer=key.public, now_ms=self.node.now_ms()))
+        with node_on(self.folder):
+            now_ms = self.node.now_ms()
+        template = self.call(self.node.build_template(producer=key.public, now_ms=now_ms))
         block = Block(seal_header(key, self.genesis.network_id, solve(template.header)), template.body)
         self.call(self.node.submit_block(block))
         return block
