@@ -156,6 +156,7 @@ def test_a_reader_with_a_slow_clock_is_told_of_it_and_succeeds_once_it_is_right(
             assert (code, "this machine's clock" in err) == (8, True)
         assert not (tmp_path / "new").exists()
         assert failure(capsys, *verify, "--network", "ab" * 32)[0] == 2
+        assert failure(capsys, "verify", str(path / "00000000.png"), *verify[2:])[0] == 2
     output(capsys, *audit)
 
 

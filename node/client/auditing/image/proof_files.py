@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from facechain.node.client.auditing.trust.header_chain import read_headers
 from facechain.node.client.auditing.trust.trust_store import read_network, trust_store
-from facechain.node.client.base.errors import NotFoundError, RefusedError, UsageError
+from facechain.node.client.base.errors import CheckFailedError, NotFoundError, RefusedError, UsageError
 from facechain.node.client.base.hash_parsing import read_digest
 from facechain.node.settings.data_dir import DataDir
 
@@ -18,6 +18,7 @@ from .image_reading import AuditedImage, open_image, read_image
 from .regeneration_result import REFUTED
 
 if TYPE_CHECKING:
+    from facechain.consensus.audit.light_client import LightClient
     from facechain.consensus.audit.verify_absence import JudgedAbsence
     from facechain.node.client.auditing.trust.trust_store import TrustStore
     from facechain.node.client.base.low_level_client import NodeApi
@@ -99,7 +100,7 @@ def verify_proof(
 
     Raises:
         UsageError: a file is malformed.
-        CheckFailedError: the headers are invalid, or belong to another network.
+        CheckFailedError: the headers are invalid, are dated in the future, or belong to another network.
     """
     from facechain.consensus.audit.absence_file import MAX_FILE_BYTES, is_absence_file
     from facechain.consensus.audit.batch_evidence import is_batch_proof
@@ -108,7 +109,6 @@ def verify_proof(
     folder = None if data_dir is None else DataDir(root=data_dir)
     trusted = read_network(network, folder)
     store = None if folder is None else trust_store(trusted, folder)
-    chain = None if headers is None else read_headers(headers, trusted).client
     own = _read_subject(image)
     if isinstance(proof, Path):
         with proof.open("rb") as file:
@@ -117,13 +117,26 @@ def verify_proof(
         name, data = "proof", proof
     if is_batch_proof(data):
         raise UsageError(f"{name} is the proof of a batch", advice="verify the batch's folder with it")
-    try:
-        if is_absence_file(data):
-            pixel_hash = own if isinstance(own, bytes) else own.pixel_hash
-            return judge_absence_file(data, pixel_hash, trusted=trusted, headers=chain, keeper=store)
-        return audit_proof(own, data, trusted=trusted, headers=chain, keeper=store)
-    except DecodeError as error:
-        raise UsageError(f"{name}: {error.what}", expected=error.expected, got=error.got) from error
+
+    def judge(chain: LightClient | None, keeper: TrustStore | None) -> Audit | JudgedAbsence:
+        try:
+            if is_absence_file(data):
+                pixel_hash = own if isinstance(own, bytes) else own.pixel_hash
+                return judge_absence_file(data, pixel_hash, trusted=trusted, headers=chain, keeper=keeper)
+            return audit_proof(own, data, trusted=trusted, headers=chain, keeper=keeper)
+        except DecodeError as error:
+            raise UsageError(f"{name}: {error.what}", expected=error.expected, got=error.got) from error
+
+    def check_alone() -> None:
+        if judge(None, None).result is Result.FAILED:
+            raise CheckFailedError(
+                f"{name} is not a valid proof for this image",
+                advice="verify it without the headers to see why",
+            )
+
+    return judge(
+        None if headers is None else read_headers(headers, trusted, check_alone=check_alone).client, store
+    )
 
 
 def _read_subject(image: Path | bytes | str) -> AuditedImage | bytes:
