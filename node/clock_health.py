@@ -106,8 +106,10 @@ class ClockHealth:
         waiting = f"blocks of the network are {_seconds(blocks_ahead_ms)} ahead of this machine's clock{set_back}, so they have to wait"
         peers_agree = peers_ahead_ms is not None and peers_ahead_ms <= self._limit_ms // 2
         if blocks_ahead_ms and not peers_agree:
-            is_confirmed = peers_ahead_ms is not None or jump != 0 or ahead > self._limit_ms
-            return ClockTrouble(reason=waiting, cure=CLOCK_ADVICE, pauses_mining=is_confirmed)
+            if jump or ahead > self._limit_ms:
+                return ClockTrouble(reason=waiting, cure=CLOCK_ADVICE, pauses_mining=True)
+            cure = f"{CLOCK_ADVICE}; if it is right already, check the clocks of the other nodes"
+            return ClockTrouble(reason=waiting, cure=cure, pauses_mining=peers_ahead_ms is not None)
         if ahead > self._limit_ms:
             return ClockTrouble(
                 reason=f"the tip of the chain is {_seconds(ahead)} ahead of this machine's clock{set_back}",
