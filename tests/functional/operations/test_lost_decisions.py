@@ -94,6 +94,16 @@ def test_each_lost_decision_is_named_in_order_until_its_command_has_run(lab):
     assert named_while_stopped(lab) == []
 
 
+def test_lost_decisions_keep_their_order_after_the_clock_was_set_back(lab):
+    with lab.running():
+        lab.json("retract set/00000000.png --reason consent --key publisher --wait 1")
+        (saved,) = Path("lab/outbox/decisions").rglob("*.json")
+        saved.rename(saved.with_name(f"{2 * int(saved.name[:20]):020d}{saved.name[20:]}"))
+    lose(lab, "reinstate set/00000000.png --key admin")
+    with lab.running():
+        assert [item["what"].split()[1] for item in named(lab)] == ["withdrawal", "reinstatement"]
+
+
 def test_an_earlier_releases_withdrawal_is_named_only_once_the_store_lacks_it(lab):
     with lab.running():
         lab.json(f"retract {lab.batch} --reason consent --key publisher --wait 1")
