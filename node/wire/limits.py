@@ -215,7 +215,7 @@ LIMITS: Final[tuple[Limit, ...]] = (
     _policy("group-buckets", ADDRESS_TRIED_GROUP_BUCKETS, "items", "tried buckets one group can fill"),
     _policy("slots", ADDRESS_SLOTS, "items", "addresses in one bucket"),
     _policy("tests", MAX_TRIED_TESTS, "items", "address collisions waiting for a test"),
-    _policy("horizon", ADDRESS_HORIZON_SECONDS, "seconds", "until an unseen address is dropped"),
+    _policy("horizon", ADDRESS_HORIZON_SECONDS, "seconds", "until an unseen address is stale"),
     _policy("answered", ADDRESSES_ANSWERED, "items", "addresses in one answer of this node"),
     _policy("answered-share", ADDRESSES_ANSWERED_SHARE, "share", "of the address book in one answer"),
     _policy("told", ADDRESSES_PER_SECOND, "items/s", "unsolicited addresses from one peer, on average"),
