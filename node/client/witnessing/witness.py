@@ -156,7 +156,7 @@ class Witness:
         short, votes = mine.hash.hex()[:HASH_DIGITS], len(checkpoint_status.approvals(mine.height))
         return self._report(
             "vouched",
-            f"for block {mine.height} {short}, which has {votes} votes and needs {checkpoint_status.quorum}; {plan}",
+            f"for block {mine.height} {short}, which has {votes} vote{'s' * (votes != 1)} and needs {checkpoint_status.quorum}; {plan}",
             height=mine.height,
             hash=mine.hash.hex(),
         )
