@@ -75,6 +75,7 @@ class PartEvidence:
         )
 
 
+@short_repr("parts")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchEvidence:
     """The contents of a batch's proof file: one part, or all parts of a group in order."""
@@ -114,7 +115,8 @@ def _read_positions(value: Value, name: str) -> frozenset[int]:
     return frozenset(int.from_bytes(item, "big") for item in items)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True, eq=False)
+@short_repr("id", "records", "withdrawn", "erased")
+@dataclass(frozen=True, slots=True, kw_only=True)
 class BatchPart:
     """One verified part of a batch."""
 
@@ -127,6 +129,10 @@ class BatchPart:
     """The public seed, or None if the part is private or has no seed."""
     withdrawn: frozenset[int]
     erased: frozenset[int]
+
+    def __hash__(self) -> int:
+        """Hash only the id, because the records can be megabytes."""
+        return hash(self.id)
 
     @property
     def id(self) -> bytes:

@@ -14,6 +14,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from facechain.consensus.base.short_repr import short_repr
+
 from .chain_choice import TrustAnchorKind, TrustAnchors, block_ids, headers_to_check, place_evidence
 from .checkpoint_chain import SeenLink
 from .combine_registrations import (
@@ -50,6 +52,7 @@ __all__ = [
 UNVOUCHED_TEXT: Final = "you have no trust anchor for this chain"
 
 
+@short_repr("result", "voucher", "reasons")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JudgedClaim:
     """The result of auditing one registration of an image."""

@@ -51,6 +51,7 @@ __all__ = [
 ]
 
 
+@short_repr("judged", "proof")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AuditedRegistration:
     """One registration of an image, with its evidence and the result of verifying that evidence."""
