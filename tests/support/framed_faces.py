@@ -1,0 +1,41 @@
+"""Faces of the generator celeba-32 in several framings. They stand in for photographs of real people."""
+
+from functools import cache
+
+import numpy as np
+from PIL import Image
+
+from facechain.gan.faces.generation import Renderer
+from facechain.gan.faces.load_generator import open_any_generator
+
+SMALL_REFERENCE = {"holdout_share": 0.5, "false_match_rate": 1e-4}
+"""The options with which `crops` are enough to set a release filter's threshold."""
+
+
+@cache
+def crops():
+    """Return 224 aligned faces of 32 pixels. They are the first of the seed of 32 zero bytes."""
+    renderer = Renderer(open_any_generator("celeba-32")[0], seed=bytes(32), device="cpu", micro_batch=32)
+    return np.stack([pixels for _, pixels in renderer.render(range(224))])
+
+
+def framed(face, size, left, top, side):
+    """Put a face into a frame of `size`, whose margins repeat its edges."""
+    margins = ((top, size[1] - top - side), (left, size[0] - left - side), (0, 0))
+    scaled = Image.fromarray(face).resize((side, side), Image.Resampling.BICUBIC)
+    return np.pad(np.asarray(scaled), margins, mode="edge")
+
+
+def celeba_frame(face):
+    return framed(face, (178, 218), 15, 35, 148)
+
+
+def wide_frame(face):
+    return framed(face, (50, 50), 9, 5, 32)
+
+
+def write_faces(folder, faces):
+    folder.mkdir()
+    for number, face in enumerate(faces):
+        Image.fromarray(face).save(folder / f"{number:03}.png", compress_level=0)
+    return folder
