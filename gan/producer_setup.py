@@ -78,7 +78,7 @@ class ProducerSetup:
         if description.options.first != self.options.first:
             self.on_message(f"using --first {description.options.first}, where the next person begins")
         stopped = stopped_description(out)
-        description = description.with_reading_rules_of(stopped)
+        description = description.with_filter_rules_of(stopped)
         return description.with_fitted_micro_batch(stopped) if self.fits_micro_batch else description
 
     @contextmanager

@@ -145,9 +145,8 @@ def evaluate(
     same figures for real training faces are printed for comparison.
     """
     from facechain.gan.device import open_device
-    from facechain.gan.faces.generation import draws_portraits
-    from facechain.gan.faces.load_generator import DEFAULT_GENERATOR, open_any_generator
-    from facechain.gan.faces.training_framing import portrait_views, training_crop, training_digest
+    from facechain.gan.faces.load_generator import DEFAULT_GENERATOR, open_any_generator, rules_of_generator
+    from facechain.gan.faces.training_framing import framed_as_in_training
     from facechain.gan.metrics import evaluate as evaluation
     from facechain.gan.metrics.extractors import open_network
     from facechain.gan.metrics.merge_evaluations import check_out_folder, join_earlier, read_earlier
@@ -169,16 +168,16 @@ def evaluate(
     loaded, stages = open_any_generator(named_generator(generator, checkpoint) or DEFAULT_GENERATOR)
     if out is not None:
         check_out_folder(out, loaded)
-    faces = load_faces(data, loaded.width, people=loaded.people)
+    faces = load_faces(data, loaded.width, people=loaded.people, rules=rules_of_generator(loaded))
     holdout_share = _held_out_share(loaded, faces, holdout_share, earlier)
-    if draws_portraits(loaded):
-        views = portrait_views(data, faces, training_crop(loaded), training_digest(stages))
-        faces = (views[0] if views else faces).named_by(loaded.people)
+    faces = framed_as_in_training(data, faces, loaded, stages)
     options = evaluation.EvaluationOptions(count=count, seed=seed, rounds=rounds, holdout_share=holdout_share)
     with bars() as report:
         result = evaluation.evaluate(
             loaded, faces, networks, options=options, device=where, on_progress=report, open_secret=_secret
         )
+    if warning := evaluation.framing_warning(result.generated, loaded, faces):
+        say_warning(warning)
     if earlier is not None:
         result = join_earlier(result, earlier, on_warning=say_warning)
     if out is not None:

@@ -14,7 +14,7 @@ from facechain.cli.common.generator_options import (
     show,
 )
 from facechain.cli.common.options import LongNameOption, examples, file_option, json_option, path_option
-from facechain.cli.common.output import emit, say, show_json
+from facechain.cli.common.output import emit, say, say_warning, show_json
 from facechain.cli.common.path_types import PathType
 from facechain.cli.common.progress import progress_bar
 from facechain.cli.common.stop_signals import exit_code_of, stop_on_signals
@@ -344,7 +344,7 @@ def predict(
     prints each class's share and confidence with 95% intervals.
     """
     from facechain.gan.expression.annotate_batch_folder import check_matches_manifest
-    from facechain.gan.expression.inference_inputs import open_images
+    from facechain.gan.expression.inference_inputs import framing_warning, open_images
     from facechain.gan.expression.predictions_file import make_table, write_table
 
     target = _annotation_path(images) if annotate else None
@@ -352,6 +352,8 @@ def predict(
     with progress_bar(None, "decode") as advance:
         faces = open_images(images, resolution=loaded.config.classifier.resolution, progress=advance)
     report_ingest_statistics(faces.source, faces.census)
+    if warning := framing_warning(faces):
+        say_warning(warning)
     if target is not None:
         check_matches_manifest(images[0], faces)
     table = make_table(

@@ -214,12 +214,15 @@ def privacy_report(
         )
         return
     from facechain.gan.device import open_device
+    from facechain.gan.faces.load_generator import rules_of_generator
     from facechain.gan.model.checkpoints import GENERATOR_FILE, load_generator
     from facechain.gan.privacy.report import ReportOptions, data_of_run, report_on
 
     about = data_of_run(run)
-    people = load_generator(run / GENERATOR_FILE).config.people
-    faces = load_faces(data, int(about["resolution"]), people=people)
+    loaded = load_generator(run / GENERATOR_FILE)
+    faces = load_faces(
+        data, int(about["resolution"]), people=loaded.config.people, rules=rules_of_generator(loaded)
+    )
     options = ReportOptions(
         generated=generated, probes=probes, false_match_rate=false_match_rate, verifier=verifier
     )
@@ -231,7 +234,7 @@ def privacy_report(
         on_step=lambda step: say(f"{step} …"),
     )
     emit(report.to_json(), as_json=as_json, lines=_lines(report))
-    for warning in report.person.warnings:
+    for warning in report.warnings:
         say_warning(warning)
 
 
@@ -263,7 +266,11 @@ def _has_images(folder: Path) -> bool:
 def _lines(report: "PrivacyReport") -> list[str]:
     nearer = report.measured["nearer_to_training_than_to_held_out"]
     copies = f'Copies show in "nearer to training", which is {nearer:.2f} here: chance is 0.5, and a copier gets 1.'
-    if not report.tests_copying:
+    if report.framing_warning is not None:
+        copies = (
+            'The generated faces are framed unlike the training data, so "nearer to training" means nothing.'
+        )
+    elif not report.tests_copying:
         copies = 'The generated faces are so alike that "nearer to training" means nothing. Look for copies on the sheet.'
     return [
         f"guarantee: {report.statement}",

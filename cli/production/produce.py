@@ -49,6 +49,7 @@ from facechain.cli.errors import UsageError, changed_command
 from facechain.cli.help_pages import USUAL
 from facechain.cli.output_formatting.short_texts import images_text
 from facechain.cli.output_formatting.submission import brief_receipt_lines, receipt_lines
+from facechain.consensus.audit.privacy_claims import UNRELIABLE_COMPARISON
 from facechain.media.built_in_generators import built_in_generator
 from facechain.media.dataset.published_model import RISKS
 from facechain.node.client.submitting.request import SubmitRequest
@@ -474,13 +475,17 @@ def produce(
         deliver = open_delivery(target, asked.request(key, wait), wait=wait) if submit and key else None
         with until_stopped(), _open_producer(making, target.data_dir, key, out, schedule) as producer:
             _warn(producer)
+            warn_and_ask(_framing_mistakes(producer), may_ask=False)
             run_rounds(producer, out, schedule, deliver, as_json=as_json, verbose=verbose)
         return
     opening = _open_producer(making, target.data_dir, key, out, schedule, api=target.api if submit else None)
     with opening as producer, ExitStack() as run:
-        warnings, may_ask, mistakes = _warn(producer), not (yes or as_json), []
+        warnings, may_ask, said = _warn(producer), not (yes or as_json), []
         if submit and key and not out.exists():
-            mistakes = _check_plan(producer, target, key, predecessor, may_ask=may_ask)
+            said = _check_plan(producer, target, key, predecessor, may_ask=may_ask)
+        else:  # nothing is signed, or the folder is written and its submission asks
+            warn_and_ask(_framing_mistakes(producer), may_ask=False)
+        warnings += (mistake.warning for mistake in _framing_mistakes(producer))
         with bars() as report:
             # The run ends last, so that the same command continues after a stop during the wait.
             batch = run.enter_context(producer.batch(out, report))
@@ -490,8 +495,7 @@ def produce(
                 request = replace(
                     asked.request(key, wait), images=out, private=False
                 )  # the folder records it
-                said = [*warnings, *(mistake.warning for mistake in mistakes)]
-                receipt = submit_request(request, target, may_ask=may_ask, said=said)
+                receipt = submit_request(request, target, may_ask=may_ask, said=[*warnings, *said])
         _report(producer, batch, receipt, warnings, as_json=as_json, verbose=verbose)
         if receipt is not None and wait is Wait.FINAL:
             await_final(target, [receipt])
@@ -508,15 +512,21 @@ def _is_seed_random(text: str | None) -> bool | None:
 
 def _check_plan(
     producer: "BatchProducer", target: SubmissionTarget, key: str, predecessor: bytes | None, *, may_ask: bool
-) -> "list[LikelyMistake]":
-    """Check the planned batch before any face is generated, and return the user's likely mistakes.
+) -> list[str]:
+    """Check the planned batch before any face is generated, and ask about the user's likely mistakes.
 
-    A withdrawn model is refused. The mistakes are passed to `warn_and_ask`.
+    A withdrawn model is refused. Returns the warnings that the submission need not ask about again.
     """
     check_model(producer, target, ledger_key_info(target.data_dir, key).public)
-    mistakes = find_version_mistakes(producer, target, predecessor)
+    mistakes = [*_framing_mistakes(producer), *find_version_mistakes(producer, target, predecessor)]
     warn_and_ask(mistakes, may_ask=may_ask)
-    return mistakes
+    return [UNRELIABLE_COMPARISON, *(mistake.warning for mistake in mistakes)]
+
+
+def _framing_mistakes(producer: "BatchProducer") -> "list[LikelyMistake]":
+    from facechain.node.client.submitting.likely_mistakes import LikelyMistake
+
+    return [] if producer.framing_warning is None else [LikelyMistake(warning=producer.framing_warning)]
 
 
 def _say_seed_file(producer: "BatchProducer", batch: "ProducedBatch") -> None:

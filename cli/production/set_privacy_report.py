@@ -98,6 +98,9 @@ def _verdict(report: "SetReport") -> str:
     copies = sum(pair.by == "pixels" for pair in report.matches)
     if report.is_above_chance:
         return "The set matches real people more often than chance explains."
+    if not report.is_reliable:
+        found = f"The set has copies of real images ({copies:,}). " if copies else ""
+        return f"{found}The comparison was unreliable, so the set may show more real people than were found."
     if copies:
         return f"The set has copies of real images ({copies:,}). Its share of matches is not clearly above chance."
     return (

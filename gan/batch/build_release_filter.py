@@ -14,7 +14,8 @@ import numpy as np
 from threadpoolctl import threadpool_limits
 
 from facechain.gan.data.datasets import FaceSet, open_dataset, split_by_identity
-from facechain.gan.data.face_framing import SquareCrop
+from facechain.gan.data.face_framing import SquareCrop, framed_like_celeba_32
+from facechain.gan.data.framing_check import sample_of
 from facechain.gan.data.identities import PeopleRule, PeopleSource
 from facechain.gan.data.reading_rules import READING_RULES, ReadingRules
 from facechain.gan.data.thumbnails import THUMBNAIL_SIDE
@@ -36,10 +37,9 @@ FACE_SIDE_MAX = 256
 """The largest size at which real faces are kept for the face recogniser, which sees 150 pixels of each."""
 CALIBRATION_SHARE = 0.125
 """The share of the people on whom the threshold is measured, if the model held none out."""
-UNKNOWN_FRAMING = (
-    "the framing of the reference faces is not known, so copies of them may pass. Give the generator's run folder "
-    "and its training set, or align the faces with `facechain crop`"
-)
+FIRST_VERSION = 1
+VERSION = 2
+"""The version of the filter's rules. Version 2 cuts CelebA's frames for celeba-32, and gives a recogniser every face."""
 
 
 def _face_filter(training: FaceSet, held_out: FaceSet, *, false_match_rate: float) -> ReferenceFilter:
@@ -98,6 +98,15 @@ class ReferenceFaces:
     is_fine_tuned: bool = field(default=False, compare=False)
     rules: ReadingRules = field(default=ReadingRules.FIRST, compare=False)
     """The rules by which the faces are read. The filter's digest covers their effect."""
+    is_for_celeba_32: bool = field(default=False, compare=False)
+    """Whether the images are those of the built-in generator celeba-32. That follows from the batch's source."""
+    version: int = VERSION
+    """A stopped run keeps its version, so that all its images pass the same filter."""
+
+    @property
+    def differs_from_first_version(self) -> bool:
+        """Whether the filter's first version could decide differently."""
+        return self.version > FIRST_VERSION and (self.is_for_celeba_32 or self.recognition is not None)
 
     def open_filter(
         self, on_image: Callable[[int], object] | None = None, on_progress: Progress = lambda *_: None
@@ -120,18 +129,16 @@ class ReferenceFaces:
         )
         views = self._views(faces)
         release_filter = calibrate_filter(
-            views[0] if views else faces,
+            views[0],
             holdout_share=self.holdout_share,
             false_match_rate=self.false_match_rate,
             kind=self.kind,
             people=self.people,
         )
-        if views and views[-1] is not views[0]:
+        if views[-1] is not views[0]:
             with threadpool_limits(limits=1):
                 release_filter.add_views(views[-1].images)
-        if self.is_for_portraits and not views:
-            release_filter.warnings.append(UNKNOWN_FRAMING)
-        self._note_coverage(release_filter, faces)
+        self._note_reference(release_filter, faces, views)
         return release_filter
 
     def open_recognizer_filter(
@@ -152,23 +159,33 @@ class ReferenceFaces:
             split, share=self.holdout_share or CALIBRATION_SHARE, rate=rate, has_recognizer=True
         )
         with threadpool_limits(limits=1), advice:
-            views = self._views(faces) or [faces]
+            views = self._views(faces)
             found = RecognizerFilter(
-                reader, self.path, views, split, false_match_rate=rate, on_progress=on_progress
+                reader,
+                self.path,
+                views,
+                split,
+                false_match_rate=rate,
+                with_other_faces=self.version > FIRST_VERSION,
+                on_progress=on_progress,
             )
-        self._note_coverage(found, faces)
+        self._note_reference(found, faces, views)
         return found
 
-    def _note_coverage(self, release_filter: CalibratedFilter, faces: FaceSet) -> None:
+    def _note_reference(self, release_filter: CalibratedFilter, faces: FaceSet, views: list[FaceSet]) -> None:
+        release_filter.samples = [sample_of(view.images) for view in views]
         release_filter.coverage = coverage_of(
             faces, run=self.training_run, digest=self.training_digest, is_fine_tuned=self.is_fine_tuned
         )
         release_filter.warnings += release_filter.coverage.warnings
 
     def _views(self, faces: FaceSet) -> list[FaceSet]:
-        return (
-            portrait_views(self.path, faces, self.crop, self.training_digest) if self.is_for_portraits else []
-        )
+        """Return the faces in each framing in which the model may have seen them, the likeliest first."""
+        if self.is_for_portraits:
+            return portrait_views(self.path, faces, self.crop, self.training_digest) or [faces]
+        if self.is_for_celeba_32 and self.version > FIRST_VERSION:
+            return [framed_like_celeba_32(self.path, faces)]
+        return [faces]
 
     def to_json(self) -> dict[str, Any]:
         saved = asdict(self) | {"path": str(self.path), "crop": self.crop and str(self.crop)}
@@ -186,6 +203,8 @@ class ReferenceFaces:
     def from_json(cls, saved: Mapping[str, Any]) -> Self:
         values = dict(saved, path=Path(saved["path"]), people=PeopleRule(saved["people"]))
         values["rules"] = ReadingRules.recorded_as(values.pop(READING_RULES, None))
+        if values.setdefault("version", FIRST_VERSION) not in range(FIRST_VERSION, VERSION + 1):
+            raise ValueError(f"its release filter has the unknown version {values['version']!r}")
         values["crop"] = saved["crop"] and SquareCrop.parse(saved["crop"])
         if files := saved.get("recognition"):
             values["recognition"] = RecognizerFiles(

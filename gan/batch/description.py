@@ -89,11 +89,12 @@ class BatchDescription:
     def with_seed(self, seed: bytes) -> Self:
         return replace(self, options=replace(self.options, seed=seed))
 
-    def with_reading_rules_of(self, stopped: BatchDescription | None) -> Self:
-        """Read the reference faces as a `stopped` run did, so that it can continue with the same filter."""
+    def with_filter_rules_of(self, stopped: BatchDescription | None) -> Self:
+        """Read and compare the reference faces as a `stopped` run did, so that it can continue with the same filter."""
         if stopped is None or stopped.reference is None or self.reference is None:
             return self
-        return replace(self, reference=replace(self.reference, rules=stopped.reference.rules))
+        began = stopped.reference
+        return replace(self, reference=replace(self.reference, rules=began.rules, version=began.version))
 
     def with_fitted_micro_batch(self, stopped: BatchDescription | None) -> Self:
         """Lower the micro-batch to the size of a small batch of portraits, so that no image is generated in vain.

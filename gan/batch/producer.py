@@ -37,11 +37,12 @@ from facechain.media.files.synced import sync_tree
 from facechain.media.watermark.interface import Watermarks
 from facechain.media.workers.worker_calls import WorkerCalls
 
-from .build_release_filter import CalibratedFilter
+from .build_release_filter import FIRST_VERSION, CalibratedFilter, ReferenceFaces
 from .damaged_folder import CannotRepair, DamagedFolder, Submitted
 from .data_set import write_title
 from .description import BatchDescription
 from .engine import Engine, LocalEngine
+from .filter_framing import check_framing
 from .folder import Mark, check_new
 from .image_folder import ImageFolder
 from .imagestore import ImageStore
@@ -51,7 +52,7 @@ from .ray_engine import open_ray_engine
 from .recognizer_filter import no_face_warning
 from .selection import Progress
 from .source import BatchSource
-from .unfinished_run import UnfinishedRun, open_run, unfinished_folder
+from .unfinished_run import UnfinishedRun, open_run, stopped_description, unfinished_folder
 
 NAMES_SHOWN: Final = 10
 PRIVATE_SEED: Final = "a private batch has this seed. A public batch publishes it, so that anyone can generate the private images"
@@ -106,11 +107,22 @@ class BatchProducer:
         """Whether a batch depends on a seed that goes on the chain, or whose hash does."""
         return self.source.generator is not None or self.watermarks is not None
 
+    @property
+    def framing_warning(self) -> str | None:
+        """The warning that the opened release filter may miss copies, because the faces are framed differently."""
+        warning = None if self.release_filter is None else self.release_filter.framing_warning
+        return warning and f"release filter: {warning}"
+
     def with_filter(
         self, on_image: Callable[[int], object] | None = None, on_progress: OpenProgress = lambda *_: None
     ) -> Self:
-        """Return this producer with the description's release filter opened. Otherwise each batch opens it anew."""
-        release_filter = self.release_filter or self.description.open_filter(on_image, on_progress)
+        """Return this producer with the description's release filter opened. Otherwise each batch opens it anew.
+
+        The filter's `framing_warning` then says whether it can be relied on for this source's images.
+        """
+        release_filter = self.release_filter
+        if release_filter is None and (release_filter := self.description.open_filter(on_image, on_progress)):
+            check_framing(release_filter, self.source.sample())
         digest = None if release_filter is None else release_filter.reference_digest
         description = replace(self.description, reference_digest=digest)
         return replace(self, description=description, release_filter=release_filter)
@@ -128,7 +140,34 @@ class BatchProducer:
         if not unfinished_folder(out).exists() and not is_damaged(out):
             check_new(out)
         with open_run(out) as run:
-            yield self.with_filter()._complete(run, on_progress)  # noqa: SLF001 - an instance of this class
+            producer = self._with_rules(
+                self.description.with_filter_rules_of(stopped_description(out)).reference
+            )
+            try:
+                batch = producer._complete(run, on_progress)  # noqa: SLF001 - an instance of this class
+            except CannotRepair:
+                # A finished folder does not record its filter's version, and may be older than the current one.
+                reference = producer.description.reference
+                if reference is None or not reference.differs_from_first_version:
+                    raise
+                producer = self._with_rules(replace(reference, version=FIRST_VERSION))
+                batch = producer._complete(run, on_progress)  # noqa: SLF001 - an instance of this class
+            yield batch
+
+    def _with_rules(self, reference: ReferenceFaces | None) -> Self:
+        """Return this producer with its filter opened by the rules and the version of `reference`."""
+        own = self.description.reference
+        if (
+            own is None
+            or reference is None
+            or (own.rules, own.version) == (reference.rules, reference.version)
+        ):
+            return self.with_filter()
+        description = replace(self.description, reference=reference, reference_digest=None)
+        producer = replace(self, description=description, release_filter=None).with_filter()
+        if producer.framing_warning not in {None, self.framing_warning}:
+            self.warn(f"{producer.framing_warning}")
+        return producer
 
     def _complete(self, run: UnfinishedRun, on_progress: Progress) -> ProducedBatch:
         is_drawn = self.draws_seeds and self.has_seed

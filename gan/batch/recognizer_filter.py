@@ -1,8 +1,8 @@
 """Reject generated images that the user's face recogniser matches with a real person, and copies of a photograph.
 
-The recogniser compares the largest face of each image, in the region that both sets of images show. It misses a copy
-that is noisy or has no detectable face. So the pixels are compared too, at a threshold so high that only copies reach
-it. `facechain privacy-report` checks a finished set by the same rule.
+The recogniser compares the largest face of each generated image with every face of the real ones, in the region that
+both sets of images show. It misses a copy that is noisy or has no detectable face. So the pixels are compared too, at
+a threshold so high that only copies reach it. `facechain privacy-report` checks a finished set by the same rule.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from facechain.gan.data.decode_image import fit
 from facechain.gan.data.training_files import Coverage
 from facechain.gan.recognition.face_reader import FaceReader
 from facechain.gan.recognition.input_forms import INPUT_FORMS
+from facechain.gan.recognition.other_faces import embed_other_faces
 from facechain.gan.recognition.real_people import Progress, RealPeople, Share, embed_files
 from facechain.gan.recognition.recognizer_trial import try_recognizer
 from facechain.gan.recognition.similarity import (
@@ -44,6 +45,7 @@ from .release_filter import (
     FilterDecision,
     PixelEmbedder,
     check_calibration_faces,
+    framing_facts,
     reference_digest,
     unnamed_caveat,
 )
@@ -129,6 +131,7 @@ class RecognizerFilter:
         views: thumbnails of all its images, in each framing in which the generator may have seen them.
         split: its people in two groups. The threshold is measured on the first, and tested on the second.
         false_match_rate: the share of the pairs of different people that may match.
+        with_other_faces: whether to compare with every face of a real image. If not, only its main face counts.
         on_progress: gets the steps that take long.
 
     Raises:
@@ -137,6 +140,9 @@ class RecognizerFilter:
 
     name = "top-1-recognizer-similarity"
     coverage = Coverage()
+    samples: Sequence[Sequence[Pixels]] = ()
+    framing_warning: str | None = None
+    """This and `samples` are as in `ReferenceFilter`."""
 
     def __init__(
         self,
@@ -146,6 +152,7 @@ class RecognizerFilter:
         split: tuple[FaceSet, FaceSet],
         *,
         false_match_rate: float,
+        with_other_faces: bool = True,
         on_progress: Progress = lambda *_: None,
     ) -> None:
         _check_enough(split, false_match_rate)
@@ -161,12 +168,17 @@ class RecognizerFilter:
         """A hash by which two processes can tell that they have the same faces and recogniser. It is never published."""
         vectors, has_face = embed_files(self.reader, path, faces, on_progress)
         self._rows, people = np.flatnonzero(has_face), people_of(faces)
-        self.without_face = [name for name, found in zip(faces.names, has_face, strict=True) if not found]
         training, held_out = (np.isin(faces.names, part.names) & has_face for part in split)
         _check_enough((faces.subset(training), faces.subset(held_out)), false_match_rate)
         self.people = RealPeople(
             vectors, people[has_face], np.flatnonzero(training[has_face]), false_match_rate
         )
+        self._main_rows = self._rows
+        if with_other_faces:
+            others, rows = embed_other_faces(self.reader, path, faces.names, on_progress)
+            self.people.add(others, people[rows])
+            self._rows = np.concatenate([self._rows, rows])
+        self.without_face = [self.names[row] for row in np.setdiff1d(np.arange(len(faces)), self._rows)]
         self._copies = CopyFinder([faces, *views[1:]], people)
         self.strangers = self._test_strangers(spread(np.flatnonzero(held_out), STRANGERS_MAX))
         """How many held-out faces match a real face of another person. That is what chance gives."""
@@ -196,6 +208,10 @@ class RecognizerFilter:
     def check(self, images: Pixels) -> FilterDecision:
         return FilterDecision(accepted=~self.compare(images).is_match)
 
+    def finds_by_pixels(self, images: Pixels) -> NDArray[np.bool_]:
+        """Return for each image whether it would be rejected even if no face were found in it."""
+        return self._copies.find(images)[0]
+
     def facts(self) -> dict[str, object]:
         threshold, recognizer = self.people.threshold, self.reader.recognizer
         true_match_rate = threshold.same_person.rate
@@ -215,11 +231,14 @@ class RecognizerFilter:
             "unrelated_real_faces_rejected": self.strangers.rate,
             **self._caveat,
             **self.coverage.facts(),
+            **framing_facts(self.framing_warning),
         }
 
     def _test_strangers(self, rows: Numbers) -> Share:
         faces = self.people.faces
-        is_person = nearest(faces[np.searchsorted(self._rows, rows)], faces)[0] >= self.people.threshold.value
+        is_person = (
+            nearest(faces[np.searchsorted(self._main_rows, rows)], faces)[0] >= self.people.threshold.value
+        )
         is_copy = self._copies.find_among_others(rows)
         return Share(matches=int((is_person | is_copy).sum()), total=len(rows))
 

@@ -15,6 +15,7 @@ from __future__ import annotations
 import hashlib
 import json
 import math
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol, Self
 
@@ -22,7 +23,7 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
-from facechain.consensus.audit.privacy_claims import UNNAMED
+from facechain.consensus.audit.privacy_claims import COMPARISON, UNNAMED, UNRELIABLE
 from facechain.gan.clusters.feature_space import pixel_rows
 from facechain.gan.data.datasets import FaceSet, Pixels, people_of
 from facechain.gan.data.decode_image import fit
@@ -217,6 +218,10 @@ class ReferenceFilter:
     """
 
     coverage = Coverage()
+    samples: Sequence[Sequence[Pixels]] = ()
+    """Some real images in each framing that is compared, with which `filter_framing` tests the filter."""
+    framing_warning: str | None = None
+    """Why the filter cannot be relied on for the images that it is to check, if `filter_framing` found a reason."""
 
     def __init__(
         self,
@@ -274,6 +279,7 @@ class ReferenceFilter:
             "unrelated_real_faces_rejected": calibration.unrelated_rejected,
             **self._caveat,
             **self.coverage.facts(),
+            **framing_facts(self.framing_warning),
         }
 
     def _enrol(self, training: FaceSet) -> tuple[ImageEmbedder, Floats]:
@@ -312,6 +318,11 @@ class ReferenceFilter:
             genuine_pairs=len(genuine),
             unrelated_rejected=float((nearest >= threshold).mean()),
         )
+
+
+def framing_facts(warning: str | None) -> dict[str, str]:
+    """Return the detail by which a stage records an unreliable comparison, or nothing if there is no warning."""
+    return {} if warning is None else {COMPARISON: UNRELIABLE}
 
 
 def unnamed_caveat(training: FaceSet, held_out: FaceSet, consequence: str) -> dict[str, str]:

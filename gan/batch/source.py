@@ -5,16 +5,19 @@ A source knows its model's records, the terms on which its images may be used, a
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Self
+from typing import Final, Self
 
 from facechain.consensus.audit.model_terms import joined_terms
+from facechain.consensus.latent_vectors import SEED_BYTES
+from facechain.gan.data.datasets import Pixels
 from facechain.gan.data.reading_rules import LATEST_RULES
 from facechain.gan.errors import ConfigError, ProducerError
-from facechain.gan.faces.copy_details import is_framed_as_portrait
-from facechain.gan.faces.generation import AnyGenerator, draws_portraits
+from facechain.gan.faces.copy_details import is_framed_as_celeba_32, is_framed_as_portrait
+from facechain.gan.faces.generation import AnyGenerator, Renderer, default_micro_batch, draws_portraits
 from facechain.gan.faces.load_generator import (
     find_built_in,
     records_naming,
@@ -24,6 +27,8 @@ from facechain.gan.faces.load_generator import (
 )
 from facechain.gan.faces.training_framing import training_crop, training_digest
 from facechain.gan.provenance_records import StageRecord, terms_of, training_record
+from facechain.gan.recognition.face_reader import sample_images
+from facechain.media.built_in_generators import CELEBA_32, built_in_generator
 from facechain.media.dataset.batch_file import read_batch_file
 from facechain.media.dataset.layout import BATCH_FILE, STAGE_FILE
 from facechain.media.marks.generator_model import Model
@@ -31,6 +36,9 @@ from facechain.media.marks.generator_model import Model
 from .build_release_filter import RecognizerFiles, ReferenceFaces
 from .image_folder import ImageFolder
 from .provenance import declare_model
+
+GENERATED_SAMPLE: Final = 32
+"""How many images are generated to measure a generator's framing."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -117,9 +125,12 @@ class BatchSource:
             holdout_share=holdout_share,
             resolution=min(loaded.width, loaded.height),
             people=loaded.people,
-            is_for_portraits=_holds_portraits(loaded.path)
+            is_for_portraits=_was_generated(loaded.path, is_framed_as_portrait)
             if isinstance(loaded, ImageFolder)
             else draws_portraits(loaded),
+            is_for_celeba_32=_was_generated(loaded.path, is_framed_as_celeba_32)
+            if isinstance(loaded, ImageFolder)
+            else built_in_generator(loaded.digest) is CELEBA_32,
             crop=training_crop(loaded),
             training_digest=training_digest(self.stages),
             recognition=recognition,
@@ -127,6 +138,15 @@ class BatchSource:
             is_fine_tuned=self.generator is not None and any(start_of(self.generator).values()),
             rules=LATEST_RULES if self.generator is None else rules_of_generator(self.generator),
         )
+
+    def sample(self) -> list[Pixels]:
+        """Return some images that show how this source frames its faces. They do not depend on a batch's options."""
+        loaded = self.loaded
+        if isinstance(loaded, ImageFolder):
+            return list(sample_images(loaded.path))
+        micro_batch = min(GENERATED_SAMPLE // 4, default_micro_batch(loaded.width, loaded.height))
+        renderer = Renderer(loaded, seed=bytes(SEED_BYTES), device="cpu", micro_batch=micro_batch)
+        return [pixels for _, pixels in renderer.render(range(GENERATED_SAMPLE))]
 
     def _training_run(self) -> Path | None:
         """Return the folder of the training run that produced the generator, or None.
@@ -140,11 +160,9 @@ class BatchSource:
         return folder if is_result or folder != generator.path.resolve().parent else None
 
 
-def _holds_portraits(images: Path) -> bool:
-    """Return whether `generate` or `produce` filled this folder from a portrait generator."""
+def _was_generated(images: Path, is_wanted: Callable[[Mapping[str, str]], bool]) -> bool:
+    """Return whether `generate` or `produce` filled this folder, with a stage whose details `is_wanted` accepts."""
     for path in (images / STAGE_FILE, images.parent / BATCH_FILE):
         with suppress(ProducerError, KeyError, TypeError, ValueError):
-            return any(
-                is_framed_as_portrait(dict(stage["details"])) for stage in read_batch_file(path).stages
-            )
+            return any(is_wanted(dict(stage["details"])) for stage in read_batch_file(path).stages)
     return False

@@ -19,10 +19,15 @@ from facechain.gan.errors import DatasetError
 from facechain.media.anonymization.alignment import Placement
 from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
 from facechain.media.anonymization.detection.crop_alignment_check import fits_framing
-from facechain.media.anonymization.detection.whole_image_as_face import CELEBA_SIZE, aligned_placement
+from facechain.media.anonymization.detection.whole_image_as_face import (
+    CELEBA_CROP,
+    CELEBA_SIZE,
+    aligned_placement,
+)
 
 from .datasets import FaceSet
 from .decode_image import Cut, Pixels, decode_image, fit
+from .framing_check import ALIGNED, framing_difference
 from .ingest_statistics import IngestStatistics
 from .list_files import list_files
 
@@ -121,6 +126,39 @@ def framed_like_portraits(path: Path, faces: FaceSet, crop: SquareCrop | None = 
         return faces if crop.is_whole else _cut_again(path, faces, crop.cut)
     is_wide = recognise_framing(faces.images) is FaceFraming.CELEBA
     return _cut_again(path, faces, _cut_like_fairface) if is_wide else faces
+
+
+def framed_like_celeba_32(path: Path, faces: FaceSet) -> FaceSet:
+    """Return the data set `faces`, which was read from `path`, with CelebA's frames cut as for the generator celeba-32.
+
+    Those frames are known by their shape of 178 x 218, at any scale. Other images stay as they are, and so do images
+    of that shape which already show the crop.
+    """
+    names = set(faces.names[:: math.ceil(len(faces) / SAMPLE_IMAGES)])
+    frames: list[Pixels] = []
+
+    def keep_frame(image: Image.Image, resolution: int | None) -> Pixels:
+        square = fit(image, resolution)
+        if _has_celeba_shape(image):
+            frames.append(square)
+        return square
+
+    for file in list_files(path, IngestStatistics(), faces.rules):
+        if file.name in names:
+            decode_image(file.path, file.read(), SIDE, cut=keep_frame)
+    needs_cut = frames and framing_difference([frames], ALIGNED) is not None
+    return _cut_again(path, faces, _cut_like_celeba_32) if needs_cut else faces
+
+
+def _has_celeba_shape(image: Image.Image) -> bool:
+    return abs(image.width - image.height * CELEBA_SIZE[0] / CELEBA_SIZE[1]) < 1
+
+
+def _cut_like_celeba_32(image: Image.Image, resolution: int | None) -> Pixels:
+    if _has_celeba_shape(image):
+        left, top, side = (round(length * image.width / CELEBA_SIZE[0]) for length in CELEBA_CROP)
+        image = image.crop((left, top, left + side, top + side))
+    return fit(image, resolution)
 
 
 def _cut_again(path: Path, faces: FaceSet, cut: Cut) -> FaceSet:

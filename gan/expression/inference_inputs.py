@@ -13,6 +13,7 @@ import numpy as np
 
 from facechain.gan.data.datasets import IMAGE_SUFFIXES
 from facechain.gan.data.decode_image import decode_image
+from facechain.gan.data.framing_check import share_without_close_up
 from facechain.gan.data.ingest_statistics import IngestStatistics
 from facechain.gan.data.list_files import MAX_ENTRY_BYTES, open_archive
 from facechain.gan.errors import DatasetError
@@ -54,6 +55,18 @@ def open_images(
         digest=digest if len(parts) > 1 else parts[0].digest,
         source=parts[0].source if len(parts) == 1 else f"{len(parts)} sources",
         census=IngestStatistics.of([part.census for part in parts]),
+    )
+
+
+def framing_warning(faces: LabelledFaces) -> str | None:
+    """Return a warning if the images seem to be whole photographs, whose expressions the classifier cannot see."""
+    share = share_without_close_up(faces.images) if len(faces.images) else None
+    if share is None:
+        return None
+    which = "the image" if len(faces.images) == 1 else f"about {share:.0%} of the images"
+    return (
+        f"no face seems to fill {which}, so the predictions may mean nothing. The classifier does not look for faces. "
+        "Cut them out first with `facechain crop PHOTOS --out FACES`"
     )
 
 

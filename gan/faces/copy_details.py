@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from facechain.media.built_in_generators import CELEBA_32, built_in_generator
 from facechain.media.pixels.copies import CopyOptions
 
 _BORDER: Final = " with a border"
@@ -30,3 +31,9 @@ def is_framed_as_portrait(details: Mapping[str, str]) -> bool:
     """Return whether a generation stage's images are portraits, or scaled copies of portraits without a border."""
     is_scaled = "sampling_of_original" in details and not details.get("copy", "").endswith(_BORDER)
     return "sampling" in details or is_scaled
+
+
+def is_framed_as_celeba_32(details: Mapping[str, str]) -> bool:
+    """Return whether a generation stage's images are those of celeba-32, or scaled copies of them without a border."""
+    has_border = details.get("copy", "").endswith(_BORDER)
+    return built_in_generator(details.get("checkpoint_sha256")) is CELEBA_32 and not has_border

@@ -1,6 +1,7 @@
-"""Finds out how a portrait generator's training run cut its photographs.
+"""Finds out how a generator's training photographs were cut.
 
-Real faces can be compared with generated ones only in that framing. The run records it in the generator's file.
+Real faces can be compared with generated ones only in that framing. A portrait generator's run records it in the
+generator's file, and that of celeba-32 is fixed.
 """
 
 from __future__ import annotations
@@ -14,11 +15,19 @@ import numpy as np
 
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.data.datasets import FaceSet
-from facechain.gan.data.face_framing import FaceFraming, SquareCrop, framed_like_portraits, recognise_framing
+from facechain.gan.data.face_framing import (
+    FaceFraming,
+    SquareCrop,
+    framed_like_celeba_32,
+    framed_like_portraits,
+    recognise_framing,
+)
 from facechain.gan.errors import CheckpointError
 from facechain.gan.model.portrait_code import SIDE
 from facechain.gan.provenance_records import StageRecord
+from facechain.media.built_in_generators import CELEBA_32, built_in_generator
 
+from .generation import AnyGenerator, draws_portraits
 from .onnx_generator import OnnxGenerator
 
 CROP_KEY: Final = "training_crop"
@@ -72,3 +81,13 @@ def portrait_views(path: Path, faces: FaceSet, crop: SquareCrop | None, digest: 
     if (crop is None or faces.digest != digest) and recognise_framing(faces.images) is not FaceFraming.DETECT:
         views.insert(0, framed_like_portraits(path, faces))
     return views
+
+
+def framed_as_in_training(
+    path: Path, faces: FaceSet, generator: AnyGenerator, stages: Sequence[StageRecord]
+) -> FaceSet:
+    """Return the faces of `path` cut as the generator's training images were, or unchanged if that is not known."""
+    if draws_portraits(generator):
+        views = portrait_views(path, faces, training_crop(generator), training_digest(stages))
+        return (views[0] if views else faces).named_by(generator.people)
+    return framed_like_celeba_32(path, faces) if built_in_generator(generator.digest) is CELEBA_32 else faces

@@ -13,6 +13,7 @@ from facechain.consensus.audit.privacy_claims import DATA_DIGEST
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.data.datasets import FaceSet, Pixels, split_by_identity
 from facechain.gan.data.decode_image import RESIZER
+from facechain.gan.data.framing_check import framing_difference
 from facechain.gan.device import Device, full_precision
 from facechain.gan.errors import CheckpointError, DatasetError
 from facechain.gan.faces.generation import AnyGenerator
@@ -156,6 +157,17 @@ def evaluate(
         codec=measure_codec(generated),
         generated=generated,
         unseen=unseen,
+    )
+
+
+def framing_warning(generated: Pixels, loaded: AnyGenerator, faces: FaceSet) -> str | None:
+    """Return a warning if the distances of an evaluation are mostly due to how the real `faces` are framed."""
+    data = TrainingData.of(loaded)
+    is_training_data = data.digest is not None and not data.is_other(faces)
+    difference = framing_difference([faces.images], generated, is_training_data=is_training_data)
+    return difference and (
+        f"these figures may reflect the framing more than the quality of the faces: {difference}. Use real faces that "
+        "are cropped like the generated ones. `facechain crop PHOTOS --out FACES` does that for the built-in generators"
     )
 
 

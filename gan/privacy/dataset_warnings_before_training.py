@@ -13,8 +13,9 @@ import numpy as np
 
 from facechain.gan.batch.build_release_filter import calibration_split
 from facechain.gan.batch.release_filter import DEFAULT_FALSE_MATCH_RATE, check_calibration_faces
-from facechain.gan.data.aligned_crops import is_aligned
+from facechain.gan.data.aligned_crops import RESOLUTION_MIN
 from facechain.gan.data.datasets import FaceSet, people_of
+from facechain.gan.data.framing_check import ALIGNED, framing_difference
 from facechain.gan.errors import FilterError
 from facechain.gan.model.config import PrivacyUnit
 from facechain.gan.training.train_generator import DEFAULT_HOLDOUT_SHARE, TrainingRun
@@ -22,9 +23,9 @@ from facechain.gan.training.train_generator import DEFAULT_HOLDOUT_SHARE, Traini
 from .attack_metrics import MIN_PEOPLE
 
 NOT_ALIGNED: Final = (
-    "these images are probably not aligned faces: most have no face where the built-in generator has it. Training "
-    "uses the central square of each image as it is. For ordinary photographs, run `facechain crop PHOTOS --out "
-    "FACES` first"
+    "these images are probably not aligned faces: many have no face at the place and size at which the built-in "
+    "generator draws it. Training uses the central square of each image as it is. For ordinary photographs, and for "
+    "CelebA's frames of 178x218 pixels, run `facechain crop PHOTOS --out FACES` first"
 )
 UNKNOWN_PEOPLE: Final = (
     "ε holds per image. Some images name nobody, so the ε of a person is unknown: it is much larger for someone who "
@@ -38,7 +39,7 @@ def data_warnings(faces: FaceSet, unit: PrivacyUnit, *, checks_framing: bool = T
     `faces` is a run's whole data set as it was read, and `unit` is what its differential privacy protects. A run
     that frames the faces itself turns `checks_framing` off.
     """
-    if checks_framing and is_aligned(faces) is False:
+    if checks_framing and faces.resolution >= RESOLUTION_MIN and framing_difference([faces.images], ALIGNED):
         yield NOT_ALIGNED
     if unit is PrivacyUnit.IMAGE and not all(faces.identities):
         yield UNKNOWN_PEOPLE

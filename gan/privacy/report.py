@@ -16,11 +16,24 @@ from pathlib import Path
 import numpy as np
 import torch
 
-from facechain.consensus.audit.privacy_claims import DRAWS, NOT_COVERED, UNNAMED, epsilon_warning
+from facechain.consensus.audit.privacy_claims import (
+    COMPARISON,
+    DRAWS,
+    NOT_COVERED,
+    UNNAMED,
+    UNRELIABLE,
+    epsilon_warning,
+)
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.gan.batch.release_filter import DEFAULT_FALSE_MATCH_RATE, ReferenceFilter, unnamed_caveat
+from facechain.gan.batch.release_filter import (
+    DEFAULT_FALSE_MATCH_RATE,
+    ReferenceFilter,
+    framing_facts,
+    unnamed_caveat,
+)
 from facechain.gan.data.dataset_comparison import describe_split_fault
 from facechain.gan.data.datasets import FaceSet, Pixels, split_by_identity
+from facechain.gan.data.framing_check import framing_difference
 from facechain.gan.data.generated_duplicates import DEFAULT_RMS_LEVELS, unique_images
 from facechain.gan.device import Device
 from facechain.gan.errors import FilterError, MissingPackageError, PrivacyError
@@ -62,7 +75,7 @@ from .attack_metrics import (
 )
 from .face_verification import verify_faces
 from .membership_attacks import AttackCalibration, calibrate, choose_people, run_attacks
-from .neighbours import find_neighbours, write_sheet
+from .neighbours import NEARER, Neighbours, find_neighbours, write_sheet
 
 REPORT_SEED = hashlib.sha256(b"facechain/privacy-report").digest()
 LABEL = StageType.PRIVACY.label
@@ -122,6 +135,12 @@ class PrivacyReport:
     """The privacy loss ε of a whole person, who may be in several images, with any warnings about it."""
     tests_copying: bool = True
     """Whether the generated faces vary enough for the figure "nearer to training" to mean something."""
+    framing_warning: str | None = None
+    """Why the report could not have found a copy, if the generator frames its faces unlike the training data."""
+
+    @property
+    def warnings(self) -> list[str]:
+        return [*self.person.warnings, *filter(None, [self.framing_warning])]
 
     @property
     def statement(self) -> str:
@@ -136,7 +155,9 @@ class PrivacyReport:
     @property
     def outcome(self) -> str:
         """Which attacks succeed, in the words of an audit."""
-        return attacks_outcome(dict(make_details(_attack_facts(self.attacks))))
+        return attacks_outcome(
+            dict(make_details(_attack_facts(self.attacks) | framing_facts(self.framing_warning)))
+        )
 
     @property
     def copier_auc(self) -> float:
@@ -161,7 +182,7 @@ class PrivacyReport:
             "guarantee": dict(self.guarantee),
             "warning": epsilon_warning(self.guarantee),
             **self.person.facts,
-            "warnings": list(self.person.warnings),
+            "warnings": self.warnings,
             "bounds": [{"fpr": rate, "tpr_at_most": tpr} for rate, tpr in self.bounds.items()],
             "attacks": [attack.to_json() for attack in self.attacks],
             "leaks": sorted({attack.name for attack in self.attacks if attack.succeeds}),
@@ -249,7 +270,8 @@ def report_on(
         **unnamed_caveat(training, held_out, UNTESTED_PEOPLE),
     }
     guarantee = _guarantee(before)
-    record = _record(before, attacks, measured | neighbours.caveats(), guarantee)
+    framing_warning = _framing_warning(training, generated)
+    record = _record(before, attacks, _published(measured, neighbours, framing_warning), guarantee)
     kept = [stage for stage in before if stage.label != LABEL]
     return PrivacyReport(
         guarantee=guarantee,
@@ -259,8 +281,28 @@ def report_on(
         sheet=sheet,
         stage=write_stages(folder, [*kept, record]),
         person=person_guarantee(guarantee, faces, training),
-        tests_copying=neighbours.is_conclusive,
+        tests_copying=neighbours.is_conclusive and framing_warning is None,
+        framing_warning=framing_warning,
     )
+
+
+def _framing_warning(training: FaceSet, generated: Pixels) -> str | None:
+    difference = framing_difference([training.images], generated, is_training_data=True)
+    return difference and (
+        f"the comparison is unreliable, and this report may miss copies of training faces: {difference}. Crop the "
+        "photographs with `facechain crop PHOTOS --out FACES`, and train on the result"
+    )
+
+
+def _published(
+    measured: Mapping[str, object], neighbours: Neighbours, framing_warning: str | None
+) -> dict[str, object]:
+    """Return the measurements for the record on the chain, with a caveat in place of a number that would mislead."""
+    facts = {**measured, **neighbours.caveats()}
+    if framing_warning is not None:
+        del facts["nearer_compared_faces"]  # it explains only the number, and a record has limited room
+        facts |= {NEARER: "inconclusive: the faces are framed differently", **framing_facts(framing_warning)}
+    return facts
 
 
 def _run_of(folder: Path) -> Path:
@@ -414,6 +456,8 @@ def _record(
         facts["figures"] = "measured on training faces without noise: outside of the guarantee"
     facts |= _attack_facts(attacks)
     name = f"differential privacy, ε = {guarantee['dp_epsilon']}" if guarantee else NO_GUARANTEE
+    if COMPARISON in facts:  # cards and earlier releases show the name, but not that detail
+        name += f" ({UNRELIABLE} comparison of faces)"
     return make_record(StageType.PRIVACY, name, facts, source=find_label(stages, StageType.TRAINING))
 
 

@@ -17,6 +17,7 @@ from PIL import Image, ImageOps
 
 from facechain.consensus.audit.privacy_claims import UNNAMED
 from facechain.gan.batch.build_release_filter import CALIBRATION_SHARE
+from facechain.gan.batch.filter_framing import check_framing
 from facechain.gan.batch.image_folder import ImageFolder, open_image_folder
 from facechain.gan.batch.recognizer_filter import Comparison, RecognizerFilter, no_face_warning
 from facechain.gan.batch.source import BatchSource
@@ -25,8 +26,11 @@ from facechain.gan.errors import ConfigError, DatasetError
 from facechain.gan.faces.contact_sheets import FACE_SIDE
 from facechain.gan.metrics.results_and_intervals import wilson
 from facechain.gan.recognition.face_reader import IMAGES_AT_ONCE, FaceReader, named_files, read_whole
+from facechain.gan.recognition.onnx_recognizer import Face
+from facechain.gan.recognition.other_faces import other_faces
 from facechain.gan.recognition.real_people import VERIFICATION_RATE, Progress, Share
 from facechain.gan.recognition.similarity import Embeddings
+from facechain.media.anonymization.alignment import Placement
 from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
 from facechain.media.dataset.layout import IMAGES, METADATA_FILE, batch_at
 
@@ -88,6 +92,8 @@ class SetReport:
     """The facts that a release filter with this recogniser would record."""
     warnings: Sequence[str]
     sheet: Path
+    is_reliable: bool = True
+    """False if many images could not be compared, so that few matches prove nothing."""
 
     @property
     def strangers_interval(self) -> tuple[float, float]:
@@ -103,6 +109,7 @@ class SetReport:
             "matched": _share_json(self.matched) | {"interval": self.interval},
             "strangers": _share_json(self.strangers) | {"interval": self.strangers_interval},
             "above_chance": self.is_above_chance,
+            "reliable": self.is_reliable,
             "matches": [asdict(pair) for pair in self.matches],
             "without_face": list(self.without_face),
             "unreadable": dict(self.unreadable),
@@ -149,7 +156,8 @@ def open_comparison(
     on_progress: Progress = lambda *_: None,
 ) -> RecognizerFilter:
     """Return the release filter that `produce --images` would build for this set from the real faces at `data`."""
-    reference = BatchSource.of_folder(folder, model=None).reference_faces(
+    source = BatchSource.of_folder(folder, model=None)
+    reference = source.reference_faces(
         data,
         kind="pixels",
         false_match_rate=false_match_rate,
@@ -157,7 +165,9 @@ def open_comparison(
         recognizer=recognizer,
         detector=detector,
     )
-    return reference.open_recognizer_filter(lambda done: on_progress("decode", done, None), on_progress)
+    real = reference.open_recognizer_filter(lambda done: on_progress("decode", done, None), on_progress)
+    check_framing(real, source.sample())
+    return real
 
 
 def report_on_set(
@@ -181,6 +191,7 @@ def report_on_set(
     numbers, method = folder.labels.numbers, real.facts()
     independent = min(len(set(numbers) - {None}) + list(numbers).count(None) or len(pairs), len(pairs))
     warnings = [*real.warnings, *([UNNAMED_STRANGERS] if UNNAMED in method else [])]
+    warnings += [real.framing_warning] if real.framing_warning else []
     warnings += [no_face_warning(without_face)] if without_face else []
     return SetReport(
         matches=matches,
@@ -193,6 +204,7 @@ def report_on_set(
         method=method,
         warnings=warnings,
         sheet=_write_sheet(sheet, pairs[:PAIRS], folder, real),
+        is_reliable=real.framing_warning is None,
     )
 
 
@@ -261,17 +273,25 @@ def _closeness(pair: ClosestPair) -> tuple[bool, float]:
 def _write_sheet(
     path: Path, pairs: Sequence[ClosestPair], folder: ImageFolder, real: RecognizerFilter
 ) -> Path:
-    own = {
-        file.path: _face(real.reader, read_whole(file))
-        for file in named_files(folder.path, [pair.image for pair in pairs])
-    }
-    others = {
-        file.name: _face(real.reader, read_whole(file))
-        for file in named_files(real.path, [pair.real for pair in pairs])
-    }
-    return write_pair_sheet(
-        path, [(own[pair.image], others[pair.real], _label(pair)) for pair in pairs], CAPTION
-    )
+    own = {file.path: read_whole(file) for file in named_files(folder.path, [pair.image for pair in pairs])}
+    drawn = {}
+    for file in named_files(real.path, [pair.real for pair in pairs]):
+        image, others = read_whole(file), other_faces(real.reader, file.path, file.read())
+        for pair in (pair for pair in pairs if pair.real == file.name):
+            drawn[pair] = _closest_face(real.reader, own[pair.image], image, others)
+    rows = [(_face(real.reader, own[pair.image]), drawn[pair], _label(pair)) for pair in pairs]
+    return write_pair_sheet(path, rows, CAPTION)
+
+
+def _closest_face(reader: FaceReader, synthetic: Pixels, real: Pixels, others: Sequence[Face]) -> Pixels:
+    """Return the face of a real image that is most like the synthetic one: its main face, or one of the `others`."""
+    if others:
+        (own, main), has_face = reader.embed([synthetic, real])
+        similarities = reader.recognizer.embed(others, reader.window, mirror=True) @ own
+        if has_face[0] and (not has_face[1] or similarities.max() > main @ own):
+            image, landmarks = others[int(similarities.argmax())]
+            return Placement.fit(landmarks).enlarged(FACE_SIDE / SIDE).cut(image, FACE_SIDE)
+    return _face(reader, real)
 
 
 def _face(reader: FaceReader, image: Pixels) -> Pixels:

@@ -70,7 +70,7 @@ class FaceReader:
 
 def read_whole(file: File) -> Pixels:
     """Decode an image without cutting it, because its face may be anywhere."""
-    return decode_image(file.path, file.read(), IMAGE_SIDE_MAX, cut=_shrunk)
+    return decode_image(file.path, file.read(), IMAGE_SIDE_MAX, cut=shrunk)
 
 
 def named_files(path: Path, names: Collection[str]) -> Iterator[File]:
@@ -97,6 +97,7 @@ def sample_images(path: Path) -> Iterator[Pixels]:
             yield read_whole(file)
 
 
-def _shrunk(image: Image.Image, side: int | None) -> Pixels:
+def shrunk(image: Image.Image, side: int | None) -> Pixels:
+    """Return a whole image, scaled down if its longer side exceeds `side`. It is a `Cut`."""
     image.thumbnail((side or IMAGE_SIDE_MAX,) * 2)
     return np.asarray(image, dtype=np.uint8)

@@ -27,17 +27,21 @@ def find_main_face(
     image: Pixels, detector: Network, sides: Sequence[int] = SEARCH_SIDES
 ) -> FaceCandidate | None:
     """Return the largest upright face of an RGB image, or None if the detector finds none at any of the `sides`."""
-    height, width = image.shape[:2]
-    longer = max(height, width)
-    whole = Placement(origin=complex(width - longer, height - longer) / 2, step=1)
     for side in sides:
-        view = whole.enlarged(side / longer)
-        border = ((SEARCH_MARGIN,), (SEARCH_MARGIN,), (0,))
-        rows = detector(np.pad(view.cut(image, side), border))
-        found = (FaceCandidate.of(row, view.padded(SEARCH_MARGIN)) for row in rows)
-        if faces := [face for face in found if face.confidence >= CONFIDENCE_MIN]:
+        if faces := faces_at_side(image, detector, side):
             return max(faces, key=lambda face: face.height * face.confidence)
     return None
+
+
+def faces_at_side(image: Pixels, detector: Network, side: int) -> list[FaceCandidate]:
+    """Return the upright faces that the detector finds when the image's longer side is scaled to `side`."""
+    height, width = image.shape[:2]
+    longer = max(height, width)
+    view = Placement(origin=complex(width - longer, height - longer) / 2, step=1).enlarged(side / longer)
+    border = ((SEARCH_MARGIN,), (SEARCH_MARGIN,), (0,))
+    rows = detector(np.pad(view.cut(image, side), border))
+    found = (FaceCandidate.of(row, view.padded(SEARCH_MARGIN)) for row in rows)
+    return [face for face in found if face.confidence >= CONFIDENCE_MIN]
 
 
 def precise_landmarks(image: Pixels, face: FaceCandidate, detector: Network) -> Array:

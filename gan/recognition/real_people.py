@@ -109,6 +109,15 @@ class RealPeople:
         measured = self.faces[sample]
         self.threshold = _measure(measured, *robust_threshold(measured, false_match_rate))
 
+    def add(self, vectors: Floats, people: Numbers) -> None:
+        """Compare with more of the recogniser's embeddings, without changing the thresholds."""
+        more = self._with_offsets(Embeddings.of(unit_rows(vectors - self._mean), people))
+        self.faces = Embeddings(
+            vectors=np.concatenate([self.faces.vectors, more.vectors]),
+            offsets=np.concatenate([self.faces.offsets, more.offsets]),
+            people=np.concatenate([self.faces.people, more.people]),
+        )
+
     def nearest(self, vectors: Floats) -> tuple[Floats, Numbers]:
         """Return the highest similarity of each of the recogniser's embeddings to a real face, and that face's row."""
         return nearest(self._with_offsets(Embeddings.of(unit_rows(vectors - self._mean))), self.faces)

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
+from facechain.consensus.audit.privacy_claims import stage_warning
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.media.marks.generator_model import name_in
 
@@ -174,4 +175,5 @@ def _environment() -> Environment:
     )
     environment.filters["figure"] = show_measure
     environment.filters["stage_name"] = name_in
+    environment.filters["stage_warning"] = lambda record: stage_warning(dict(record.details))
     return environment

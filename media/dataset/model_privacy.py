@@ -10,7 +10,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from facechain.consensus.audit.privacy_claims import NOT_COVERED, UNNAMED, epsilon_warning
+from facechain.consensus.audit.privacy_claims import (
+    COMPARISON,
+    NOT_COVERED,
+    UNNAMED,
+    UNRELIABLE,
+    epsilon_warning,
+)
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.media.built_in_generators import (
     PORTRAITS,
@@ -117,6 +123,8 @@ def attacks_outcome(facts: Mapping[str, str], *, is_for_card: bool = False) -> s
     text = f"none of {len(attacks)} attacks succeeds"
     if is_for_card:
         return text
+    if facts.get(COMPARISON) == UNRELIABLE:
+        return "the attacks are inconclusive, because the real and the generated faces are framed differently"
     best = max(attacks, key=lambda attack: attack.auc)  # decimals from 0 to 1 sort like their texts
     return f"{text}{_held_out(facts, best)}; the strongest has an AUC of {best.auc} (95% interval {best.interval}, where 0.5 is guessing)"
 

@@ -18,6 +18,7 @@ from pathlib import PurePath
 from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.audit.model_terms import TERMS
+from facechain.consensus.audit.privacy_claims import COMPARISON, UNRELIABLE, UNRELIABLE_COMPARISON
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.built_in_generators import is_provable
 from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
@@ -115,18 +116,18 @@ async def likely_mistakes(
     erased: list[str] = []
     with suppress(ClientError):
         erased = await erased_pixel_warnings(client, outbox, folder, draft)
-    positions = _published_positions(folder, draft)
+    disclosures = [*_published_positions(folder, draft), *_unreliable_filter(folder)]
     needs_all_checks = bool(erased or folder.image_groups or draft.replaces)
-    if not (needs_all_checks or positions):
+    if not (needs_all_checks or disclosures):
         return []
     saved = await in_thread(_signed_batches, outbox, draft)
     same = [earlier for _, earlier in saved if _is_same(draft, earlier)]
     repeated = [earlier for earlier in same if _shows_as_much(earlier, draft)]
-    of_files = [*(LikelyMistake(warning=warning) for warning in erased), *positions]
+    of_files = [*(LikelyMistake(warning=warning) for warning in erased), *disclosures]
     if repeated:  # another key does sign anew
         return [] if any(earlier.author == draft.author for earlier in repeated) else of_files
     if not needs_all_checks:
-        return positions
+        return disclosures
     found += of_files
     if draft.replaces is not None:
         found += await _privacy_mistakes(
@@ -233,6 +234,14 @@ def _published_positions(folder: BatchFolder, draft: Draft) -> list[LikelyMistak
     from facechain.media.marks.facts.sensitive_metadata import POSITIONS
 
     return [LikelyMistake(warning=warning) for warning in disclosure_warnings(folder, POSITIONS)]
+
+
+def _unreliable_filter(folder: BatchFolder) -> list[LikelyMistake]:
+    """Warn if the batch's release filter recorded that it could have missed copies of real faces."""
+    is_unreliable = any(
+        stage.label == folder.filter and (COMPARISON, UNRELIABLE) in stage.details for stage in folder.stages
+    )
+    return [LikelyMistake(warning=UNRELIABLE_COMPARISON)] if is_unreliable else []
 
 
 def _known_origin(folder: BatchFolder) -> list[LikelyMistake]:

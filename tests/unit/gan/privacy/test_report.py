@@ -9,6 +9,7 @@ from collections import Counter
 from dataclasses import replace
 from pathlib import Path
 
+import numpy as np
 import pytest
 import torch
 from click.testing import CliRunner
@@ -33,6 +34,7 @@ from facechain.gan.provenance_records import extend, read_stages, write_stages
 from facechain.gan.training import moment_matching
 from facechain.gan.training.train_generator import TrainingRun
 from support.faces import made_faces, write_zip
+from support.framed_faces import crops
 
 OPTIONS = ReportOptions(generated=96, probes=10_000, false_match_rate=1e-4, verifier=False)
 HOLDOUT = 0.5
@@ -316,3 +318,19 @@ def test_errors_end_with_their_exit_codes(honest: Path, data: Path, tmp_path: Pa
     assert run(["train", "--dry-run", "--dp-unit", "identity"]) == 3
     assert run(["train", "--dry-run", "--dp-epsilon", "5", "--dp-delta", "0.1"]) == 3
     assert run(["train", "--dry-run", "--dp-epsilon", "5", "--preset", "r3-attn-32"]) == 3
+
+
+def test_a_report_that_could_not_have_found_a_copy_does_not_say_that_it_found_none(
+    honest, faces, cpu, tmp_path, monkeypatch
+):
+    # This stands in for an adapted generator, which draws aligned faces whatever its training images show.
+    drawn = [np.asarray(Image.fromarray(face).resize((16, 16))) for face in crops()[: OPTIONS.generated]]
+    monkeypatch.setattr("facechain.gan.privacy.report.Renderer.render", lambda *_: enumerate(drawn))
+    report = report_on(shutil.copytree(honest, tmp_path / "run"), faces, device=cpu, options=OPTIONS)
+    assert report.framing_warning in report.to_json()["warnings"]
+    assert not report.tests_copying
+    assert "inconclusive" in report.outcome
+    record = read_stages(report.stage)[-1]
+    assert "unreliable" in record.name
+    assert dict(record.details)["comparison"] == "unreliable"
+    assert dict(record.details)[NEARER].startswith("inconclusive")

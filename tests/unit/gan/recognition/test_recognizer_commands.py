@@ -190,3 +190,31 @@ def test_a_saved_filter_is_opened_again_and_notices_another_recognizer(real, tmp
 def test_a_wrong_command_says_what_to_change(home, capsys, command, message):
     assert run([*command.split(), "--data-dir", "data"]) != 0
     assert message in capsys.readouterr().err
+
+
+def test_every_face_of_a_group_photograph_is_compared_but_only_main_faces_set_the_threshold(home, tmp_path):
+    data = Path(shutil.copytree("real", tmp_path / "real"))
+    write_images(data, {"group.png": np.hstack([photograph(person) for person in (700, 701, 702)])})
+    reference = BatchSource.of_folder(open_image_folder(Path("set")), model=None).reference_faces(
+        data, kind="pixels", false_match_rate=RATE, holdout_share=0.125, recognizer=Path("r.onnx")
+    )
+    every, first = reference.open_filter(), replace(reference, version=1).open_filter()
+    probes = [photograph(person, 3) for person in (700, 701, 702, 500)]
+    found = every.compare(probes)
+    assert found.is_person.tolist() == [True, True, True, False]
+    assert {every.names[row] for row in found.nearest[:3]} == {"group.png"}
+    assert first.compare(probes).is_person.sum() == 1
+    assert every.people.threshold == first.people.threshold
+    folder = open_image_folder(
+        write_images(tmp_path / "set", {f"{n}.png": face for n, face in enumerate(probes)})
+    )
+    assert len(report_on_set(folder, every, tmp_path / "sheet.png").matches) == 3
+
+
+def test_a_report_on_images_without_faces_does_not_call_them_safe(home, tmp_path, capsys):
+    walls = write_images(tmp_path / "walls", {f"{seed}.png": faceless(seed) for seed in range(10, 14)})
+    options = f"--data real --recognizer r.onnx --false-match-rate {RATE} --sheet {tmp_path / 's.png'}"
+    assert run(f"privacy-report {walls} {options}".split()) == 0
+    printed = capsys.readouterr().out
+    assert "unreliable" in printed
+    assert "not clearly more than chance" not in printed

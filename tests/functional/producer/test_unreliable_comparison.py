@@ -1,0 +1,59 @@
+"""A batch whose release filter could not find copies is signed only after a question, and says so afterwards."""
+
+import io
+import json
+import os
+import sys
+import urllib.request
+from pathlib import Path
+
+import pytest
+
+from facechain.cli.main import run
+from facechain.consensus.audit.privacy_claims import UNRELIABLE_COMPARISON
+from support.commands import joined
+from support.framed_faces import crops, wide_frame, write_faces
+
+pytestmark = pytest.mark.usefixtures("image_node")
+pytest.importorskip("torch")
+
+PRODUCE = (
+    "produce --images set --model m --terms CC0 --reference real --false-match-rate 0.0001 --holdout-share 0.5 "
+    "--clusters 1 --key sam --wait 1 --out batch"
+)
+
+
+def refused_at_a_terminal(command, monkeypatch):
+    with monkeypatch.context() as terminal:
+        terminal.setattr(sys, "stdin", io.StringIO("n\n"))
+        for stream in (sys.stdin, sys.stdout, sys.stderr):
+            terminal.setattr(stream, "isatty", lambda: True)
+        return run(command.split()) != 0
+
+
+def test_a_person_is_asked_a_script_is_warned_and_readers_are_told(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
+    write_faces(Path("set"), crops()[:4])
+    write_faces(Path("real"), map(wide_frame, crops()))
+    assert refused_at_a_terminal(PRODUCE, monkeypatch)
+    said = joined(capsys.readouterr().err)
+    assert "facechain crop" in said
+    assert "Sign the batch" in said
+    assert not Path("batch").exists()
+
+    assert run(f"{PRODUCE} --json".split()) == 0
+    printed = capsys.readouterr()
+    result = json.loads(printed.out)
+    assert printed.err.count("unreliable") == 1
+    assert any("unreliable" in warning for warning in result["warnings"])
+    batch = result["receipt"]["batch"]
+    with urllib.request.urlopen(f"{os.environ['FACECHAIN_API']}/statement/{batch}") as answer:
+        assert UNRELIABLE_COMPARISON in answer.read().decode()
+    run(["audit", str(min(Path("batch/images").iterdir()))])
+    assert UNRELIABLE_COMPARISON in " ".join(" ".join(capsys.readouterr()).split())
+
+    assert run(f"{PRODUCE} --count 2 --out later --no-submit".split()) == 0
+    assert "unreliable" in capsys.readouterr().err
+    assert refused_at_a_terminal("submit --batch later --key sam", monkeypatch)
+    assert "Sign the batch" in capsys.readouterr().err

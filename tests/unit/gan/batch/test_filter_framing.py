@@ -1,0 +1,100 @@
+"""The release filter cuts the reference as the generator saw it, and warns if it could not find a copy."""
+
+import json
+from dataclasses import replace
+
+import numpy as np
+import pytest
+from PIL import Image
+
+from facechain.cli.main import run
+from facechain.gan.batch.build_release_filter import FIRST_VERSION, ReferenceFaces
+from facechain.gan.batch.filter_framing import check_framing
+from facechain.gan.batch.provenance import ProduceOptions
+from facechain.gan.batch.source import BatchSource
+from facechain.gan.batch.unfinished_run import open_run, unfinished_folder
+from facechain.gan.clusters.clustering import ClusteringOptions
+from facechain.gan.data.datasets import open_dataset
+from facechain.gan.data.face_framing import framed_like_celeba_32
+from facechain.gan.faces.load_generator import open_any_generator
+from facechain.gan.faces.training_framing import framed_as_in_training
+from facechain.gan.metrics.evaluate import framing_warning
+from facechain.gan.producer_setup import ProducerSetup
+from facechain.media.dataset.seed_store import SeedStore
+from support.framed_faces import SMALL_REFERENCE, celeba_frame, crops, framed, wide_frame, write_faces
+
+pytestmark = pytest.mark.slow
+pytest.importorskip("torch")
+
+
+@pytest.fixture(scope="module")
+def frames(tmp_path_factory):
+    return write_faces(tmp_path_factory.mktemp("celeba") / "frames", map(celeba_frame, crops()))
+
+
+@pytest.fixture(scope="module")
+def source():
+    return BatchSource.of_generator(*open_any_generator("celeba-32"))
+
+
+@pytest.fixture(scope="module")
+def reference(source, frames):
+    return source.reference_faces(frames, kind="pixels", **SMALL_REFERENCE)
+
+
+def test_copies_by_celeba_32_are_found_in_celebas_frames_without_a_warning(reference):
+    release_filter = ReferenceFaces.from_json(json.loads(json.dumps(reference.to_json()))).open_filter()
+    assert not release_filter.check(crops()).accepted.any()
+    check_framing(release_filter, crops()[:4])
+    assert release_filter.framing_warning is None
+    assert "comparison" not in release_filter.facts()
+
+
+def test_only_frames_are_cut_and_at_any_scale(tmp_path):
+    faces = crops()[:4]
+    halved = [np.asarray(Image.fromarray(celeba_frame(face)).resize((89, 109))) for face in faces]
+    cropped = [framed(face, (178, 218), 0, 20, 178) for face in faces]
+    for name, images in {"halved": halved, "square": faces, "cropped": cropped}.items():
+        folder = write_faces(tmp_path / name, images)
+        cut = framed_like_celeba_32(folder, open_dataset(folder, resolution=32))
+        assert np.abs(cut.images.astype(int) - faces).mean() < 8, name
+
+
+@pytest.mark.parametrize("is_round", [False, True])
+def test_a_run_that_began_with_the_first_filter_keeps_it_and_records_its_doubt(
+    source, reference, tmp_path, monkeypatch, is_round
+):
+    monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
+    options = ProduceOptions(count=4, seed=bytes(32), micro_batch=8, clustering=ClusteringOptions(clusters=1))
+    seeds, out = SeedStore(folder=tmp_path / "seeds"), tmp_path / "batch"
+    setup = ProducerSetup(source=source, options=options, seeds=seeds, reference=reference)
+    first = replace(reference, version=FIRST_VERSION)
+    began = replace(
+        setup.describe(out), reference=first, reference_digest=first.open_filter().reference_digest
+    )
+    with pytest.raises(KeyboardInterrupt), open_run(out) as stopped:
+        stopped.begin(began, is_seed_drawn=False)
+        raise KeyboardInterrupt
+    path = unfinished_folder(out) / "run.json"
+    saved = json.loads(path.read_text())
+    for added in ("version", "is_for_celeba_32"):
+        del saved["description"]["reference"][added]
+    path.write_text(json.dumps(saved))
+    with setup.open(setup.describe(tmp_path if is_round else out)) as producer, producer.batch(out) as batch:
+        assert batch.rejected < 100  # the current filter would reject all 224 faces of the reference
+    stages = json.loads((out / "batch.json").read_text())["stages"]
+    assert any(["comparison", "unreliable"] in stage["details"] for stage in stages)
+
+
+@pytest.mark.parametrize("reframe, is_warned", [(wide_frame, True), (celeba_frame, False)])
+def test_an_evaluation_warns_of_another_framing_but_cuts_celebas_frames(source, tmp_path, reframe, is_warned):
+    data = write_faces(tmp_path / "real", map(reframe, crops()[:12]))
+    faces = framed_as_in_training(data, open_dataset(data, resolution=32), source.loaded, source.stages)
+    assert (framing_warning(crops()[-12:], source.loaded, faces) is not None) == is_warned
+
+
+def test_expressions_of_whole_photographs_come_with_a_warning(tmp_path, capsys):
+    whole = [framed(face, (100, 75), 32, 10, 32) for face in crops()[:4]]
+    for name, images in {"whole": whole, "faces": crops()[:4]}.items():
+        assert run(["expression", "predict", str(write_faces(tmp_path / name, images))]) == 0
+        assert ("facechain crop" in capsys.readouterr().err) == (name == "whole")
