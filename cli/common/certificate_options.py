@@ -145,7 +145,7 @@ def _moved_files(options: MarkSigner, data_dir: DataDir) -> tuple[Path, Path, Ca
             files.read(path, max_bytes=1)
     except OSError:
         return None
-    return chain, key, files.read
+    return chain, key, files.read_private
 
 
 def _files(options: MarkSigner, data_dir: DataDir) -> tuple[Path, Path | None]:

@@ -12,18 +12,21 @@ from __future__ import annotations
 
 import errno
 import os
+import stat
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self
 
+from facechain.media.files.permissions import is_private
 from facechain.media.system.other_users_files import (
     home_of,
     is_writable_by_others,
     open_unredirected,
     read_as_user,
 )
-from facechain.media.system.users import effective_uid, is_root
+from facechain.media.system.users import access_bits, effective_uid, is_root
+from facechain.node.keys.owner_only_files import FILE_MODE, UnsafePermissions
 
 from .run_as_data_dir_owner import User, owner_of
 from .text_files import read_toml
@@ -81,6 +84,17 @@ class ConfiguredFiles:
                     return file.read(max_bytes)
             author = _directory_owner(self.layout)
         return read_as_user(path, author.uid, author.gid, max_bytes=max_bytes)
+
+    def read_private(self, path: Path, *, max_bytes: int) -> bytes:
+        """Do what `read_private_file` does for a named file, such as a private key.
+
+        A file of root may be open to its group, because that is how root lends a key to a service.
+        """
+        data, found = self.read(path, max_bytes=max_bytes + 1), path.stat()
+        is_lent = found.st_uid == 0 and not access_bits(found) & stat.S_IRWXO
+        if not is_lent and not is_private(path, found):
+            raise UnsafePermissions(path, stat.S_IMODE(found.st_mode), FILE_MODE)
+        return data
 
 
 def _read_settings(path: Path) -> tuple[bytes, User]:

@@ -47,6 +47,9 @@ def test_a_certificate_that_the_settings_have_moved_is_used(folder: Path, root: 
     assert run(command) == 0
     assert run(["read", str(folder.parent / "out" / "a.png"), "--trust", str(moved / root.name)]) == 0
     assert "the signer is on your trust list" in capsys.readouterr().out
+    (moved / "key.pem").chmod(0o644)
+    assert run([*command[:-1], str(folder.parent / "again")]) != 0
+    assert "accessible to other users" in capsys.readouterr().err
 
 
 def test_a_folder_is_marked_once(folder: Path, root: Path, capsys: pytest.CaptureFixture[str]) -> None:
