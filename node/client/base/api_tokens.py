@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
@@ -44,21 +45,31 @@ def _token(variable: str, path: Path | None) -> str | None:
         return None
 
 
-def _moved_token(data_dir: DataDir, setting: str, api: str) -> str | None:
-    """Return the token in the file that `setting` names, if it can be read and `api` is the directory's own node."""
+def moved_token(data_dir: DataDir, *, as_admin: bool = False) -> str | None:
+    """Return the token from the file that the node's settings name, or None if they name none or it cannot be read.
+
+    As for the node, the setting's environment variable takes precedence over `config.toml`.
+    """
+    setting = "api_admin_token_file" if as_admin else "api_token_file"
+    with suppress(OSError, ValueError, RuntimeError):
+        token = _read_named_file(data_dir, setting).decode("ascii").strip()
+        if token and token.isprintable():
+            return token
+    return None
+
+
+def _read_named_file(data_dir: DataDir, setting: str) -> bytes:
+    if named := os.environ.get(f"FACECHAIN_NODE_{setting.upper()}"):
+        with Path(named).expanduser().open("rb") as file:
+            return file.read(_TOKEN_BYTES_MAX)
     if not os.path.lexists(data_dir.config_file):
-        return None
+        return b""
     from facechain.node.settings.configured_files import ConfiguredFiles
 
     files = ConfiguredFiles.of(data_dir)
-    path = None if files is None else files.path(setting)
-    if files is None or path is None or not is_own_api(data_dir, without_credentials(base_url(api))):
-        return None
-    try:
-        token = files.read(path, max_bytes=_TOKEN_BYTES_MAX).decode("ascii").strip()
-    except (OSError, UnicodeDecodeError):
-        return None
-    return token if token and token.isprintable() else None
+    if files is None or (path := files.path(setting)) is None:
+        return b""
+    return files.read(path, max_bytes=_TOKEN_BYTES_MAX)
 
 
 def client_for(
@@ -67,11 +78,13 @@ def client_for(
     """Return a client of the node at `api`, with `token`, or else the environment's, or else the data directory's.
 
     The token of a directory that has its own node is that node's secret. So reads do not carry it to another
-    node, such as a partner's mirror. A token that `config.toml` has moved is never sent to another node.
+    node, such as a partner's mirror. A token that the settings have moved is never sent to another node.
     """
     is_given = token is not None or os.environ.get(ADMIN_TOKEN_VARIABLE if as_admin else TOKEN_VARIABLE)
     if not is_given and data_dir is not None:
-        token = _moved_token(data_dir, "api_admin_token_file" if as_admin else "api_token_file", api)
+        moved = moved_token(data_dir, as_admin=as_admin)
+        if moved is not None and is_own_api(data_dir, without_credentials(base_url(api))):
+            token = moved
     if token is None:
         token = admin_token(data_dir) if as_admin and data_dir is not None else api_token(data_dir)
     client = NodeApi(api, token=token, **patience)

@@ -70,6 +70,16 @@ def test_moved_tokens_go_only_to_the_own_node_and_yield_to_the_environment(layou
     assert sent(layout) == "given"
 
 
+def test_the_settings_variable_wins_over_the_file_as_it_does_for_the_node(layout, monkeypatch):
+    name_token(layout, write(layout.root / "earlier", "earlier"))
+    monkeypatch.setenv("FACECHAIN_NODE_API_TOKEN_FILE", str(write(layout.root.parent / "mounted", "moved\n")))
+    assert [sent(layout), sent(layout, OTHER), sent(layout, as_admin=True)] == ["moved", "usual", None]
+    layout.config_file.unlink()
+    assert sent(layout) == "moved"
+    (layout.root.parent / "mounted").unlink()
+    assert sent(layout) == "usual"
+
+
 @pytest.mark.parametrize(
     "settings",
     [
