@@ -14,7 +14,7 @@ import io
 import json
 import posixpath
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -114,10 +114,14 @@ def fingerprint(content: bytes) -> str:
 class OwnSecrets:
     """The secrets of a data directory whose renamed copies only a comparison can find."""
 
-    def __init__(self, data_dir: Path, is_private_seed: Callable[[bytes], bool]) -> None:
+    def __init__(
+        self, data_dir: Path, is_private_seed: Callable[[bytes], bool], tokens: Iterable[str] = ()
+    ) -> None:
+        """Collect the secrets in `data_dir`. `tokens` are those that its settings keep in other places."""
         self._is_private_seed = is_private_seed
         saved = data_dir.glob(f"seeds/*{SAVED_KEY_SUFFIX}")
         self._known = {path.stem: "the key of an encrypted batch" for path in saved}
+        self._known |= {fingerprint(token.encode()): _TOKEN for token in tokens}
         for pattern, what in _IN_DATA_DIR.items():
             for path in data_dir.glob(pattern):
                 with suppress(OSError), path.open("rb") as file:

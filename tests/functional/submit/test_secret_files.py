@@ -171,3 +171,13 @@ def test_seeds_and_tokens_are_known_by_their_form_or_from_the_data_directory(
         assert (
             what in failure(capsys, "submit", "--batch", str(folder), "--publish-folder", "--key", "sam")[1]
         )
+
+
+@pytest.mark.parametrize("setting", ["api_token_file", "api_admin_token_file"])
+def test_a_token_that_the_settings_have_moved_is_not_published(setting, read, tmp_path):
+    layout = DataDir(root=tmp_path / "data").create()
+    files = {"access.txt": load_or_create_token(tmp_path / "moved").encode()}
+    assert b"access.txt" in read(files, data_dir=layout).file_list
+    layout.config_file.write_text(f'{setting} = "../moved"\n')
+    with pytest.raises(BatchRejected, match="API token"):
+        read(files, data_dir=layout)

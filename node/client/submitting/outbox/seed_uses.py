@@ -15,7 +15,7 @@ from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.secret_files import OwnSecrets
 from facechain.media.dataset.seed_store import SeedStore, SeedUse
 from facechain.media.watermark.registration_code import CODE_BYTES, COMMITMENT_BYTES
-from facechain.node.client.base.api_tokens import ask_node
+from facechain.node.client.base.api_tokens import ask_node, moved_token
 from facechain.node.client.base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
 from facechain.node.client.base.responses import Fields
 
@@ -68,7 +68,8 @@ def own_secrets(data_dir: DataDir) -> OwnSecrets:
             return not any(use.public for use in uses)
         return SeedStore(folder=data_dir.seeds).has(seed)
 
-    return OwnSecrets(data_dir.root, is_private)
+    tokens = (moved_token(data_dir), moved_token(data_dir, as_admin=True))
+    return OwnSecrets(data_dir.root, is_private, filter(None, tokens))
 
 
 def uses_before_producing(data_dir: DataDir, api: str | None, commitment: bytes) -> list[SeedUse]:
