@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from facechain.consensus.audit.revocation import Cause
 from facechain.media.files.synced import sync_output
 
 from .output import say
@@ -38,6 +39,9 @@ def write_proof(
     sync_output(path)
     shows = "" if proof.absence is None else f": {proof.absence.headline}"
     say(f"wrote {path}, {len(proof.content)} bytes{shows}")
+    for reason in () if proof.absence is None else proof.absence.reasons:
+        if reason.cause is Cause.PIXEL_HASH_ONLY:
+            say(f"note: {reason.text}. To cover that, {reason.remedy}.")
     if proof.awaits_checkpoint:
         say(
             "No checkpoint covers this result yet, so other machines need headers to verify the file. Save it again after "

@@ -65,6 +65,8 @@ class Cause(StrEnum):
     """The same image was registered more than once, and a registration is withdrawn or has a compromised key."""
     REINSTATED = "reinstated"
     """Administrators undid a withdrawal. This is a note with the severity GOOD, and not a problem."""
+    PIXEL_HASH_ONLY = "pixel-hash-only"
+    """A proof of absence was checked for a bare hash, which may be that of a file and not of its pixels."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

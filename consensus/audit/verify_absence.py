@@ -34,8 +34,15 @@ from .proof_part_checks import (
     check_signed_header,
     count_confirmations,
 )
-from .revocation import Reason
+from .revocation import Cause, Reason, Severity
 from .state_proof import INDEX_ROOT, check_ancestor, check_sub_roots
+
+PIXEL_HASH_ONLY: Final = Reason(
+    cause=Cause.PIXEL_HASH_ONLY,
+    severity=Severity.CAUTION,
+    text="a proof of absence covers only pixel hashes, so if this is the SHA-256 of a file, its image may still be registered",
+    remedy="pass the image file instead of its hash",
+)
 
 
 @short_repr("result", "pixel_hash", "height")
@@ -63,6 +70,17 @@ class JudgedAbsence:
     """The newest checkpoint that the auditor now trusts, for the caller to store. None if there is none yet."""
     reasons: tuple[Reason, ...] = ()
     """Why the chain is not confirmed or, if it is, any caution."""
+
+    def for_bare_hash(self) -> JudgedAbsence:
+        """Return the result for a user who gave a hash, and not the image.
+
+        The chain's index has only pixel hashes. The SHA-256 of a registered file is therefore absent from it too, and
+        nothing tells the two kinds of hash apart.
+        """
+        headline = self.headline
+        if self.result is Result.NOT_FOUND:
+            headline = f"no image with this pixel hash is registered up to block {self.height}"
+        return replace(self, headline=headline, reasons=(*self.reasons, PIXEL_HASH_ONLY))
 
 
 def judge_absence(file: AbsenceFile, own: TrustAnchors, *, pixel_hash: bytes | None = None) -> JudgedAbsence:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from facechain.cli.main import run
 from facechain.consensus.payloads import Checkpoint
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from support.api_thread import ApiThread
@@ -52,6 +54,29 @@ def test_absence_is_proven_under_the_block_that_administrators_vouched_for(
     registered = tmp_path / "registered.png"
     registered.write_bytes(make_picture(1).data)
     assert output(capsys, "verify", str(registered), str(proof), code=2)["failed_layer"] == "pixels"
+
+
+@pytest.mark.parametrize("served", [2], indirect=True)
+def test_a_proof_of_absence_for_a_bare_hash_states_that_it_covers_only_pixel_hashes(
+    served: ApiThread, tmp_path: Path, capsys: Capture
+) -> None:
+    registered, proof = make_picture(1).file_hash.hex(), tmp_path / "file.fcproof"
+    with urllib.request.urlopen(f"{served.url}/v1/absence/{registered}") as answer:
+        proof.write_bytes(answer.read())
+    unknown = make_picture(7).pixel_hash.hex()
+    assert run(["audit", unknown, "--proof", str(tmp_path / "unknown.fcproof")]) == 1
+    assert "covers only pixel hashes" in capsys.readouterr().err
+    found = output(capsys, "verify", registered, str(proof), code=1)
+    assert [reason["cause"] for reason in found["reasons"]] == ["pixel-hash-only"]
+    assert run(["verify", registered, str(proof)]) == 1
+    text = capsys.readouterr().out
+    assert ("proven" in text, "covers only pixel hashes" in text, "pass the image file" in text) == (
+        False,
+        True,
+        True,
+    )
+    by_file = output(capsys, "verify", str(stranger(tmp_path)), str(tmp_path / "unknown.fcproof"), code=1)
+    assert by_file["reasons"] == []
 
 
 @pytest.mark.parametrize("served", [1], indirect=True)

@@ -75,7 +75,7 @@ async def fetch_proof(
         content, absence = await fetch_absence(client, pixel_hash, trusted=trusted, keeper=trust_store)
     except (NotFoundError, RefusedError) as error:
         raise NoProof(f"the node has no proof of absence: {error.message}") from error
-    return Proof(content=content, absence=absence)
+    return Proof(content=content, absence=absence.for_bare_hash() if found.image is None else absence)
 
 
 def verify_proof(
@@ -91,7 +91,8 @@ def verify_proof(
     Both have a `result`.
 
     Args:
-        image: the image file, its bytes, or its pixel hash or file hash in hex.
+        image: the image file, its bytes, or its pixel hash or file hash in hex. A proof of absence covers only
+            pixel hashes, so for a hash, its `reasons` say that a file with that SHA-256 may still be registered.
         proof: the proof file, or its bytes.
         network: the network to trust, as its genesis file or its id in hex. Default: the data directory's.
         headers: a file from `facechain headers sync`. Its chain must contain the proof's newest block.
@@ -122,7 +123,8 @@ def verify_proof(
         try:
             if is_absence_file(data):
                 pixel_hash = own if isinstance(own, bytes) else own.pixel_hash
-                return judge_absence_file(data, pixel_hash, trusted=trusted, headers=chain, keeper=keeper)
+                found = judge_absence_file(data, pixel_hash, trusted=trusted, headers=chain, keeper=keeper)
+                return found.for_bare_hash() if isinstance(own, bytes) else found
             return audit_proof(own, data, trusted=trusted, headers=chain, keeper=keeper)
         except DecodeError as error:
             raise UsageError(f"{name}: {error.what}", expected=error.expected, got=error.got) from error
