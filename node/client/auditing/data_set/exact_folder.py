@@ -7,8 +7,9 @@ writer, and rests on no knowledge of what other programs read.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
-from dataclasses import replace
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from facechain.consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES
@@ -23,6 +24,7 @@ from facechain.media.dataset.layout import (
     PROOF_FILE,
     PUBLISHED_LABELS_FILE,
 )
+from facechain.media.dataset.reader import stem_of
 from facechain.media.errors import FileRejected
 from facechain.media.files.file_names import is_litter
 from facechain.media.files.image_finder import join_names
@@ -43,6 +45,26 @@ if TYPE_CHECKING:
     from .results import BatchAudit
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _OtherTexts:
+    """How a folder differs from the one that `fetch` most likely wrote there."""
+
+    missing: tuple[str, ...]
+    """The images that were fetched, and are gone."""
+    changed: tuple[str, ...]
+    """The texts that are not as `fetch` wrote them for those images and the remaining ones."""
+
+    def reason(self) -> str:
+        count, reasons = len(self.missing), []
+        if count == 1 and not self.changed:
+            return f"an image is missing: {self.missing[0]}"
+        if count:
+            reasons.append("1 image is missing" if count == 1 else f"{count:,} images are missing")
+        if self.changed:
+            reasons.append(f"`fetch` writes other contents into {join_names(self.changed)}")
+        return ", and ".join(reasons)
+
+
 def with_exactness(
     found: BatchAudit, folder: Contents, not_bare: list[str], proofs: ProofReader
 ) -> BatchAudit:
@@ -52,10 +74,15 @@ def with_exactness(
     difference. If the folder is not exact, the result also says what would make it exact.
     """
     by_entries, by_contents = why_other_entries(folder), _why_other_contents(found, folder, not_bare, proofs)
+    compared = frozenset[str]()
+    if isinstance(by_contents, _OtherTexts):
+        compared, by_contents = FETCHED_FILES.difference(by_contents.changed), by_contents.reason()
     if by_entries is None and by_contents is None:
         return replace(found, why_not_exact=None)
     tables = () if found.labels is None else found.labels.tables
-    not_compared = folder.uncompared_files(tables, found.not_checked)
+    not_compared = [
+        name for name in folder.uncompared_files(tables, found.not_checked) if name not in compared
+    ]
     own = {*FETCHED_FILES, PUBLISHED_LABELS_FILE}
     if folder.location is not None and folder.location.is_produced:
         own |= PRODUCED_FILES
@@ -82,7 +109,7 @@ def with_exactness(
 
 def _why_other_contents(
     found: BatchAudit, folder: Contents, not_bare: list[str], proofs: ProofReader
-) -> str | None:
+) -> str | _OtherTexts | None:
     """Return the first reason why a folder's files differ from those that `fetch` writes, or None.
 
     System files such as `.DS_Store` are ignored. These conditions are checked in order:
@@ -109,7 +136,9 @@ def _why_other_contents(
     return _why_other_proof_or_texts(found, folder, proofs)
 
 
-def _why_other_proof_or_texts(found: BatchAudit, folder: Contents, proofs: ProofReader) -> str | None:
+def _why_other_proof_or_texts(
+    found: BatchAudit, folder: Contents, proofs: ProofReader
+) -> str | _OtherTexts | None:
     # 4. The proof file.
     try:
         proven = proofs.read_one(data := folder.read(PROOF_FILE, MAX_BATCH_PROOF_BYTES))
@@ -206,7 +235,7 @@ def _identity(batch: RegisteredBatch) -> tuple[bytes, ...]:
     return batch.provenance.network_id, *(part.id for part in batch.parts)
 
 
-def _why_other_texts(folder: Contents, batch: RegisteredBatch) -> str | None:
+def _why_other_texts(folder: Contents, batch: RegisteredBatch) -> str | _OtherTexts | None:
     named = named_in(folder)
     if named is None or named.writer is None:
         return "release 0.7.0 or an earlier one fetched it"
@@ -218,12 +247,34 @@ def _why_other_texts(folder: Contents, batch: RegisteredBatch) -> str | None:
     names = {member.stem: f"{member.stem}.png" for member in batch.images() if f"{member.stem}.png" in files}
     if others := sorted(files - set(names.values())):
         return f"it has other files in {IMAGES}: {join_names(others)}"
-    texts = fetched_texts(batch, names, named.link, writer=named.writer)
-    changed = [name for name, data in texts.files.items() if not _has_bytes(folder, name, data)]
+    compare = partial(_changed_texts, folder, batch, link=named.link, writer=named.writer)
+    if not (changed := compare(names)):
+        return None
+    # The texts count and list the images, so deleting an image makes them differ although nobody touched them.
+    # The folder may have had the images that its table still lists or, if rows were deleted too, the whole batch.
+    absent = {member.stem: member for member in batch.images() if member.stem not in names}
+    in_table = {stem_of(path) for path, _ in folder.tables.untied}
+    listed = [stem for stem in absent if stem in in_table]
+    published = [stem for stem, member in absent.items() if not (member.is_withdrawn or member.is_erased)]
+    candidates = [_OtherTexts(missing=(), changed=changed)]
+    for stems in (listed, published):
+        if stems and candidates[-1].changed:
+            gone = {stem: f"{stem}.png" for stem in stems}
+            missing = tuple(f"{IMAGES}/{name}" for name in gone.values())
+            candidates.append(_OtherTexts(missing=missing, changed=compare(names | gone)))
+    return min(candidates, key=lambda candidate: len(candidate.changed))
+
+
+def _changed_texts(
+    folder: Contents, batch: RegisteredBatch, names: Mapping[str, str], *, link: str | None, writer: str
+) -> tuple[str, ...]:
+    """Return the folder's texts that differ from those that `fetch` writes for the images in `names`."""
+    texts = fetched_texts(batch, names, link, writer=writer)
+    changed = tuple(name for name, data in texts.files.items() if not _has_bytes(folder, name, data))
     for older in texts.under_other_pythons if changed else ():
         if all(_has_bytes(folder, name, data) for name, data in {**texts.files, **older}.items()):
-            return None
-    return f"`fetch` writes other contents into {join_names(changed)}" if changed else None
+            return ()
+    return changed
 
 
 def _has_bytes(folder: Contents, name: str, expected: bytes) -> bool:
