@@ -17,27 +17,18 @@ An `Answer` is complete before any of it is printed, and its `result` gives both
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any, Final, Self, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from facechain.cli.common.output import emit_report, facts, say
 from facechain.cli.terminal_text import next_lines
-from facechain.consensus.audit.anonymization_review_claims import describe_review
 from facechain.consensus.audit.combine_registrations import Result
-from facechain.consensus.audit.model_terms import registered_terms
-from facechain.consensus.audit.privacy_claims import stage_warning
 from facechain.consensus.audit.revocation import Cause, Reason
-from facechain.consensus.base.display import date_text, short_batch_id
+from facechain.consensus.base.display import date_text
 from facechain.consensus.base.exit_codes import ExitCode
 from facechain.consensus.base.steps import Step
-from facechain.media.dataset.title import title_of
 from facechain.media.files.image_finder import SHOWN_MAX, join_names
-
-from .short_texts import author_text
-
-if TYPE_CHECKING:
-    from facechain.consensus.audit.extract_provenance import Provenance
 
 Row: TypeAlias = tuple[str, object]
 
@@ -45,7 +36,6 @@ ONLY_A_CLAIM: Final = (
     "The ledger proves who made this claim and when. It does not prove that the claim is true."
 )
 FROM_LINK: Final = "The network, and so the author's name, is known only from the link."
-NOT_STATED: Final = "not stated"
 USUAL_STEPS: Final[Mapping[str, Step]] = {
     Result.ALTERED: Step("ask for the original file, and check that"),
     Result.WITHDRAWN: Step("do not rely on this registration, and ask its author for a replacement"),
@@ -143,71 +133,6 @@ def result_with(exit_code: int) -> str:
 def first_word(result: str) -> str:
     """Return a result as it begins a line, such as "NOT FOUND"."""
     return result.upper().replace("-", " ")
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Registered:
-    """What the rows of every answer say about a registration."""
-
-    author: str
-    time_ms: int
-    model: Row | None
-    """The model's name or, for an anonymised photograph, who has reviewed it."""
-    batch: bytes
-    title: str | None
-    terms: str | None
-
-    @classmethod
-    def of(cls, provenance: Provenance, batch: bytes | None = None) -> Self:
-        """Describe a verified registration. `batch` is the id of the whole batch, if this is a part of one."""
-        from facechain.media.marks.generator_model import model_label, name_in, version_in
-
-        model: Row | None = None
-        if provenance.model is not None and provenance.has_replaced_faces:
-            model = "review", describe_review(provenance.model.stage.details, provenance.record.pixel_hash)
-        elif provenance.model is not None:
-            model = "model", model_label(name_in(provenance.model.stage), version_in(provenance.model.stage))
-        return cls(
-            author=author_text(provenance.author, provenance.author_name),
-            time_ms=provenance.block_time_ms,
-            model=model,
-            batch=batch or provenance.batch,
-            title=title_of(provenance),
-            terms=registered_terms(provenance),
-        )
-
-
-def registration_rows(registrations: Sequence[Registered]) -> list[Row]:
-    """Return the rows that every answer has. Where the registrations differ, each value gets a row."""
-    if not registrations:
-        return []
-    days = sorted({date_text(item.time_ms) for item in registrations})
-    first, others = registrations[0], len({item.batch for item in registrations}) - 1
-    batch = short_batch_id(first.batch) + (f' "{first.title}"' if first.title else "")
-    rows = (
-        *(("author", item.author) for item in registrations),
-        ("date", days[0] if len(days) == 1 else f"{days[0]} to {days[-1]}"),
-        *(item.model or ("model", NOT_STATED) for item in registrations),
-        ("batch", f"{batch} and {others:,} more" if others else batch),
-        *(("terms", item.terms or NOT_STATED) for item in registrations),
-    )
-    return list(dict.fromkeys(rows))
-
-
-def unconfirmed_network(provenances: Sequence[Provenance], *, is_trusted: bool) -> list[Row]:
-    """Return a row that names the network of the registrations, unless the user trusts it."""
-    if is_trusted or not provenances:
-        return []
-    return [("network", f"{provenances[0].network_name} {provenances[0].network_id.hex()} (not confirmed)")]
-
-
-def privacy_cautions(provenances: Iterable[Provenance]) -> Iterator[str]:
-    """Yield a sentence for each stage of the registrations whose stated privacy guarantee is misleading."""
-    for provenance in provenances:
-        for fact in provenance.stages:
-            if warning := stage_warning(dict(fact.stage.details)):
-                whose = "" if fact.author == provenance.author else f" by key {fact.author.hex()}"
-                yield f"Caution about the {fact.stage.stage_type.label} stage{whose}: {warning}."
 
 
 def cut_off_lines(warning: str | None) -> list[str]:

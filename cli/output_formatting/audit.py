@@ -2,35 +2,24 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.cli.terminal_text import next_lines
 from facechain.consensus.audit.anonymization_review_claims import (
     declared_review,
-    is_review_list,
 )
 from facechain.consensus.audit.combine_registrations import objections
-from facechain.consensus.audit.declared_image_kind import (
-    STAND_INS,
-    STAND_INS_SOURCE,
-    has_covered_faces,
-    has_replaced_faces,
-)
 from facechain.consensus.audit.model_terms import (
-    DECLARED_ORIGIN,
-    TERMS,
     has_declared_origin,
     registered_terms,
 )
 from facechain.consensus.audit.privacy_claims import stage_warning
+from facechain.consensus.audit.registration_tally import RegistrationTally
 from facechain.consensus.audit.revocation import Reason
 from facechain.consensus.base.display import SHORT_ID_DIGITS, time_text
 from facechain.consensus.base.steps import Command, Step
-from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.withhold_or_erase_requests import Publication
-from facechain.media.dataset.model_privacy import privacy_rows
 from facechain.media.verdict.sentence_formatting import sentence
 from facechain.node.client.auditing.image.audit import Audit, AuditedRegistration, Result
 
@@ -38,17 +27,14 @@ from .answer import (
     ONLY_A_CLAIM,
     USUAL_STEPS,
     Answer,
-    Registered,
     Row,
     cut_off_lines,
     offline_line,
-    privacy_cautions,
-    registration_rows,
     remedy,
-    unconfirmed_network,
 )
 from .evidence_checks import verdict_lines
-from .model_privacy_summary import privacy_line
+from .model_rows import NONE, model_rows
+from .registration_rows import privacy_cautions, registration_rows, unconfirmed_network
 from .short_texts import author_text
 
 if TYPE_CHECKING:
@@ -57,24 +43,16 @@ if TYPE_CHECKING:
     from facechain.consensus.audit.extract_provenance import Provenance, StageFact
     from facechain.consensus.audit.judgement import JudgedClaim
     from facechain.consensus.audit.not_found_reliability import Search
-    from facechain.consensus.payloads import Stage
     from facechain.media.matching.comparison import Comparison
     from facechain.media.verdict.registry_search import Candidate, Lookup
     from facechain.node.client.auditing.image.regeneration_result import Reproduction
 
 PERCEPTUAL_HASH_BITS: Final = 256
-_TRAINING_DETAILS_MAX: Final = 3
-"""The text output lists a model's training settings only if there are at most this many."""
-NONE: Final = "none"
 NONE_SHOWN: Final = "none shown"
 """The text printed when a node lists no withdrawals or confirmations of an image, but has not proved that none exist."""
-_NO_RECORD: Final = "no record"
 _NO_CHECKPOINT: Final = "none covers it yet"
-_EMPTY_VALUES: Final = (NONE, NONE_SHOWN, _NO_RECORD, _NO_CHECKPOINT, "no")
 
 _MAY_BE_WITHDRAWN: Final = "The node showed no withdrawal, but did not prove that the image has none."
-_TECHNICAL_DATA_DETAILS: Final = frozenset({"heldout_images", "heldout_share", "resizer", "training_images"})
-"""The details of a data set's stage that only --json shows."""
 
 HEADLINES: Final = {
     Result.VERIFIED: "claimed synthetic: registered, verified",
@@ -106,18 +84,18 @@ def terminal_headline(audit: Audit) -> str:
         if audit.result is Result.NOT_FOUND:
             return f"not registered on network {judgement.search.network_name}"
         return f"it may be registered or not, because {judgement.reasons[0].text}"
-    if claim is None or claim.story is None:
+    if claim is None or claim.provenance is None:
         return headline(audit)
     if audit.result is not Result.VERIFIED:
-        original = claim.story.record.pixel_hash.hex()
+        original = claim.provenance.record.pixel_hash.hex()
         text = headline(audit).replace(original, original[:SHORT_ID_DIGITS])
         match = None if audit.lookup is None else audit.lookup.match
         if audit.result is Result.ALTERED and match is not None:
             return f"not registered itself, but {'an ' if match.is_confirmed and match.part is None else ''}{text}"
         return text
-    attested = " and attested by another key" if claim.story.attestations else ""
+    attested = " and attested by another key" if claim.provenance.attestations else ""
     clauses = (
-        f"registered as {claim.story.claimed_as}{attested}",
+        f"registered as {claim.provenance.claimed_as}{attested}",
         "same pixels, but the file was re-encoded" if claim.verdict.is_recoded else "",
         objections(judgement.reasons),
         "" if audit.erased_by is None else "the file was erased",
@@ -197,6 +175,22 @@ def reproduction_line(found: Reproduction) -> str:
     return f"{label}: {found.text.removesuffix('.')}."
 
 
+def is_routine(found: Reproduction, provenance: Provenance) -> bool:
+    """Return whether an image was not generated again only because nobody could prove it. `--verbose` says so."""
+    return found.regenerated is None and found.error is None and not may_be_proven(provenance)
+
+
+def may_be_proven(provenance: Provenance) -> bool:
+    """Return whether a registration says that the built-in `portraits` generated its images from a seed."""
+    from facechain.media.portraits.recipe import CannotRegenerate, check_generated, names_portraits
+
+    try:
+        check_generated(provenance)
+    except CannotRegenerate:
+        return False
+    return names_portraits(provenance)
+
+
 def reproduction_note(found: Reproduction | None) -> str:
     """Return what is added to an image's line among many, if it was reproduced or had to be."""
     if found is not None and found.error is not None:
@@ -230,7 +224,7 @@ def claim_json(claim: AuditedRegistration) -> dict[str, Any]:
         "verified": claim.verdict.is_verified,
         "recoded": claim.verdict.is_recoded,
         **checks_json(claim.verdict),
-        "story": None if claim.story is None else provenance_json(claim.story),
+        "story": None if claim.provenance is None else provenance_json(claim.provenance),
     }
 
 
@@ -341,11 +335,12 @@ def audit_answer(
     """
     claim, first = audit.primary, terminal_headline(audit)
     reasons = () if audit.judgement is None else audit.judgement.reasons
-    provenance = None if claim is None else claim.story
+    provenance = None if claim is None else claim.provenance
     rows, detail_rows = search_rows(None if audit.judgement is None else audit.judgement.search), []
     if claim is not None and provenance is not None:
-        rows = registration_rows([Registered.of(provenance)])
-        rows += unconfirmed_network([provenance], is_trusted=audit.network_trusted)
+        tally = RegistrationTally.of_image(provenance)
+        rows = registration_rows(tally)
+        rows += unconfirmed_network(tally, is_trusted=audit.network_trusted)
         detail_rows += [
             *_provenance_rows(provenance, trust=_trust(trust_option, is_trusted=audit.network_trusted)),
             *_file_row(audit, provenance),
@@ -362,7 +357,11 @@ def audit_answer(
         step=remedy(reasons, is_trusted=audit.network_trusted, trust_option=trust_option)
         or _usual_step(audit, detect),
         detail_rows=detail_rows,
-        details=[*_distance_lines(audit), *(() if claim is None else verdict_lines(claim.verdict))],
+        details=[
+            *_routine_lines(audit),
+            *_distance_lines(audit),
+            *(() if claim is None else verdict_lines(claim.verdict)),
+        ],
     )
 
 
@@ -408,17 +407,18 @@ def _notes(audit: Audit, *, is_offline: bool) -> Iterator[str]:
         yield f"This file cannot be registered as it is: {audit.image.note}"
     if audit.image is not None and audit.result is Result.NOT_FOUND:
         yield "No visual match was found either."
-    if claim is None or claim.story is None:
+    if claim is None or claim.provenance is None:
         yield from cut_off_lines(audit.cut_off)
         return
     if audit.result is Result.VERIFIED and not (found and found.is_proven):
         yield ONLY_A_CLAIM
-    if found is not None and (audit.result is Result.VERIFIED or found.regenerated is not None):
+    is_relevant = found is not None and (audit.result is Result.VERIFIED or found.regenerated is not None)
+    if found is not None and is_relevant and not is_routine(found, claim.provenance):
         yield reproduction_line(found)
     yield from _match_lines(audit)
-    yield from privacy_cautions([claim.story])
+    yield from privacy_cautions(RegistrationTally.of_image(claim.provenance))
     yield from cut_off_lines(audit.cut_off)
-    if claim.story.attested_keys is None and audit.result is not Result.WITHDRAWN:
+    if claim.provenance.attested_keys is None and audit.result is not Result.WITHDRAWN:
         yield _MAY_BE_WITHDRAWN
     if is_offline and claim.judged is not None:
         yield offline_line(claim.judged.as_of_ms)
@@ -427,6 +427,12 @@ def _notes(audit: Audit, *, is_offline: bool) -> Iterator[str]:
             f"Other registrations of the same pixels: {others}. The oldest is listed first, "
             "which does not prove authorship."
         )
+
+
+def _routine_lines(audit: Audit) -> Iterator[str]:
+    found, provenance = audit.reproduction, audit.provenance
+    if found and provenance and audit.result is Result.VERIFIED and is_routine(found, provenance):
+        yield reproduction_line(found)
 
 
 def comparison_lines(comparison: Comparison | None) -> Iterator[str]:
@@ -476,7 +482,7 @@ def _distance_lines(audit: Audit) -> Iterator[str]:
 
 
 def _claim_text(claim: AuditedRegistration) -> str:
-    provenance = claim.story
+    provenance = claim.provenance
     if provenance is None:
         failure = claim.verdict.failure
         return "an unknown key, whose evidence failed" + (f" the {failure.name} check" if failure else "")
@@ -507,14 +513,14 @@ def _trust_anchor_row(claim: JudgedClaim | None) -> Iterator[Row]:
         yield "trust anchor", f"{words[claim.voucher]}, as of {time_text(claim.as_of_ms)}"
 
 
-def batch_rows(batch: RegisteredBatch, *, is_trusted: bool, is_from_link: bool = False) -> Iterator[Row]:
-    """Yield the rows of `--verbose` on a batch. Where its parts differ in time or model, each is shown."""
+def batch_rows(
+    batch: RegisteredBatch, models: Sequence[Row] = (), *, is_trusted: bool, is_from_link: bool = False
+) -> Iterator[Row]:
+    """Yield the rows of `--verbose` on a batch. `models` has those on how its images were made."""
     provenances, first = [part.provenance for part in batch.parts], batch.provenance
     yield "batch id", batch.id.hex() + (f", in {len(provenances)} parts" if len(provenances) > 1 else "")
     yield from dict.fromkeys(map(_time_row, provenances))
-    yield from dict.fromkeys(
-        row for provenance in provenances for row in _model_rows(provenance) if row[1] not in _EMPTY_VALUES
-    )
+    yield from models
     trust = "from the link" if is_from_link else _trust("--trust-network", is_trusted=is_trusted)
     yield "network", f"{first.network_name} {first.network_id.hex()} ({trust})"
     yield from _trust_anchor_row(
@@ -544,7 +550,7 @@ def _provenance_rows(provenance: Provenance, *, trust: str) -> Iterator[Row]:
     )
     yield "image", f"{header.width} x {header.height}, pixel hash {record.pixel_hash.hex()}"
     yield "cluster", NONE if record.cluster == NO_CLUSTER else record.cluster
-    yield from _model_rows(provenance)
+    yield from model_rows(provenance)
     yield "block", f"{provenance.height} ({provenance.block_hash.hex()})"
     yield "confirmations", f"{provenance.confirmations}, as of block {provenance.tip_height}"
     covered = (
@@ -560,95 +566,6 @@ def _provenance_rows(provenance: Provenance, *, trust: str) -> Iterator[Row]:
     )
     yield "attested", _attested(provenance)
     yield "network", f"{provenance.network_name} {provenance.network_id.hex()} ({trust})"
-
-
-def _model_rows(provenance: Provenance) -> Iterator[Row]:
-    """Yield the rows on the image's model: its name, training data, privacy and release filter."""
-    yield (
-        "edited with" if provenance.has_covered_faces else "model",
-        _stage_line(provenance.model, provenance.author),
-    )
-    if has_declared_origin(provenance):
-        yield DECLARED_ORIGIN
-    if provenance.model is not None and STAND_INS in dict(provenance.model.stage.details):
-        yield "new faces", _stand_ins_line(provenance.model.stage)
-    stated = list(privacy_rows(None if provenance.model is None else provenance.model.stage, ()))
-    for name, kind in (("training data", StageType.DATASET), ("privacy", StageType.PRIVACY)):
-        stages = provenance.of_type(kind)
-        texts = [_stage_line(fact, provenance.author) for fact in stages]
-        if kind is StageType.PRIVACY:
-            texts = [*(text for _, text in stated), *texts]
-        yield from ((name, text) for text in texts)
-        if not texts and not provenance.has_covered_faces:
-            yield name, _NO_RECORD
-    if _may_lack_reports(provenance):
-        yield "privacy", "there may be more reports than a proof holds; the model's page says so if there are"
-    if provenance.filter is not None or not provenance.has_covered_faces:
-        yield "release filter", _stage_line(provenance.filter, provenance.author)
-
-
-def _may_lack_reports(provenance: Provenance) -> bool:
-    """Return whether the measurements in a proof fill one of the quotas with which a node chooses them."""
-    from facechain.consensus.audit import extract_provenance as quotas
-
-    reports = Counter(fact.author for fact in provenance.of_type(StageType.PRIVACY))
-    if max(reports.values(), default=0) >= quotas.MEASUREMENTS_EACH:
-        return True
-    own = None if provenance.model is None else provenance.model.author
-    others = sum(fact.author != own for kind in quotas.MEASUREMENTS for fact in provenance.of_type(kind))
-    return others >= quotas.THIRD_PARTY_MEASUREMENTS_REPORTED
-
-
-def _stand_ins_line(stage: Stage) -> str:
-    """Return a phrase that says where the generated portraits that replaced real faces in a photograph came from.
-
-    `stage` is the signed record of the anonymisation. If the portraits are registered, its `inputs` are the
-    ids of their batches, whose existence the chain has checked.
-    """
-    if not stage.inputs:
-        return "from stand-in portraits that the author declared synthetic"
-    batches = ", ".join(batch.hex() for batch in stage.inputs)
-    return f"from stand-in portraits in batch {batches} ({dict(stage.details).get(STAND_INS_SOURCE, '')})"
-
-
-def _stage_line(fact: StageFact | None, author: bytes) -> str:
-    if fact is None:
-        return NONE
-    line = _stage_summary(fact.stage)
-    if warning := stage_warning(dict(fact.stage.details)):
-        line += f"; WARNING: {warning}"
-    if fact.author != author:
-        line += f", stated by {fact.author.hex()}"
-    return "; ".join((line, *(f"WITHDRAWN: {reason} ({by.hex()})" for by, reason in fact.retractions)))
-
-
-def _stage_summary(stage: Stage) -> str:
-    from facechain.media.marks.generator_model import VERSION_DETAIL, model_label, name_in, version_in
-
-    if stage.stage_type is StageType.PRIVACY:
-        return privacy_line(stage)
-    name = model_label(name_in(stage), version_in(stage))
-    hidden = {VERSION_DETAIL, TERMS}
-    if stage.stage_type is StageType.DATASET:
-        hidden |= _TECHNICAL_DATA_DETAILS
-        if ("identities", "0") in stage.details:
-            hidden.add("identities")  # 0 means that the people were not counted
-    if has_covered_faces(stage.details):
-        hidden.add("content")  # it says "replaced", only so that earlier releases see a photograph
-    details = [
-        f"{key.replace('_', ' ')} {value}"
-        for key, value in stage.details
-        if key not in hidden and not (has_replaced_faces(stage.details) and is_review_list(key))
-    ]
-    if stage.stage_type is StageType.TRAINING and len(details) > _TRAINING_DETAILS_MAX:
-        details = ["--json shows its training settings"]
-    if (
-        stage.stage_type is StageType.TRAINING
-        and (not stage.inputs or STAND_INS in dict(stage.details))
-        and any(stage.artifact)
-    ):
-        details.insert(0, f"weights {stage.artifact.hex()}")
-    return f"{name} ({', '.join(details)})" if details else name
 
 
 def _retracted(provenance: Provenance) -> str:

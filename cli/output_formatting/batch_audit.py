@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.audit.model_terms import registered_terms
+from facechain.consensus.audit.revocation import Reason
 from facechain.consensus.base.steps import Step
 from facechain.media.dataset.layout import METADATA_FILE, PUBLISHED_LABELS_FILE
 from facechain.media.dataset.title import title_of
@@ -19,13 +20,9 @@ from facechain.node.client.base.node_url import without_credentials
 from .answer import (
     FROM_LINK,
     Answer,
-    Registered,
     Row,
     cut_off_lines,
-    privacy_cautions,
-    registration_rows,
     remedy,
-    unconfirmed_network,
 )
 from .audit import batch_rows
 from .bulk_audit_lines import printable_name
@@ -49,6 +46,8 @@ from .data_set_statements import (
     set_step,
 )
 from .image_findings import ImageFindings
+from .model_rows import set_model_rows
+from .registration_rows import privacy_cautions, registration_rows, unconfirmed_network
 from .short_texts import images_text, newer_version_lines
 
 _REASON_CHARACTERS_MAX: Final = 86
@@ -107,8 +106,7 @@ def batch_json(found: BatchAudit) -> dict[str, Any]:
 
 def batch_answer(found: BatchAudit, images: ImageFindings, *, is_offline: bool) -> Answer:
     """Return the answer about a batch. `images` has the findings on its single images."""
-    first, batch = _headline(found), found.batch
-    provenances = [part.provenance for part in batch.parts]
+    first, batch, tally = _headline(found), found.batch, found.registrations
     names = {str(problem): files for problem, files in found.problems.items() if _needs_names(found, problem)}
     is_incomplete = found.result is Result.NOT_FOUND
     here = images_here(_images_here(found), found.registered)
@@ -116,25 +114,37 @@ def batch_answer(found: BatchAudit, images: ImageFindings, *, is_offline: bool) 
         result="incomplete" if is_incomplete else found.result,
         headline=f"{first} ({here})" if is_incomplete else first,
         notes=[
-            *(sentence(reason.text) for reason in batch.reasons if reason.text not in first),
+            *(_reason_line(found, reason) for reason in batch.reasons if reason.text not in first),
             *_statements(found),
             *images.notes(batch.reasons),
-            *privacy_cautions(provenances),
+            *privacy_cautions(tally),
             *_cautions(found, is_offline=is_offline),
         ],
         problems=images.problems(names, found.causes, batch.reasons),
         rows=[
             *fault_rows(found.labels, found.card),
-            *registration_rows([Registered.of(provenance, batch.id) for provenance in provenances]),
-            *unconfirmed_network(provenances, is_trusted=found.network_trusted),
+            *registration_rows(tally),
+            *unconfirmed_network(tally, is_trusted=found.network_trusted),
         ],
         step=remedy(batch.reasons, is_trusted=found.network_trusted) or _step(found, images),
         detail_rows=[
             *_count_rows(found),
-            *batch_rows(batch, is_trusted=found.network_trusted, is_from_link=found.network_from_link),
+            *batch_rows(
+                batch,
+                set_model_rows(tally),
+                is_trusted=found.network_trusted,
+                is_from_link=found.network_from_link,
+            ),
         ],
         details=[*detail_lines(found, is_proven_in_part=_is_proven_in_part(found)), *_presence_lines(found)],
     )
+
+
+def _reason_line(found: BatchAudit, reason: Reason) -> str:
+    """Word a problem of whole parts, and say how many images it affects unless those are all."""
+    count = sum(len(part.records) for part in found.batch.parts if reason in part.claim.reasons)
+    share = f" This applies to {count:,} of the batch's {found.registered:,} images."
+    return sentence(reason.text) + (share if count < found.registered else "")
 
 
 def _is_proven_in_part(found: BatchAudit) -> bool:

@@ -13,10 +13,12 @@ from facechain.media.dataset.layout import FETCHED_FILES, HASHES_FILE, PRODUCED_
 from facechain.media.files.file_names import SYSTEM_FOLDER_NAMES, is_litter
 from facechain.media.files.image_finder import SHOWN_MAX, join_names
 from facechain.media.files.listed_paths import OWN_FILES, OWN_LIST, OWN_PROOF
+from facechain.node.client.auditing.data_set.results import BatchAudit, LooseAudit
 from facechain.node.client.auditing.image.bulk_audit import ImageProblem
 from facechain.node.client.auditing.image.regenerator import NOT_SAMPLED
 
 from .answer import ONLY_A_CLAIM, Row, offline_line
+from .audit import may_be_proven
 from .bulk_audit_lines import printable_name
 from .short_texts import images_text
 
@@ -24,7 +26,6 @@ if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import RegisteredBatch
     from facechain.media.dataset.card_check import CardCheck
     from facechain.node.client.auditing.data_set.label_comparison import LabelCheck
-    from facechain.node.client.auditing.data_set.results import BatchAudit, LooseAudit
 
 WITHDRAWALS_UNPROVEN: Final = "The proof does not rule out that single images were withdrawn."
 
@@ -49,13 +50,26 @@ def found_images_proven(count: int) -> str:
     return f"Proven: for {which}, this machine generated the same pixels."
 
 
-def _limit_lines(found: BatchAudit | LooseAudit) -> Iterator[str]:
-    for why in found.not_tried:
+def _has_only_routine_limits(found: BatchAudit | LooseAudit) -> bool:
+    """Return whether images were not generated again only because nobody could prove them."""
+    failures = found.problems if isinstance(found, BatchAudit) else found.failures
+    if found.tried or ImageProblem.UNPROVEN in failures:
+        return False
+    return not any(may_be_proven(part.provenance) for part in found.registrations.parts)
+
+
+def _not_tried_lines(found: BatchAudit | LooseAudit) -> Iterator[str]:
+    for why in sorted(found.not_tried):
         if why == NOT_SAMPLED.text:
             yield f"Not proven: only a random sample of {images_text(found.tried)} was generated again. --regenerate checks all."
         else:
             yield f"Not proven: {why}."
-    for what in list(dict.fromkeys(found.further_data.values()))[:SHOWN_MAX]:
+
+
+def _limit_lines(found: BatchAudit | LooseAudit) -> Iterator[str]:
+    if not _has_only_routine_limits(found):
+        yield from _not_tried_lines(found)
+    for what in sorted(set(found.further_data.values()))[:SHOWN_MAX]:
         names = [name for name, data in found.further_data.items() if data == what]
         yield f"Not proven: {names_text(names)} also {'holds' if len(names) == 1 else 'hold'} {what}."
     if found.reproduced > found.proven and not found.further_data:
@@ -149,6 +163,7 @@ def _counted(count: int, noun: str) -> str:
 
 def detail_lines(found: BatchAudit | LooseAudit, *, is_proven_in_part: bool) -> Iterator[str]:
     """Yield the statements of `--verbose`. `is_proven_in_part` means that the images are proven, but not the whole."""
+    yield from _not_tried_lines(found)
     labels = found.labels
     if labels is not None and labels.checked and not labels.problems:
         others = (*labels.not_checked, *labels.not_compared)

@@ -11,27 +11,26 @@ from facechain.cli.common.output import columns
 from facechain.cli.terminal_text import next_lines
 from facechain.consensus.audit.combine_registrations import Result, author_label
 from facechain.consensus.audit.model_terms import registered_terms
+from facechain.consensus.audit.registration_tally import RegistrationTally
 from facechain.consensus.audit.revocation import Cause, Reason
 from facechain.consensus.base.exit_codes import ExitCode
 from facechain.consensus.base.steps import Step, StepKind
-from facechain.media.verdict.results import Detection, Finding
+from facechain.media.verdict.combine_signals import WATERMARK_LIMITS
+from facechain.media.verdict.results import Detection, Finding, Signal
 from facechain.media.verdict.sentence_formatting import sentence
-from facechain.node.client.auditing.data_set.results import most_severe_code
+from facechain.node.client.auditing.data_set.results import most_severe_code, severity_of
 
 from .answer import (
     USUAL_STEPS,
     Answer,
-    Registered,
     Row,
     cut_off_lines,
     first_word,
-    privacy_cautions,
-    registration_rows,
     remedy,
-    unconfirmed_network,
 )
 from .audit import (
     comparison_lines,
+    is_routine,
     reasons_json,
     reproduction_json,
     reproduction_line,
@@ -39,6 +38,7 @@ from .audit import (
     search_rows,
 )
 from .bulk_audit_lines import UNREADABLE, counts_text, printable_name
+from .registration_rows import privacy_cautions, registration_rows, unconfirmed_network
 from .short_texts import images_text, remark_lines
 
 if TYPE_CHECKING:
@@ -98,18 +98,23 @@ def detection_answer(item: Detected, *, is_trusted: bool = True) -> Answer:
             headline=item.error,
             step=Step("check the path, and that the file is a whole image"),
         )
-    provenances = list(filter(None, [_provenance(item)]))
+    provenance = _provenance(item)
+    tally = RegistrationTally() if provenance is None else RegistrationTally.of_image(provenance)
     search = None if verdict.lookup is None else verdict.lookup.judgement.search
     signals = [
         (signal.layer.label, signal.sure or "", printable_name(signal.text)) for signal in verdict.layers
     ]
+    notes, routine = list(_notes(item, verdict)), list(_routine_notes(item, verdict))
     return Answer(
         result=_result(item),
-        headline=_without_key(verdict.headline, provenances),
-        notes=[*_notes(item, verdict), *privacy_cautions(provenances)],
-        rows=_rows(provenances, is_trusted=is_trusted) or search_rows(search),
+        headline=_without_key(verdict.headline, tally),
+        notes=[*(note for note in notes if note not in routine), *privacy_cautions(tally)],
+        rows=_rows(tally, is_trusted=is_trusted) or search_rows(search),
         step=_step(item, is_trusted=is_trusted),
-        details=columns(("SIGNAL", "CONFIDENCE", "RESULT"), signals),
+        details=[
+            *(note for note in notes if note in routine),
+            *columns(("SIGNAL", "CONFIDENCE", "RESULT"), signals),
+        ],
     )
 
 
@@ -125,9 +130,12 @@ def _notes(item: Detected, verdict: Detection) -> Iterator[str]:
     if verdict.sure is not None:
         signals = [signal.layer.label for signal in verdict.layers if signal.finding is verdict.finding]
         yield f"Confidence: {verdict.sure} ({', '.join(signals)})."
-    is_exact = verdict.registration is not None and verdict.match is None
+    if (unregistered := _not_registered(verdict)) is not None:
+        yield unregistered
     if (found := item.reproduction) is not None:
-        is_relevant = is_exact and (verdict.finding is Finding.MARKED or found.regenerated is not None)
+        is_relevant = _is_exact_match(verdict) and (
+            verdict.finding is Finding.MARKED or found.regenerated is not None
+        )
         if is_relevant or item.exit_code != verdict.finding.exit_code:
             yield reproduction_line(found)
     yield from verdict.notes
@@ -142,6 +150,33 @@ def _notes(item: Detected, verdict: Detection) -> Iterator[str]:
     yield from verdict.not_checked
 
 
+def _is_exact_match(verdict: Detection) -> bool:
+    return verdict.registration is not None and verdict.match is None
+
+
+def _routine_notes(item: Detected, verdict: Detection) -> Iterator[str]:
+    """Yield the notes that matter little once the exact pixels are found to be registered. `--verbose` shows them."""
+    provenance = _provenance(item)
+    if provenance is None or not _is_exact_match(verdict) or verdict.finding is Finding.UNVOUCHED:
+        return
+    if not provenance.has_covered_faces:  # a watermark could still show that such a photograph is generated
+        yield from WATERMARK_LIMITS
+    found = item.reproduction
+    if found is not None and item.exit_code == verdict.finding.exit_code and is_routine(found, provenance):
+        yield reproduction_line(found)
+
+
+def _not_registered(verdict: Detection) -> str | None:
+    """Return the sentence for an image whose pixels a complete search did not find."""
+    judgement = None if verdict.lookup is None else verdict.lookup.judgement
+    if judgement is None or judgement.result in {Result.CANNOT_TELL, Result.UNVOUCHED}:
+        return None
+    if not any(item.layer is Signal.PIXELS and item.finding is Finding.NOT_FOUND for item in verdict.layers):
+        return None
+    where = "this network" if judgement.search is None else f"network {judgement.search.network_name}"
+    return f"The image{'' if verdict.match is None else ' itself'} is not registered on {where}."
+
+
 class DetectedSet:
     """Collects the verdicts on many images, and gives one answer about them."""
 
@@ -149,64 +184,80 @@ class DetectedSet:
         self._is_trusted = is_trusted
         self._names: dict[tuple[str, str], list[str]] = {}
         self._results: Counter[str] = Counter()
-        self._provenances: dict[bytes, Provenance] = {}
-        """The provenance of one image of each batch."""
+        self._registrations = RegistrationTally()
+        self._copies = 0
         self._remarks: Counter[str] = Counter()
         self._not_checked: Counter[str] = Counter()
         """Counted apart, so that frequent remarks cannot hide these."""
-        self._steps: dict[int, tuple[str, Step | None]] = {}
-        """For each exit code, the result and the next step of the first image that has it."""
+        self._outcomes: set[tuple[int, str, Step]] = set()
+        """The exit codes that occur, each with its result and its next step, which may be empty."""
 
     def add(self, item: Detected) -> None:
         """Take the verdict on one image."""
-        result = _result(item)
+        result, verdict = _result(item), item.found
         self._results[result] += 1
         self._names.setdefault((result, _text(item)), []).append(printable_name(item.name))
-        self._steps.setdefault(item.exit_code, (result, _step(item, is_trusted=self._is_trusted)))
-        if item.found is not None:
-            self._remarks.update(item.found.notes)
-            self._not_checked.update(item.found.not_checked)
+        self._outcomes.add((item.exit_code, result, _step(item, is_trusted=self._is_trusted) or Step()))
+        if verdict is None:
+            return
+        routine = set(_routine_notes(item, verdict))
+        self._remarks.update(verdict.notes)
+        self._not_checked.update(note for note in verdict.not_checked if note not in routine)
         if (provenance := _provenance(item)) is not None:
-            self._provenances.setdefault(provenance.batch, provenance)
+            self._registrations.add(provenance, provenance.record.pixel_hash)
+            self._copies += verdict.match is not None
 
     @property
     def headline(self) -> str:
         """The number of images with each result."""
-        return f"{images_text(self._results.total())}: {counts_text(dict(self._results.most_common()))}"
+        counts = sorted(self._results.items(), key=lambda pair: (-pair[1], self._rank(pair[0])))
+        return f"{images_text(self._results.total())}: {counts_text(dict(counts))}"
 
     @property
     def exit_code(self) -> int:
         """The most severe exit code of all images."""
-        return int(most_severe_code(set(self._steps)))
+        return int(most_severe_code(sorted(code for code, *_ in self._outcomes)))
+
+    def _rank(self, result: str) -> tuple[int, str]:
+        """Return the key that sorts the most serious result first."""
+        return -max(severity_of(code) for code, other, _ in self._outcomes if other == result), result
 
     def answer(self, notes: Sequence[str]) -> Answer:
         """Return the answer, which begins with the most serious result."""
-        result, step = self._steps.get(self.exit_code, (Finding.NOT_FOUND, None))
-        provenances = list(self._provenances.values())
-        groups = sorted(self._names.items(), key=lambda group: group[0][0] != result)
+        worst = [(result, step) for code, result, step in self._outcomes if code == self.exit_code]
+        result, step = min(worst, default=(Finding.NOT_FOUND, None))
+        tally = self._registrations
+        groups = sorted(self._names, key=lambda group: (group[0] != result, self._rank(group[0]), group[1]))
         return Answer(
             result=result,
             headline=self.headline,
             notes=[
                 *notes,
-                *privacy_cautions(provenances),
+                *privacy_cautions(tally),
                 *remark_lines(self._not_checked),
                 *remark_lines(self._remarks),
+                *self._scope_lines(),
             ],
-            problems={(label, _without_key(text, provenances)): names for (label, text), names in groups},
-            rows=_rows(provenances, is_trusted=self._is_trusted),
-            step=step,
+            problems={(label, _without_key(text, tally)): self._names[label, text] for label, text in groups},
+            rows=_rows(tally, is_trusted=self._is_trusted),
+            step=step or None,
         )
 
+    def _scope_lines(self) -> Iterator[str]:
+        """Say which images the rows describe, unless those are all."""
+        if 0 < (count := self._registrations.images) < self._results.total():
+            yield f"The details below describe only the {images_text(count)} with a match in the registry."
+        if self._copies:
+            yield f"For {images_text(self._copies)}, the details below describe the registered image that it matches."
 
-def _rows(provenances: Sequence[Provenance], *, is_trusted: bool) -> list[Row]:
-    rows = registration_rows([Registered.of(provenance) for provenance in provenances])
-    return [*rows, *unconfirmed_network(provenances, is_trusted=is_trusted)]
+
+def _rows(tally: RegistrationTally, *, is_trusted: bool) -> list[Row]:
+    return [*registration_rows(tally), *unconfirmed_network(tally, is_trusted=is_trusted)]
 
 
-def _without_key(text: str, provenances: Sequence[Provenance]) -> str:
+def _without_key(text: str, tally: RegistrationTally) -> str:
     """Refer to the row `author` in place of a key's 64 digits, if the answer has only one such row."""
-    authors = {provenance.author for provenance in provenances}
+    authors = {part.provenance.author for part in tally.parts}
     return text.replace(author_label(authors.pop(), None), "the author below") if len(authors) == 1 else text
 
 
@@ -230,6 +281,8 @@ def _line(item: Detected) -> str:
 def _text(item: Detected) -> str:
     text = item.error if item.found is None else item.found.headline + reproduction_note(item.reproduction)
     text += "".join(f" {sentence(reason.text)}" for reason in _cautions(item) if reason.text not in text)
+    if item.found is not None and (unregistered := _not_registered(item.found)) is not None:
+        text += f" {unregistered}"
     return printable_name(text)
 
 
@@ -237,6 +290,8 @@ def _result(item: Detected) -> str:
     """Return the result for people. It tells a disputed key from a withdrawal, which the JSON output does not."""
     if item.found is None:
         return UNREADABLE
+    if item.found.finding is Finding.MARKED and item.exit_code:  # --regenerate could not check it
+        return Finding.CANNOT_TELL
     lookup = item.found.lookup
     is_disputed = lookup is not None and lookup.judgement.result is Result.DISPUTED
     return Result.DISPUTED if is_disputed and item.found.finding is Finding.WITHDRAWN else item.found.finding

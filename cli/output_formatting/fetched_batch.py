@@ -10,8 +10,9 @@ from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.base.steps import Command, Step, StepKind
 from facechain.media.system.command_lines import join_words
 
-from .answer import FROM_LINK, USUAL_STEPS, Answer, Registered, Row, registration_rows
-from .short_texts import author_text, newer_version_lines
+from .answer import FROM_LINK, USUAL_STEPS, Answer, Row
+from .registration_rows import privacy_cautions, registration_rows
+from .short_texts import newer_version_lines
 
 if TYPE_CHECKING:
     from facechain.node.client.fetching.results import FetchedBatch
@@ -21,15 +22,7 @@ def fetch_answer(fetched: FetchedBatch, check: Sequence[str], *, is_offline: boo
     """Return the answer about a fetched batch. `check` has the words of the command that checks its folder."""
     count = fetched.attachments
     attached = f", with {count:,} attachment{'' if count == 1 else 's'}" if count else ""
-    registered = Registered(
-        author=author_text(fetched.author, fetched.author_name),
-        time_ms=fetched.time_ms,
-        model=None if fetched.model_label is None else ("model", fetched.model_label),
-        batch=fetched.batch,
-        title=fetched.title,
-        terms=fetched.terms,
-    )
-    rows = registration_rows([registered])
+    rows = registration_rows(fetched.registrations)
     if fetched.model_file is not None:
         rows.append(("model file", f"{fetched.path / fetched.model_file}, with the registered hash"))
     if fetched.is_from_further_node:
@@ -58,6 +51,7 @@ def _result(fetched: FetchedBatch) -> str:
 def _notes(fetched: FetchedBatch, *, is_offline: bool, is_sample: bool) -> Iterator[str]:
     if fetched.is_complete:
         yield "Fetching does not prove that the images are synthetic."
+    yield from privacy_cautions(fetched.registrations)
     if fetched.network_from_link:
         yield FROM_LINK
     if is_offline:

@@ -7,13 +7,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from facechain.consensus.audit.revocation import Cause, Reason
+from facechain.node.client.auditing.data_set.results import severity_of
 
 from .answer import remedy
 from .audit import terminal_headline
 from .short_texts import remark_lines
 
 if TYPE_CHECKING:
-    from facechain.consensus.audit.extract_provenance import Provenance
     from facechain.consensus.base.steps import Step
     from facechain.node.client.auditing.image.audit import Audit
     from facechain.node.client.auditing.image.bulk_audit import Audited
@@ -23,13 +23,10 @@ class ImageFindings:
     """The findings on the images of one folder, archive or batch, whose names begin with `prefix`."""
 
     def __init__(self, prefix: str = "") -> None:
-        self.provenances: dict[bytes, Provenance] = {}
-        """The provenance of one image of each batch. Batches of one author and model can differ in their terms."""
         self.may_be_withdrawn = False
         """Whether the node did not prove of some verified image that it has no withdrawal."""
         self.is_from_link = False
-        self.step: Step | None = None
-        """The remedy for the first image that did not pass and has one."""
+        self._steps: set[tuple[int, Step]] = set()
         self._prefix = prefix
         self._reasons: dict[str, str] = {}
         self._remarks: Counter[str] = Counter()
@@ -39,20 +36,24 @@ class ImageFindings:
         audit = item.audit
         if audit is None or audit.judgement is None:
             return
-        claim, reasons = audit.primary, audit.judgement.reasons
-        is_copy = audit.lookup is not None and audit.lookup.match is not None
-        if claim is not None and claim.story is not None and not is_copy:
-            self.provenances.setdefault(claim.story.batch, claim.story)
-            self.may_be_withdrawn |= not item.exit_code and claim.story.attested_keys is None
+        provenance, reasons = audit.provenance, audit.judgement.reasons
+        if provenance is not None and not item.exit_code:
+            self.may_be_withdrawn |= provenance.attested_keys is None
         self.is_from_link |= item.network_from_link
         if not item.exit_code:
             self._remarks.update(_remarks(audit, reasons))
             return
-        self.step = self.step or remedy(reasons, is_trusted=audit.network_trusted)
+        if step := remedy(reasons, is_trusted=audit.network_trusted):
+            self._steps.add((severity_of(item.exit_code), step))
         told = (reason.text for reason in reasons if reason.cause is not Cause.FOLDER_DIFFERS)
         self._reasons[item.name.removeprefix(self._prefix)] = (
-            terminal_headline(audit) if is_copy else "; ".join(told)
+            terminal_headline(audit) if audit.is_copy else "; ".join(told)
         )
+
+    @property
+    def step(self) -> Step | None:
+        """The remedy for the most serious failure that has one."""
+        return max(self._steps)[1] if self._steps else None
 
     def notes(self, said: Sequence[Reason] = ()) -> Iterator[str]:
         """Return the remarks on images that passed, apart from those that were `said` about their whole batch."""
@@ -68,8 +69,8 @@ class ImageFindings:
         texts = {reason.text for reason in said}
         groups: dict[tuple[str, str], list[str]] = {}
         for problem, files in names.items():
-            for name in files:
-                cause = self._reasons.get(name) or causes.get(name, "")
+            stated = ((self._reasons.get(name) or causes.get(name, ""), name) for name in files)
+            for cause, name in sorted(stated, key=lambda pair: pair[0]):
                 groups.setdefault((problem, "" if cause in texts else cause), []).append(name)
         named = {name for files in names.values() for name in files}
         for name, cause in causes.items():

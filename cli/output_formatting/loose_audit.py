@@ -13,11 +13,7 @@ from facechain.node.client.base.errors import ExitCode
 from .answer import (
     FROM_LINK,
     Answer,
-    Registered,
     Row,
-    privacy_cautions,
-    registration_rows,
-    unconfirmed_network,
 )
 from .audit import batch_rows
 from .data_set_statements import (
@@ -35,10 +31,11 @@ from .data_set_statements import (
     proof_lines,
     set_step,
 )
+from .model_rows import set_model_rows
+from .registration_rows import claims_text, privacy_cautions, registration_rows, unconfirmed_network
 from .short_texts import images_text
 
 if TYPE_CHECKING:
-    from facechain.consensus.audit.extract_provenance import Provenance
     from facechain.node.client.auditing.data_set.results import BatchShare, LooseAudit
 
     from .image_findings import ImageFindings
@@ -58,9 +55,7 @@ def loose_json(found: LooseAudit) -> dict[str, Any]:
     return {
         "path": str(found.path),
         "result": _result(found),
-        "headline": _headline(
-            found, (part.provenance for share in found.shares for part in share.batch.parts)
-        ),
+        "headline": _headline(found),
         "proven": found.is_proven,
         "exact": False,
         "file_list_erased": found.is_list_erased,
@@ -99,24 +94,22 @@ def beside_batches_lines(found: LooseAudit) -> list[str]:
 
 def loose_answer(found: LooseAudit, images: ImageFindings, *, is_offline: bool) -> Answer:
     """Return the answer about images that are in no batch folder. `images` has the findings on each."""
-    parts = [(part.provenance, share.batch.id) for share in found.shares for part in share.batch.parts]
-    parts = parts or [(provenance, provenance.batch) for provenance in images.provenances.values()]
-    provenances = [provenance for provenance, _ in parts]
+    tally = found.registrations
     names = {result: files for result, files in found.failures.items() if result != "relabelled"}
     return Answer(
         result=_result(found),
-        headline=_headline(found, provenances),
+        headline=_headline(found),
         notes=[
             *_statements(found),
             *images.notes(),
-            *privacy_cautions(provenances),
+            *privacy_cautions(tally),
             *_cautions(found, images, is_offline=is_offline),
         ],
         problems=images.problems(names, found.causes),
         rows=[
             *fault_rows(found.labels, found.card),
-            *registration_rows([Registered.of(*part) for part in parts]),
-            *unconfirmed_network(provenances, is_trusted=found.network_trusted),
+            *registration_rows(tally),
+            *unconfirmed_network(tally, is_trusted=found.network_trusted),
         ],
         step=set_step(found, _result(found), found.failures.keys(), images.step),
         detail_rows=list(_detail_rows(found)),
@@ -130,13 +123,23 @@ def _statements(found: LooseAudit) -> Iterator[str]:
         others = (*found.not_checked, *found.not_compared)
         yield not_exact_line([name for name in others if name not in FETCHED_FILES])
     yield from missing_list_lines(found)
-    partial = [share for share in found.shares if not share.is_complete]
-    if partial and len(found.shares) == 1:
-        yield _completeness(partial[0])
-    elif partial:
-        yield f"Incomplete: images are missing from {len(partial):,} of the {len(found.shares):,} batches."
+    yield from _incomplete_lines(found)
     if found.unnamed_parts:
         yield f"The images are from {found.unnamed_parts:,} more batches, which --out names."
+
+
+def _incomplete_lines(found: LooseAudit) -> Iterator[str]:
+    """Say which batches lack images. A batch can have several shares, if its parts were read one by one."""
+    batch_ids = found.registrations.batch_ids()
+
+    def batches_of(shares: Iterable[BatchShare]) -> set[bytes]:
+        return {batch_ids[part.id] for share in shares for part in share.batch.parts if part.id in batch_ids}
+
+    partial = [share for share in found.shares if not share.is_complete]
+    if (total := len(batches_of(found.shares))) == 1:
+        yield from map(_completeness, partial)
+    elif partial:
+        yield f"Incomplete: images are missing from {len(batches_of(partial)):,} of the {total:,} batches."
 
 
 def _cautions(found: LooseAudit, images: ImageFindings, *, is_offline: bool) -> Iterator[str]:
@@ -146,11 +149,14 @@ def _cautions(found: LooseAudit, images: ImageFindings, *, is_offline: bool) -> 
         yield proof_age_line((share.batch for share in found.shares), withdrawals_proven=False)
     elif images.may_be_withdrawn:
         yield _MAY_BE_WITHDRAWN
+    if 0 < (count := found.registrations.images) < found.images:
+        yield f"The details below describe only the {images_text(count)} with a registration."
 
 
 def _detail_rows(found: LooseAudit) -> Iterator[Row]:
     yield "images", f"{found.images:,} here, {found.reproduced:,} regenerated"
     yield from file_detail_rows(found)
+    yield from set_model_rows(found.registrations)
     for share in found.shares:
         yield from batch_rows(
             share.batch, is_trusted=found.network_trusted, is_from_link=share.network_from_link
@@ -167,7 +173,7 @@ def _result(found: LooseAudit) -> str:
     return _RESULTS.get(found.exit_code, "altered" if is_only_altered else "failed")
 
 
-def _headline(found: LooseAudit, provenances: Iterable[Provenance]) -> str:
+def _headline(found: LooseAudit) -> str:
     faults = [
         f"{images_text(len(names))} {'is' if len(names) == 1 else 'are'} {result.replace('-', ' ')}"
         for result, names in found.failures.items()
@@ -183,8 +189,8 @@ def _headline(found: LooseAudit, provenances: Iterable[Provenance]) -> str:
         faults.append(f"{images_text(len(unchecked))} could not be checked")
     if faults:
         return f"in {found.path}, {'; '.join(faults)} ({found.images:,} audited)"
-    claims = dict.fromkeys(provenance.claimed_as for provenance in provenances)
-    return f"{images_text(found.images)} in {found.path}, registered{' as ' if claims else ''}{' or '.join(claims)}"
+    claims = claims_text(found.registrations)
+    return f"{images_text(found.images)} in {found.path}, registered{' as ' if claims else ''}{claims}"
 
 
 def _completeness(share: BatchShare) -> str:

@@ -19,7 +19,7 @@ def images_text(count: int) -> str:
 
 def remark_lines(remarks: Counter[str]) -> Iterator[str]:
     """Yield the most frequent remarks on the images of a set, each with the number of images that it is about."""
-    for text, count in remarks.most_common(SHOWN_MAX):
+    for text, count in sorted(remarks.items(), key=lambda remark: (-remark[1], remark[0]))[:SHOWN_MAX]:
         yield f"For {images_text(count)}: {text.removesuffix('.')}."
     if len(remarks) > SHOWN_MAX:
         yield f"There are {len(remarks) - SHOWN_MAX:,} more remarks on single images, which --json shows."

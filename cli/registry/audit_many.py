@@ -24,7 +24,8 @@ from facechain.node.client.auditing.data_set.subjects import (
     listed_subject,
 )
 
-from .audit_run import ONE_PROOF_ONLY, AuditRun, say_note
+from .audit_notes import say_note
+from .audit_run import ONE_PROOF_ONLY, AuditRun
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi

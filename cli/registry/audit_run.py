@@ -9,7 +9,6 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from facechain.cli.common.audit_one_image import network_and_trust_store
-from facechain.cli.common.output import say
 from facechain.cli.common.saved_proof import write_proof
 from facechain.cli.common.trusted_network import is_api_named, trusted_network
 from facechain.cli.errors import UsageError
@@ -23,6 +22,7 @@ from facechain.node.client.auditing.data_set.subjects import (
     SubjectResolver,
 )
 
+from .audit_notes import NotePrinter, say_note
 from .data_set_options import expected_batch
 from .next_commands import NextCommands
 
@@ -54,18 +54,6 @@ def open_results(out: Path | None, *, regenerate: bool) -> AbstractContextManage
     from facechain.cli.output_formatting.audit_file import open_audit_file
 
     return open_audit_file(out, regenerate=regenerate)
-
-
-def say_note(text: str) -> None:
-    """Print a note on stderr."""
-    say(f"note: {text}")
-
-
-class NotePrinter(AuditListener):
-    """Prints the notes of an auditor."""
-
-    def note(self, text: str) -> None:
-        say_note(text)
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -22,8 +22,8 @@ from facechain.consensus.base.steps import Plan, Step
 from facechain.media.files.image_finder import SHOWN_MAX, join_names
 from facechain.node.client.auditing.data_set.results import BatchAudit, DataSetAudit, LooseAudit
 
+from .audit_notes import NotePrinter
 from .audit_output import AuditOutput, SetVerdict
-from .audit_run import NotePrinter
 
 if TYPE_CHECKING:
     from facechain.cli.errors import UsageError

@@ -146,7 +146,7 @@ def verify(
     """Check a proof file or a signed result offline.
 
     PROOF is a file from `facechain audit --proof`, which proves that IMAGE is registered or that it is not. If
-    you audited a HASH, give that in place of the image. A DATA_SET is checked against its batches' proofs, as in `audit`. Images are regenerated only for a
+    you audited a HASH, give that in place of the image. A proof of absence covers only pixel hashes, so check it with the file. A DATA_SET is checked against its batches' proofs, as in `audit`. Images are regenerated only for a
     DATA_SET. A folder from `fetch` holds its proof already, which also works for copies of its images.
     ROLE_PROOF is a file from `facechain role prove`. You need a trust anchor: the network's genesis file, and
     either a checkpoint in the proof or headers of your own.
@@ -267,9 +267,11 @@ def _verify_data_set(path: Path, make_auditor: Callable[..., Auditor], output: A
     digest = hash_unless_file(str(path))
     with follow_set(output, SetOptions(lists_loose_files=False)) as listener:
         auditor = make_auditor(listener=listener)
-        work = auditor.audit_data_set(path) if digest is None else auditor.audit_proven_batch(digest)
-        found = run_offline(work)
-    output.report(listener.verdict(found))
+        if digest is None:
+            verdict = listener.verdict(run_offline(auditor.audit_data_set(path)))
+        else:
+            verdict = listener.verdict(run_offline(auditor.audit_proven_batch(digest)))
+    output.report(verdict)
     return output.finish()
 
 
@@ -294,7 +296,10 @@ def _verify_image(
     else:
         content = {**absence_json(result), "network_trusted": named is not None}
         answer, verdict = absence_answer(result, is_trusted=named is not None), result.verdict
-    answer = other_image_answer(verdict, commands.detect(str(image))) or answer
+    if isinstance(result, Audit) or isinstance(
+        subject, Path
+    ):  # a file's hash does not show that pixels differ
+        answer = other_image_answer(verdict, commands.detect(str(image))) or answer
     answer.emit(content, as_json=as_json, verbose=verbose)
     return answer.exit_code
 

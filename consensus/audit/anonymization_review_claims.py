@@ -21,6 +21,8 @@ from typing import Final
 
 from facechain.consensus.base.hashing import HASH_BYTES
 
+from .declared_image_kind import has_covered_faces
+
 REVIEW: Final = "review"
 FACES_KEPT: Final = "faces_kept"
 IMAGES_CHECKED: Final = "images_checked"
@@ -33,6 +35,7 @@ recorded.
 LIST_BYTES_MAX: Final = 1_000
 """Maximum size of one list of shortened image hashes. It must fit a provenance record's value of 1,024 bytes."""
 PREFIX_DIGITS_MIN: Final = 4
+_NUMBER: Final = re.compile("[0-9]{1,12}")
 _REVIEW: Final = re.compile(r"(not )?checked, ([0-9]{1,9}) kept")
 
 
@@ -82,25 +85,107 @@ def is_review_list(key: str) -> bool:
     return key.partition("_")[0] == REVIEW
 
 
+class ReviewRecord:
+    """Reads the reviews from the (key, value) pairs of a batch's provenance record."""
+
+    def __init__(self, details: Iterable[tuple[str, str]]) -> None:
+        self._details = dict(details)
+        self._usual = _parse_review(self._details.get(REVIEW, ""))
+        self._listed: dict[str, tuple[int, DeclaredReview | None]] = {}
+        """The number of the last list that has each prefix, and that list's review."""
+        lists = (text for key, text in self._details.items() if is_review_list(key) and key != REVIEW)
+        for number, text in enumerate(lists):
+            review, _, prefixes = text.partition(": ")
+            self._listed |= dict.fromkeys(prefixes.split(), (number, _parse_review(review)))
+        self._lengths = {min(len(prefix), 2 * HASH_BYTES) for prefix in self._listed}
+
+    def of(self, pixel_hash: bytes) -> DeclaredReview | None:
+        """Return the review of the image with this pixel hash, or None if the record does not say."""
+        digits = pixel_hash.hex()
+        found = [entry for length in self._lengths if (entry := self._listed.get(digits[:length]))]
+        return max(found, key=lambda entry: entry[0])[1] if found else self._usual
+
+    def describe_totals(self, photographs: int | None) -> str | None:
+        """Describe the record's totals, or return None if it has none.
+
+        `photographs` is the number of images that the totals are about, if that is known. A batch has one record for
+        its photographs with replaced faces and one for those with only covers, so the phrase says which this is.
+        """
+        totals = [self._details.get(key, "") for key in (IMAGES_CHECKED, FACES_KEPT)]
+        if not all(map(_NUMBER.fullmatch, totals)):
+            return None
+        checked, faces_kept = map(int, totals)
+        kind = f"with {'covered' if has_covered_faces(self._details.items()) else 'replaced'} faces"
+        if photographs is None or checked > photographs:
+            state = f"{_photographs(checked)} {kind} {_were(checked)} checked"
+        elif unchecked := photographs - checked:
+            state = f"{unchecked:,} of {_photographs(photographs)} {kind} {_were(unchecked)} not checked"
+        else:
+            state = f"{checked:,} of {_photographs(photographs)} {kind} {_were(checked)} checked"
+        return f"{state} by a person; {_real_faces(faces_kept)} kept on purpose"
+
+
+def _parse_review(text: str) -> DeclaredReview | None:
+    match = _REVIEW.fullmatch(text)
+    return None if match is None else DeclaredReview(is_checked=not match[1], faces_kept=int(match[2]))
+
+
 def declared_review(details: Iterable[tuple[str, str]], pixel_hash: bytes) -> DeclaredReview | None:
     """Return whether a person checked the anonymised image with this pixel hash, and how many real faces it keeps.
 
     `details` are the (key, value) pairs of the batch's provenance record. Return None if they do not say.
     """
-    lists = {key: text for key, text in details if is_review_list(key)}
-    declared = lists.pop(REVIEW, "")
-    for text in lists.values():
-        review, _, prefixes = text.partition(": ")
-        if pixel_hash.hex().startswith(tuple(prefixes.split())):
-            declared = review
-    match = _REVIEW.fullmatch(declared)
-    return None if match is None else DeclaredReview(is_checked=not match[1], faces_kept=int(match[2]))
+    return ReviewRecord(details).of(pixel_hash)
 
 
 def describe_review(details: Iterable[tuple[str, str]], pixel_hash: bytes) -> str:
     """Say in a phrase whether a person checked an anonymised image, and how many real faces were kept in it."""
-    review = declared_review(details, pixel_hash)
-    if review is None:
-        return "not recorded for this image"
-    kept = {0: "no real face", 1: "1 real face"}.get(review.faces_kept, f"{review.faces_kept:,} real faces")
-    return f"{'' if review.is_checked else 'not '}checked by a person; {kept} kept on purpose"
+    return describe_reviews({declared_review(details, pixel_hash): 1}, is_one_image=True)
+
+
+def describe_reviews(reviews: Mapping[DeclaredReview | None, int], *, is_one_image: bool = False) -> str:
+    """Describe the reviews of a set's photographs, the worst case first.
+
+    `reviews` has the number of photographs with each review. None stands for a review that was not recorded, which
+    counts neither as checked nor as free of real faces. With `is_one_image`, the phrase has no counts.
+    """
+    if is_one_image:
+        (review,) = reviews
+        if review is None:
+            return "not recorded for this image"
+        state = "checked" if review.is_checked else "not checked"
+        return f"{state} by a person; {_real_faces(review.faces_kept)} kept on purpose"
+    total, unrecorded = sum(reviews.values()), reviews.get(None, 0)
+    recorded = [(review, count) for review, count in reviews.items() if review is not None]
+    unchecked = sum(count for review, count in recorded if not review.is_checked)
+    checked = total - unrecorded - unchecked
+    states = (
+        (unchecked, f"{_were(unchecked)} not checked by a person"),
+        (unrecorded, f"{'has' if unrecorded == 1 else 'have'} no review recorded"),
+        (checked, f"{_were(checked)} checked by a person"),
+    )
+    (count, worst), *others = (state for state in states if state[0])
+    clauses = [
+        f"{count:,} of {_photographs(total)} {worst}",
+        *(f"{count:,} {text}" for count, text in others),
+    ]
+    if showing := sum(count for review, count in recorded if review.faces_kept):
+        faces = _real_faces(sum(review.faces_kept * count for review, count in recorded))
+        clauses.append(
+            f"{'at least ' if unrecorded else ''}{faces} kept on purpose, in {_photographs(showing)}"
+        )
+    elif not unrecorded:
+        clauses.append("no real face kept on purpose")
+    return "; ".join(clauses)
+
+
+def _photographs(count: int) -> str:
+    return f"{count:,} photograph{'' if count == 1 else 's'}"
+
+
+def _real_faces(count: int) -> str:
+    return {0: "no real face", 1: "1 real face"}.get(count, f"{count:,} real faces")
+
+
+def _were(count: int) -> str:
+    return "was" if count == 1 else "were"

@@ -5,6 +5,7 @@ statement that gives ε therefore now has a field that says how those choices we
 and the privacy report read that field. Like ε itself, it is only the author's claim.
 """
 
+import math
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -105,6 +106,15 @@ def epsilon_warning(details: Mapping[str, str]) -> str | None:
     None in that case, or if they state no ε.
     """
     return NOT_ESTABLISHED if "dp_epsilon" in details and details.get(DRAWS) != PER_RECORD else None
+
+
+def stated_epsilon(details: Mapping[str, str]) -> float:
+    """Return the ε that a training stage states, for ranking models. Without a usable one, it is infinite."""
+    try:
+        epsilon = float(details.get("dp_epsilon", ""))
+    except ValueError:
+        return math.inf
+    return epsilon if epsilon >= 0 else math.inf
 
 
 def stage_warning(details: Mapping[str, str]) -> str | None:

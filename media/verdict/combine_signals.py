@@ -96,6 +96,11 @@ SIGNATURE_NOT_CHECKED = (
     "That check needs the extra 'c2pa'."
 )
 """It names no command, because a node's answer must not show a local path."""
+_TOO_SMALL: Final = "The image is too small to carry a watermark."
+_WITHOUT_SYNTHID: Final = "Other makers' watermarks, such as SynthID, were not looked for."
+_WITHOUT_TRUSTMARK: Final = "Other makers' watermarks, such as TrustMark and SynthID, were not looked for."
+WATERMARK_LIMITS: Final = (_TOO_SMALL, _WITHOUT_SYNTHID, _WITHOUT_TRUSTMARK)
+"""The sentences that `omitted_watermarks` can return."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -188,11 +193,10 @@ def verdict_by_metadata(file: FileFacts, rejected: ImageRejected) -> Detection |
 def omitted_watermarks(image: AuditedImage, found: Watermark | None, *, reads_trustmarks: bool) -> list[str]:
     """Return sentences that tell the user which kinds of watermark an image was not checked for."""
     if not image.may_have_watermark:
-        return ["The image is too small to carry a watermark."]
+        return [_TOO_SMALL]
     if found is not None:
         return []
-    others = "such as SynthID" if reads_trustmarks else "such as TrustMark and SynthID"
-    return [f"Other makers' watermarks, {others}, were not looked for."]
+    return [_WITHOUT_SYNTHID if reads_trustmarks else _WITHOUT_TRUSTMARK]
 
 
 def conclude(layers: Iterable[SignalResult]) -> Detection:

@@ -90,8 +90,8 @@ def card_view(
     about = card.DataCard(
         title=counted if data["is_whole"] else "Images",
         images_hash=link.batch,
-        model=stages.get(header.model),
-        terms=data["terms"],
+        model=stages.get(header.model) if len(data["facts"]["models"]) == 1 else None,
+        terms="; ".join(terms for terms, _ in data["facts"]["terms"] if terms) or None,
         is_declared=generation is not None and DECLARED_ORIGIN in generation.details,
         variety=None if recipe is None else recipe.options.variety,
         columns=column_meanings(row, authored),

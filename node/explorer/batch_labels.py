@@ -6,13 +6,16 @@ the options in its generation stage. No generator runs here, so they say what wa
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from facechain.consensus.audit.anonymization_review_claims import DeclaredReview, ReviewRecord
+from facechain.consensus.audit.declared_image_kind import has_replaced_faces
 from facechain.consensus.audit.model_terms import DECLARED_ORIGIN
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.consensus.payloads import ImageBatch
+from facechain.consensus.payloads import ImageBatch, Stage
 from facechain.consensus.statement import BatchHeader, Statement
 from facechain.media.built_in_generators import (
     is_provable,
@@ -66,6 +69,8 @@ class PartLabels:
                 self.recipe = PortraitRecipe(seed=payload.seed, options=PortraitOptions.from_details(details))
         self.is_provable = self.recipe is not None and _names_portraits(snapshot, header)
         """Whether any auditor has all that is needed to generate the images again."""
+        self.reviews = _count_reviews(snapshot, header, payload)
+        """How many of the images are anonymised photographs with each review."""
 
     def column(self, name: str) -> Column:
         """Return a number for each image: its cluster, its person, or the position of its value in `ATTRIBUTES`.
@@ -111,6 +116,17 @@ def _signed_options(snapshot: ChainSnapshot, header: BatchHeader) -> dict[str, s
     """Return the details of a batch's generation stage even if its text is hidden, since labels are cached."""
     stages = (fact.stage for fact in RevocationReader(snapshot.chain, snapshot.state).sources_of(header))
     return next((dict(stage.details) for stage in stages if stage.stage_type == StageType.GENERATION), {})
+
+
+def _count_reviews(
+    snapshot: ChainSnapshot, header: BatchHeader | None, payload: ImageBatch
+) -> Counter[DeclaredReview | None]:
+    stored = None if header is None else snapshot.chain.statement(header.model)
+    model = None if stored is None else stored[1].decode_payload()
+    if not isinstance(model, Stage) or not has_replaced_faces(model.details):
+        return Counter()
+    reviews = ReviewRecord(model.details)
+    return Counter(reviews.of(record.pixel_hash) for record in payload.records)
 
 
 def _table(rows: Iterable[Mapping[str, str]]) -> dict[str, Column]:

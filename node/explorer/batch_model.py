@@ -20,33 +20,28 @@ from facechain.node.image_store.due.attachment_status import AttachingBatch
 
 
 def generator_view(
-    snapshot: ChainSnapshot,
-    objects: ImageFileStore | None,
-    parts: Sequence[bytes],
-    header: BatchHeader,
-    author: bytes,
+    snapshot: ChainSnapshot, objects: ImageFileStore | None, parts: Sequence[bytes], header: BatchHeader
 ) -> dict[str, Any]:
-    """Return the template values for the batch with these parts."""
-    facts = snapshot.revocations().sources_of(header, measurements=True)
-    stages, own = (
-        {fact.id: fact.stage for fact in facts},
-        own_reports(facts, model=header.model, author=author),
-    )
+    """Return the template values for the model's file of the batch with these parts."""
+    stages = {fact.id: fact.stage for fact in snapshot.revocations().sources_of(header)}
     model, clustering = stages.get(header.model), stages.get(header.clustering)
     file = (
         None
         if model is None or clustering is None
         else PublishedModel.in_stage(clustering.details, model.artifact)
     )
-    reports = sum(fact.stage.stage_type is StageType.PRIVACY for fact in facts)
-    return {
-        "privacy": list(
-            privacy_rows(model, [fact.stage for fact in own if not snapshot.text.hides(fact.id)])
-        ),
-        "has_other_reports": reports > len(own),
-        "file": file,
-        "is_offered": file is not None and _is_offered(snapshot, objects, parts, file),
-    }
+    return {"file": file, "is_offered": file is not None and _is_offered(snapshot, objects, parts, file)}
+
+
+def privacy_view(
+    snapshot: ChainSnapshot, header: BatchHeader, author: bytes
+) -> tuple[list[tuple[str, str]], bool]:
+    """Return the rows on the privacy of a part's model, and whether it has reports that are withdrawn or by others."""
+    facts = snapshot.revocations().sources_of(header, measurements=True)
+    model = next((fact.stage for fact in facts if fact.id == header.model), None)
+    own = own_reports(facts, model=header.model, author=author)
+    rows = privacy_rows(model, [fact.stage for fact in own if not snapshot.text.hides(fact.id)])
+    return list(rows), sum(fact.stage.stage_type is StageType.PRIVACY for fact in facts) > len(own)
 
 
 def _is_offered(

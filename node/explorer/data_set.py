@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from itertools import islice
 from typing import Any, Final
 from urllib.parse import urlencode
@@ -27,12 +28,13 @@ from facechain.node.api.base.parameters import read_uint
 from facechain.node.api.views.batch_parts import batch_title, link_id, linked_parts, stage_details
 from facechain.node.api.views.batch_summary import SummaryReader
 from facechain.node.api.views.batch_versions import versions_view
-from facechain.node.api.views.data_sets import DataSetReader, common_size
+from facechain.node.api.views.data_sets import common_size
 from facechain.node.api.views.image_registrations import stage_summary
 from facechain.node.index.block_index import IndexIncomplete
 from facechain.node.index.chain_index import Place
 from facechain.node.proofs.batch_cache import CachedBatch
 
+from .batch_facts import ShownPart, facts_view
 from .batch_labels import CLUSTER, PERSON, Column, LabelCache, PartLabels
 from .batch_model import generator_view
 from .image_grid import Page, add_revocation_status, face_view
@@ -229,13 +231,17 @@ def data_set_view(
         "is_whole": len(ids) == header.part_count,
         "is_pruned": is_pruned,
         "parts": [part.hex() for part in ids],
-        "model": stage_summary(snapshot, headers[0].model),
-        "terms": DataSetReader(snapshot, objects).terms(headers[0]),
-        "generator": generator_view(snapshot, objects, ids, headers[0], stored[1].author),
-        "filter": stage_summary(snapshot, headers[0].filter),
+        "facts": facts_view(snapshot, objects, list(map(partial(_shown_part, snapshot), parts, headers))),
+        "generator": generator_view(snapshot, objects, ids, headers[0]),
         "publication": publication.value,
         "is_provable": all(part.labels.is_provable for part in parts),
     }
+
+
+def _shown_part(snapshot: ChainSnapshot, part: _Part, header: BatchHeader) -> ShownPart:
+    return ShownPart(
+        author=snapshot.chain.header_at(part.place)[1].author, header=header, reviews=part.labels.reviews
+    )
 
 
 def _zip_overhead(parts: int, images: int) -> int:

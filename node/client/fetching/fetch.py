@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.audit.combine_registrations import Result, result_of
 from facechain.consensus.audit.judgement import UNVOUCHED_TEXT
+from facechain.consensus.audit.registration_tally import RegistrationTally
 from facechain.consensus.audit.revocation import Cause
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind, joined
@@ -458,6 +459,7 @@ def _result(
     registration = registration_of(batch)
     model, missing = batch.provenance.model, [image.stem for image in files.lacking(wanted)]
     forged = {stem: WRONG_FILE for stem in missing if stem in files.rejected}
+    saved = [image for image in wanted if image.stem in files.saved]
     return FetchedBatch(
         path=folder,
         batch=batch.id,
@@ -486,6 +488,7 @@ def _result(
         missing_labels=texts.missing_labels,
         warnings=tuple(_warnings(batch, files, obstacles)),
         not_requested=len(batch) - len(gone) - len(wanted),
+        registrations=RegistrationTally.of_batch(batch, saved or batch.images()),
     )
 
 

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
 from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.audit.registration_tally import RegistrationTally
 from facechain.consensus.base.short_repr import short_repr
 from facechain.node.client.base.errors import ExitCode
 from facechain.node.client.base.versions import NewerVersion
@@ -95,6 +96,8 @@ class FetchedBatch:
 
     Nodes do not store shards, so those files are only available from where the author hosts them.
     """
+    registrations: RegistrationTally = field(default_factory=RegistrationTally, repr=False, compare=False)
+    """How many of the images in the folder have each author, model and review. If it has none, all count."""
 
     @property
     def images(self) -> int:
@@ -122,8 +125,8 @@ class FetchedBatch:
 
     def to_json(self) -> dict[str, Any]:
         """Return the result as `facechain fetch --json` prints it."""
-        content = {
-            name: value.hex() if isinstance(value, bytes) else value for name, value in asdict(self).items()
-        }
+        values = asdict(replace(self, registrations=RegistrationTally()))
+        del values["registrations"]
+        content = {name: value.hex() if isinstance(value, bytes) else value for name, value in values.items()}
         content["newer_version"] = self.newer_version and self.newer_version.to_json()
         return {"complete": self.is_complete, "images": self.images, **content, "path": str(self.path)}

@@ -97,7 +97,7 @@ def test_studio_is_proven_and_its_submitted_copies_accuse_nobody(capsys):
     output(capsys, "generate", *options, "--border", "--size", "128", "--out", "copies")
     assert run(["submit", "--batch", "copies", "--key", "sam", "--wait", "1"]) == 0
     assert "LICENSE" not in capsys.readouterr().err
-    assert run(["audit", "copies/00000001.png"]) == 0
+    assert run(["audit", "copies/00000001.png", "--verbose"]) == 0
     assert "Not proven: only `portraits` with a registered seed can be proven synthetic" in report(capsys)
     _, said = failure(capsys, "audit", "copies/00000001.png", "--regenerate", "--seed", "s")
     assert "the image's registration names no seed" in said

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.audit.judgement import Result, not_found
 from facechain.consensus.audit.model_terms import registered_terms
+from facechain.consensus.audit.registration_tally import RegistrationTally
 from facechain.consensus.audit.revocation import Cause
 from facechain.media.dataset.attachments import RecordedFile, pieces_of, recorded_list
 from facechain.media.dataset.card_check import check_card
@@ -115,6 +116,7 @@ class _BatchCheck:
         self._files = files
         self._counts: Counter[str] = Counter()
         self._tally = RegenerationTally()
+        self._registrations = RegistrationTally.of_batch(batch, ())
         self._not_bare: list[str] = []
         self._passed: set[tuple[bytes, bool]] = set()
         """The kinds of unchanged file for which a check has already passed.
@@ -139,7 +141,9 @@ class _BatchCheck:
         return await in_thread(self._with_files, self._result(), self._files)
 
     def _result(self) -> BatchAudit:
-        counts = self._counts
+        counts, registrations = self._counts, self._registrations
+        if not registrations.images:
+            registrations = RegistrationTally.of_batch(self._batch, self._batch.images())
         return BatchAudit(
             batch=self._batch,
             folder=None,
@@ -162,6 +166,7 @@ class _BatchCheck:
             is_list_true=not counts["listed wrongly"],
             is_subset=self._options.subset,
             source=self._trust.source,
+            registrations=registrations,
         )
 
     def _with_files(self, found: BatchAudit, files: BatchMatcher | ListMatcher) -> BatchAudit:
@@ -270,14 +275,15 @@ class _BatchCheck:
             return await self._check(job)
         kind = (member.part.id, match.image.is_bare_png)
         if kind in self._passed:
-            self._count_present(match.name, match)
+            self._count_present(match.name, member, match)
             return None
         found = await self._check(job)
         if found.problem is None:
             self._passed.add(kind)
         return found
 
-    def _count_present(self, name: str, match: Match | None) -> None:
+    def _count_present(self, name: str, member: BatchMember, match: Match | None) -> None:
+        self._registrations.add(member.part.provenance, member.record.pixel_hash)
         self._counts["present" if match is None or match.is_in_place else "moved"] += 1
         if match is not None and not match.image.is_bare_png:
             self._not_bare.append(name)
@@ -303,6 +309,7 @@ class _BatchCheck:
             is_drawn=job.is_drawn,
             read=None if job.match is None else job.match.read,
         )
+        self._count_present(name, member, job.match)
         return self._conclude(name, job.match, audit, reproduction)
 
     def _conclude(self, name: str, match: Match | None, audit: Audit, found: Reproduction) -> Audited:
@@ -310,7 +317,6 @@ class _BatchCheck:
             match is not None and not match.is_in_place,
             "" if match is None else match.changed,
         )
-        self._count_present(name, match)
         self._tally.add(name, found)
         applies = {
             ImageProblem.NOT_REPRODUCED: found.regenerated is False,

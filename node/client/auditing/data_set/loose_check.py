@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 from facechain.consensus.audit.combine_registrations import Result, deciding_registration
 from facechain.consensus.audit.judgement import judgement_of
 from facechain.consensus.audit.model_terms import registered_terms
+from facechain.consensus.audit.registration_tally import RegistrationTally
 from facechain.consensus.base.errors import DecodeError
 from facechain.media.dataset import layout
 from facechain.media.dataset.card_check import Listing, check_card
@@ -38,7 +39,7 @@ from .image_stream import DecodedEntry, decode_entries, from_thread, with_audits
 from .label_comparison import Fit, LabelComparison
 from .member_audit import member_audit
 from .required_list import is_list_erased
-from .results import BatchShare, LooseAudit, RegenerationTally, most_severe_code
+from .results import BatchShare, LooseAudit, RegenerationTally, most_severe_code, severity_of
 
 if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import BatchMember, BatchPart, RegisteredBatch
@@ -88,8 +89,11 @@ class LooseCheck:
         self._counts: Counter[str] = Counter()
         self._codes: set[int] = set()
         self._tally = RegenerationTally()
+        self._registrations = RegistrationTally()
         self._causes: dict[str, str] = {}
         self._failures: defaultdict[str, list[str]] = defaultdict(list)
+        self._severities: dict[str, int] = {}
+        """The rank of the most severe exit code among the images with each failure."""
         self._present: defaultdict[bytes, set[int]] = defaultdict(set)
         """The positions of the images that are there, by the id of every part that has them."""
         self._chosen: dict[bytes, Provenance] = {}
@@ -129,7 +133,7 @@ class LooseCheck:
             reproduced=self._tally.reproduced,
             proven=self._tally.proven,
             not_tried=tuple(self._tally.not_tried),
-            failures={result: tuple(names) for result, names in self._failures.items()},
+            failures={result: tuple(self._failures[result]) for result in self._worst_first()},
             labels=labels,
             card=card,
             not_checked=contents.unchecked_files(unchecked),
@@ -141,7 +145,11 @@ class LooseCheck:
             exit_code=ExitCode(most_severe_code(self._codes)),
             is_plain=self._is_plain,
             is_list_removed=self._needs_list,
+            registrations=self._registrations,
         )
+
+    def _worst_first(self) -> list[str]:
+        return sorted(self._failures, key=lambda failure: (-self._severities[failure], failure))
 
     def _entries(self) -> Iterator[Entry]:
         """Yield the images that are audited, and name the others."""
@@ -201,6 +209,7 @@ class LooseCheck:
             self._present[provenance.batch].add(provenance.record_index)
         provenance, fit = await self._best_fit(regenerator, entry, provenances)
         self._chosen.setdefault(provenance.batch, provenance)
+        self._registrations.add(provenance, provenance.record.pixel_hash)
         self._labels.note(entry.name, entry.rows, fit)
         if not fit.differences:
             return entry, replace(item, audit=audit)
@@ -209,9 +218,12 @@ class LooseCheck:
 
     def _note_present(self, audit: Audit) -> None:
         """Count a registered image that did not pass as being there. An edited copy is not the registered image."""
-        if not audit.is_copy:
-            for provenance in filter(None, (claim.provenance for claim in audit.claims)):
-                self._present[provenance.batch].add(provenance.record_index)
+        if audit.is_copy:
+            return
+        if (primary := audit.provenance) is not None:
+            self._registrations.add(primary, primary.record.pixel_hash)
+        for provenance in filter(None, (claim.provenance for claim in audit.claims)):
+            self._present[provenance.batch].add(provenance.record_index)
 
     async def _best_fit(
         self, regenerator: Regenerator, entry: Entry, provenances: Sequence[Provenance]
@@ -265,7 +277,8 @@ class LooseCheck:
         self._codes.add(item.exit_code)
         self._counts["images"] += 1
         if item.exit_code is not ExitCode.OK:
-            self._failures[_failure_of(item)].append(entry.name)
+            self._failures[failure := _failure_of(item)].append(entry.name)
+            self._severities[failure] = max(self._severities.get(failure, 0), severity_of(item.exit_code))
         if item.audit is None:
             self._causes[entry.name] = self._contents.cause_of(entry.name, item.error)
         elif item.audit.image is not None and _failure_of(item) in _UNREGISTERED:
@@ -277,13 +290,15 @@ class LooseCheck:
         listener.progress(self._counts["images"] + self._counts["skipped"], len(self._contents))
 
     async def _shares(self) -> tuple[tuple[BatchShare, ...], int]:
-        """Return how much of each chosen batch is there, and the number of parts whose batches are not named."""
+        """Return how much of each chosen batch is there, and the number of batches that are not named."""
         shares, named = list[BatchShare](), set[bytes]()
-        for part in sorted(self._chosen, key=lambda part: -len(self._present[part])):
+        for part in sorted(self._chosen, key=lambda part: (-len(self._present[part]), part)):
             if part not in named and len(shares) < BATCHES_NAMED and (batch := await self._batch_of(part)):
                 named.update(item.id for item in batch.parts)
                 shares.append(self._share_of(batch))
-        return tuple(shares), len(self._chosen.keys() - named)
+                self._registrations.name_batch(batch)
+        batch_ids = self._registrations.batch_ids()
+        return tuple(shares), len({batch_ids[part] for part in self._chosen.keys() - named})
 
     async def _batch_of(self, part: bytes) -> RegisteredBatch | None:
         """Return the whole batch of a part, or the part alone if the others are not on the chain."""

@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.audit.batch_versions import FILE_LIST_DETAIL
 from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.audit.registration_tally import RegistrationTally
+from facechain.consensus.base.short_repr import short_repr
 from facechain.node.client.auditing.image.bulk_audit import ImageProblem
 from facechain.node.client.base.errors import ExitCode
 
@@ -65,6 +67,7 @@ class RegenerationTally:
             self.further_data[name] = found.further_data
 
 
+@short_repr("result", "exit_code", "is_proven", "registered", "present", "missing", "proven")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchAudit:
     """The result of auditing a batch folder, or the records of a batch, by that batch's own registration."""
@@ -151,6 +154,8 @@ class BatchAudit:
     """A sentence on how old the evidence is, if the node may have missed blocks."""
     not_at_signed_paths: int = 0
     """How many files of a folder with a file list were moved or copied to another path."""
+    registrations: RegistrationTally = field(default_factory=RegistrationTally, repr=False, compare=False)
+    """How many of the images that are there have each author, model and review. If none is there, all count."""
 
     @property
     def is_list_erased(self) -> bool:
@@ -232,6 +237,7 @@ class BatchAudit:
         )
 
 
+@short_repr("batch", "present", "excused")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchShare:
     """How much of a batch is among a data set's loose images."""
@@ -258,6 +264,7 @@ class BatchShare:
         )
 
 
+@short_repr("exit_code", "is_proven", "images", "proven", "shares", "path")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LooseAudit:
     """The result for the files of a data set that are in no batch folder. Names are relative to `path`."""
@@ -282,7 +289,7 @@ class LooseAudit:
     shares: tuple[BatchShare, ...]
     """The batches that the images belong to."""
     unnamed_parts: int
-    """How many further batches or parts there are, which were too many or could not be read."""
+    """How many further batches there are, which were too many or could not be read."""
     exit_code: ExitCode
     not_compared: tuple[str, ...] = ()
     """The further files that are allowed, but were compared with nothing, such as notes."""
@@ -292,6 +299,8 @@ class LooseAudit:
     """Whether there are only image files, without tables of labels and without shards."""
     is_list_removed: bool = False
     """Whether a published folder has `facechain.fcproof` but no file list, which fails the audit."""
+    registrations: RegistrationTally = field(default_factory=RegistrationTally, repr=False, compare=False)
+    """How many of the registered images have each author, model and review."""
 
     @property
     def is_list_erased(self) -> bool:
@@ -316,6 +325,7 @@ class LooseAudit:
         return self.exit_code is ExitCode.OK and 0 < self.proven == self.images
 
 
+@short_repr("exit_code", "is_proven", "batches", "loose")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DataSetAudit:
     """The result of auditing a folder, an archive, or a Parquet or Arrow file."""

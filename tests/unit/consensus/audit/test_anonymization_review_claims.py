@@ -4,8 +4,10 @@ import pytest
 
 from facechain.consensus.audit.anonymization_review_claims import (
     DeclaredReview,
+    ReviewRecord,
     declared_review,
     describe_review,
+    describe_reviews,
     review_details,
 )
 from facechain.consensus.base.hashing import sha256
@@ -52,3 +54,33 @@ def test_a_batch_without_reviews_has_only_totals():
 )
 def test_a_review_is_described_in_a_phrase(review, phrase):
     assert describe_review([("review", review)], bytes(32)) == phrase
+
+
+def test_an_unrecorded_review_counts_neither_as_checked_nor_as_free_of_faces():
+    clean, open_faces = (
+        DeclaredReview(is_checked=True, faces_kept=0),
+        DeclaredReview(is_checked=False, faces_kept=2),
+    )
+    assert (
+        describe_reviews({clean: 2})
+        == "2 of 2 photographs were checked by a person; no real face kept on purpose"
+    )
+    assert describe_reviews({clean: 2, None: 1}) == (
+        "1 of 3 photographs has no review recorded; 2 were checked by a person"
+    )
+    mixed = describe_reviews({clean: 1, None: 1, open_faces: 2})
+    assert mixed.startswith("2 of 4 photographs were not checked")
+    assert mixed.endswith("at least 4 real faces kept on purpose, in 2 photographs")
+
+
+@pytest.mark.parametrize(
+    "photographs, start",
+    [(9_000, "3,000 of 9,000 photographs"), (None, "6,000 photographs"), (10, "6,000 photographs")],
+)
+def test_totals_count_the_unchecked_photographs_if_the_size_is_known_and_fits(photographs, start):
+    record = ReviewRecord([("faces_kept", "7"), ("images_checked", "6000")])
+    assert record.describe_totals(photographs).startswith(start)
+
+
+def test_totals_that_are_not_numbers_are_not_shown():
+    assert ReviewRecord([("faces_kept", "0"), ("images_checked", "all")]).describe_totals(5) is None
