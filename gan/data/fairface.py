@@ -24,7 +24,7 @@ from facechain.media.anonymization.crop_geometry_and_attributes import AGE_GROUP
 from .csv_tables import CsvRow, read_table
 from .decode_image import Pixels, decode_image
 from .ingest_statistics import IngestStatistics
-from .list_files import list_files
+from .list_files import list_files, rules_that_list
 from .reading_rules import LATEST_RULES, ReadingRules
 
 Network = Callable[[Pixels], Array]
@@ -97,7 +97,7 @@ def label_files(data: Path, files: Sequence[str], part: str = "train") -> list[L
     Raises:
         DatasetError: a label cannot be read.
     """
-    rows = _read_rows(data)
+    rows = _read_rows(data, rules_that_list(files))
     if not rows:
         return None
     return [

@@ -63,9 +63,12 @@ def match_each_alone(tables: Sequence[TableValues[Value]], paths: Sequence[str])
     return found
 
 
-def names_any(table: TableValues[Value], paths: Sequence[str]) -> bool:
+def names_any(table: TableValues[str], paths: Sequence[str]) -> bool:
     """Return whether a table has a row for any image in `paths`."""
-    return any(_exact_matches([table], paths)) or any(match_tables([table], paths))
+    found = _exact_matches([table], paths)
+    if not any(found):
+        fill_gaps(table, paths, found)
+    return any(found)
 
 
 def _exact_matches(tables: Sequence[TableValues[Value]], paths: Sequence[str]) -> list[Value | None]:
