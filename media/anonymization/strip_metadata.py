@@ -18,6 +18,7 @@ from facechain.media.marks.xmp_writer import PACKET_INSERTERS, put_packet
 from facechain.media.pixels.coded_colours import ColourCodes, read_colour_codes
 from facechain.media.pixels.frames import decoding, open_checked, read_frames, stored_orientation
 from facechain.media.pixels.full_depth_frame import OPAQUE, RGBA, turned
+from facechain.media.pixels.jpeg_end_marker import with_end_marker
 from facechain.media.pixels.limits import ImageRejected, check_container
 from facechain.media.pixels.open_image import GREY_16, turn_upright
 from facechain.media.pixels.pixel_hashing import is_lossy
@@ -95,10 +96,13 @@ class BareImage:
 def read_bare(data: bytes, *, applies_colour_codes: bool = True) -> BareImage:
     """Decode a still image. Data appended to a JPEG, such as a second view or a video, is ignored.
 
+    A JPEG may lack its end marker, if it has all its pixels.
+
     Raises:
         ImageRejected: the file is not an image, is damaged, exceeds a limit, or has several frames or pages.
     """
     with decoding():
+        data = with_end_marker(data)
         found = check_container(data)
         frames = read_frames(data)
         samples = turned(next(frames), stored_orientation(data)).samples()
