@@ -14,11 +14,13 @@ import cv2
 import numpy as np
 
 from facechain.gan.data.datasets import Pixels
-from facechain.media.anonymization.alignment import LANDMARKS, Array, Placement
+from facechain.media.anonymization.alignment import LANDMARKS, Array, Box, Placement
 from facechain.media.anonymization.cover_reasons import FillReason
 from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
-from facechain.media.anonymization.detection import Face, FaceSearch
-from facechain.media.anonymization.detection.candidates import NO_RECHECK_CONFIDENCE
+from facechain.media.anonymization.detection import Face, FaceSearch, Sensitivity, soft_backgrounds
+from facechain.media.anonymization.detection.candidates import COVER_CONFIDENCE, NO_RECHECK_CONFIDENCE
+from facechain.media.anonymization.detection.search import FILL_MARGIN
+from facechain.media.anonymization.detection.second_look import confidences_again
 from facechain.media.anonymization.new_face_checks import CONFIDENCE_MIN, FACE_WIDTH
 
 ZOOM: Final = 1.04
@@ -30,10 +32,13 @@ CelebA).
 INNER_FACE: Final = (slice(26, 56), slice(17, 47))
 """The rows and columns from the brows to below the mouth, in a crop of 64 x 64 pixels."""
 RIVAL_SIZE: Final = 0.5
-"""Decides whether a photograph with one confidently detected face may also show a second person.
-
-It may if there is a low-confidence detection whose size is at least this fraction of that face's size.
-"""
+"""A weak detection can be a second person only if its size is at least this fraction of the one face's size."""
+RIVAL_CONFIDENCE: Final = 0.4
+"""The confidence with which a second look must find such a detection again."""
+SAME_FACE_OVERLAP: Final = 0.5
+"""A weak detection shows the same person if more than this share of it, or of the face, lies in the other's box."""
+SAME_FACE_SIZE: Final = 3
+"""That does not apply from this many times the face's size, because a bystander may stand beside a close-up."""
 PADDED_SHARE: Final = 0.25
 """A crop counts as padded if more than this share of it lies outside the photograph."""
 
@@ -87,11 +92,11 @@ class PhotographFaces:
 def crop_faces(photograph: Array, detector: FaceSearch, options: CropOptions) -> PhotographFaces:
     """Find, align and cut out the faces of an RGB image."""
     found = detector.search(photograph)
-    faces = sorted(found.faces, key=lambda face: face.box)
+    # The weakest detections are covered in an anonymised photograph to be safe, but are no more than suggestions here.
+    faces = sorted((face for face in found.faces if not _is_hint(face, detector)), key=lambda face: face.box)
+    hints = [*found.suggestions, *(face for face in found.faces if _is_hint(face, detector))]
     results = [_crop(photograph, face, options) for face in faces]
-    has_rival = any(
-        _side(other) >= RIVAL_SIZE * _side(face) for face in faces[:1] for other in found.suggestions
-    )
+    has_rival = len(faces) == 1 and any(_may_be_rival(photograph, detector, hint, faces[0]) for hint in hints)
     return PhotographFaces(
         crops=tuple(result for result in results if isinstance(result, FaceCrop)),
         dropped=tuple(result for result in results if isinstance(result, DropReason)),
@@ -109,9 +114,34 @@ def sharpness(crop: Pixels) -> float:
 
     The ratio does not depend on contrast, so a dark or pale face does not count as blurred.
     """
-    grey = cv2.cvtColor(crop, cv2.COLOR_RGB2GRAY).astype(np.float32)
-    soft, softer = (cv2.GaussianBlur(grey, (0, 0), sigma) for sigma in (1, 4))
-    return float((grey - soft)[INNER_FACE].std() / ((soft - softer)[INNER_FACE].std() + 1e-3))
+    return soft_backgrounds.sharpness(crop, INNER_FACE)
+
+
+def _is_hint(face: Face, detector: FaceSearch) -> bool:
+    is_weak = face.placement is None and face.confidence < COVER_CONFIDENCE
+    return is_weak and detector.sensitivity is Sensitivity.NORMAL
+
+
+def _may_be_rival(photograph: Array, detector: FaceSearch, hint: Face, face: Face) -> bool:
+    """Return whether a weak detection may be a second person, to whom the photograph's name could belong.
+
+    It must be large enough, lie beside the face and not on it, and be found again. Hands and clothes rarely are.
+    """
+    if _side(hint) < RIVAL_SIZE * _side(face):
+        return False
+    if _side(hint) < SAME_FACE_SIZE * _side(face) and _overlap(hint.box, face.box) > SAME_FACE_OVERLAP:
+        return False
+    left, top, right, bottom = hint.box
+    centre, height = complex(left + right, top + bottom) / 2, _side(hint) / (1 + 2 * FILL_MARGIN)
+    again = confidences_again(detector.network, photograph, centre=centre, height=height)
+    return any(confidence >= RIVAL_CONFIDENCE for confidence in again)
+
+
+def _overlap(one: Box, other: Box) -> float:
+    """Return the share of the smaller box that lies in the larger one."""
+    boxes = np.array([one, other])
+    shared = (boxes[:, 2:].min(axis=0) - boxes[:, :2].max(axis=0)).clip(0).prod()
+    return float(shared / max((boxes[:, 2:] - boxes[:, :2]).prod(axis=1).min(), 1))
 
 
 def _side(face: Face) -> int:

@@ -82,8 +82,7 @@ class FaceCandidate:
 
     def is_same(self, other: FaceCandidate) -> bool:
         """Return whether two detections have about the same size and place."""
-        smaller, larger = sorted((self.height, other.height))
-        return larger < 2 * smaller and abs(self.centre - other.centre) < 0.35 * larger
+        return is_same_place(self.centre, self.height, other.centre, other.height)
 
     def is_part_of(self, other: FaceCandidate) -> bool:
         """Return whether this detection is probably just a part of the larger face `other`.
@@ -141,6 +140,12 @@ class CandidateIndex:
     def explains(self, candidate: FaceCandidate) -> bool:
         """Return whether `candidate` shows the same face as one of the detections, or a part of it."""
         return any(candidate.is_same(other) or candidate.is_part_of(other) for other in self.near(candidate))
+
+
+def is_same_place(centre: complex, height: float, other_centre: complex, other_height: float) -> bool:
+    """Return whether two faces have about the same size and place."""
+    smaller, larger = sorted((height, other_height))
+    return larger < 2 * smaller and abs(centre - other_centre) < 0.35 * larger
 
 
 def _cell(candidate: FaceCandidate, side: int) -> tuple[int, int]:

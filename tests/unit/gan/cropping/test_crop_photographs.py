@@ -3,6 +3,7 @@
 import csv
 import shutil
 import zipfile
+from dataclasses import replace
 from functools import partial
 
 import cv2
@@ -14,7 +15,7 @@ from facechain.gan.cropping.crop_photographs import crop_photographs
 from facechain.gan.cropping.face_crops import ZOOM, CropOptions, crop_faces
 from facechain.gan.data.datasets import open_dataset
 from facechain.gan.errors import DatasetError
-from facechain.media.anonymization.detection import FaceSearch, Findings, yunet
+from facechain.media.anonymization.detection import Face, FaceSearch, Findings, yunet
 from facechain.media.errors import TargetExistsError
 from support.commands import output
 from support.photographs import BOX, DETECTOR, drawn_faces, file_of, scene
@@ -119,6 +120,42 @@ def test_a_doubtful_second_face_makes_a_group_unless_it_is_much_smaller(height, 
     image = photograph(1, (20, 45, 60), (110, 45, height))
     found = crop_faces(image, DoubtsTheSecond(drawn_faces, name="doubting"), OPTIONS)
     assert (len(found.crops), found.is_group) == (1, is_group)
+
+
+@pytest.mark.parametrize(
+    "box", [(5, 5, 50, 60), (40, 20, 130, 130), (60, 70, 110, 130)], ids=["beside", "around", "on the chin"]
+)
+def test_a_suggestion_that_is_no_second_face_leaves_the_name(box):
+    class Suggests(FaceSearch):
+        def search(self, image):
+            return replace(
+                super().search(image), suggestions=(Face(box=box, placement=None, confidence=0.45),)
+            )
+
+    found = crop_faces(photograph(1), Suggests(drawn_faces, name="suggesting"), OPTIONS)
+    assert (len(found.crops), found.is_group) == (1, False)
+
+
+def test_a_tiny_weak_detection_that_anonymize_would_cover_leaves_the_name():
+    def network(image):
+        rows = drawn_faces(image)
+        return (
+            np.vstack((rows, [30, 30, 12, 16, 33, 36, 39, 36, 36, 39, 34, 42, 38, 42, 0.35]))
+            if image.shape[:2] == (168, 188)
+            else rows
+        )
+
+    detector = FaceSearch(network, name="")
+    assert len(detector.find(photograph(1))) == 2
+    found = crop_faces(photograph(1), detector, OPTIONS)
+    assert (len(found.crops), found.dropped, found.is_group) == (1, (), False)
+
+
+def test_deleted_photographs_are_skipped_and_a_list_without_a_match_is_named(photos, crop):
+    save(photos, {"a.png": photograph(1), "@Recycle/b.png": photograph(2), "identity_CelebA.txt": b"b.png 7"})
+    report = crop()
+    assert report.photographs == 1
+    assert [line.split()[0] for line in report.statistics.remarks] == ["identity_CelebA.txt"]
 
 
 def test_names_are_carried_over_only_from_photographs_of_one_face(photos, out, crop):
