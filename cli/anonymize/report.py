@@ -113,6 +113,7 @@ def _file_json(file: AnonymizedFile) -> dict[str, Any]:
         "boxes": file.boxes,
         "kept": file.kept,
         "dropped": file.dropped,
+        "suggestions": file.suggestions,
         "changed": file.is_changed,
         "checked": file.is_checked,
         "rewritten": file.is_rewritten,
@@ -134,7 +135,10 @@ def _outcome(file: AnonymizedFile, undecided: int) -> str:
     phrases += explain_fills(face.fill_reason for face in file.faces if not face.is_replaced)
     if file.boxes:
         phrases.append(f"{counted(len(file.boxes), 'rectangle')} covered")
-    return ", ".join(phrases + _visible(len(file.kept), len(file.dropped), undecided)) or "no face found"
+    outcome = ", ".join(phrases + _visible(len(file.kept), len(file.dropped), undecided)) or "no face found"
+    if file.suggestions and not file.is_checked:
+        outcome += f"; {counted(file.suggestions, 'doubtful detection')} left visible (see --review)"
+    return outcome
 
 
 def _visible(kept: int, dropped: int, undecided: int) -> list[str]:

@@ -135,6 +135,11 @@ class ResultEntry:
         return bool(self.chosen or self.boxes or self.kept or self.dropped)
 
     @property
+    def is_reviewed(self) -> bool:
+        """Whether the result was corrected or checked. Its covers are then kept if it is made again."""
+        return self.is_corrected or self.is_checked
+
+    @property
     def all_warnings(self) -> tuple[str, ...]:
         """The `warnings`, and those that name the boxes in `uncovered` and `undecided`."""
         reasons = {
@@ -230,7 +235,7 @@ class AnonymizationRecord:
     `facechain submit` looks these portraits up on the chain.
     """
     deleted: Mapping[str, ResultEntry] = field(default_factory=dict)
-    """The entries of deleted results that a review had corrected. Their covers apply if the result is made again."""
+    """The entries of deleted results that a review had corrected or checked. Their covers apply if the result is made again."""
 
     def details(self, file_hashes: frozenset[bytes]) -> tuple[tuple[str, str], ...]:
         """Describe for the ledger how the images with these file hashes were anonymised.

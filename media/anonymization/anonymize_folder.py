@@ -26,7 +26,7 @@ from facechain.media.pixels.limits import ImageRejected
 from facechain.media.workers.worker_pool import WorkerDiedError
 
 from .alignment import Box
-from .anonymization_json import SHEET_FILE
+from .anonymization_json import SHEET_FILE, ResultEntry
 from .anonymize_review_and_mark import Anonymizer, FinishedPhotograph, PhotographJob, mark_photograph
 from .conversion.output_options import OutputOptions, without_suffix
 from .face_covers import Cover
@@ -81,6 +81,11 @@ class AnonymizedFile:
     """The boxes of the detections that stay visible because a reviewer declared them to be no face, or an earlier release left them."""
     is_changed: bool = False
     """True if another program has changed the file. If that has brought hidden faces back, `faces` is empty."""
+    suggestions: int | None = field(default=None, compare=False)
+    """The number of detections that were too doubtful to be covered, and stay visible unless a review covers them.
+
+    None for a result of an earlier run, if no review folder remembers them.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -195,11 +200,15 @@ class FolderRun:
     review: ReviewFolder | None
     real_faces: RealFaceSearch
     _corrected: dict[str, list[str]] = field(default_factory=dict)
-    """The names of the corrected results, present or deleted, that this run does not write, by their `without_suffix`."""
+    """The names of the reviewed results, present or deleted, that this run does not write, by their `without_suffix`."""
 
     def __post_init__(self) -> None:
         entries, saved = self.folder.deleted | self.folder.entries, self.review.saved if self.review else {}
-        names = {name for name, entry in entries.items() if entry.is_corrected}
+        names = {
+            name
+            for name, entry in entries.items()
+            if entry.is_corrected or (entry.is_checked and entry.has_faces)
+        }
         names |= {name for name, decisions in saved.items() if decisions.faces or decisions.boxes}
         for name in sorted(names - {image.output_name for image in self.images}):
             self._corrected.setdefault(without_suffix(name), []).append(name)
@@ -276,7 +285,7 @@ class FolderRun:
         job = PhotographJob(
             photograph=photograph,
             earlier=earlier,
-            deleted=None if earlier else self.folder.deleted.get(name),
+            deleted=None if earlier else self._deleted_entry(name, photograph),
             other_formats=tuple(
                 (saved.get(other), self.folder.entries.get(other) or self.folder.deleted.get(other))
                 for other in (() if earlier else self._corrected.get(without_suffix(name), ()))
@@ -292,6 +301,15 @@ class FolderRun:
             saved=None if earlier else saved.get(name),
             may_rewrite=True,
         )
+
+    def _deleted_entry(self, name: str, photograph: bytes) -> ResultEntry | None:
+        """Return the entry of a result whose file is gone. If the record is gone too, the review may remember a check."""
+        if name in self.folder.deleted or self.review is None:
+            return self.folder.deleted.get(name)
+        for state in self.review.states(name)[:1]:
+            if state.entry.is_checked and state.photograph_hash == sha256(photograph).hex():
+                return state.entry
+        return None
 
     def store(self, image: FoundImage, job: PhotographJob, done: FinishedPhotograph | None) -> AnonymizedFile:
         """Write the anonymised photograph `done` to the output folder, and return a report on that file.
@@ -332,6 +350,7 @@ class FolderRun:
             dropped=done.entry.dropped,
             is_changed=done.is_changed,
             other_options=done.other_options,
+            suggestions=done.state and sum(area.is_open_suggestion for area in done.state.areas),
         )
 
     def _unknown_names(self) -> Iterator[RefusedFile]:

@@ -186,9 +186,7 @@ class RecordedFolder(ResultFolder):
 
     def has_listings(self) -> bool:
         """Return whether there is anything for the record and the contact sheet to list."""
-        return bool(
-            self.entries or self._deleted_with_corrections() or self._unrecorded_images(self._files())
-        )
+        return bool(self.entries or self._deleted_after_review() or self._unrecorded_images(self._files()))
 
     def check(self) -> FolderCheck:
         """Compare every file in the folder with the record. A result that has changed is no longer checked."""
@@ -256,9 +254,9 @@ class RecordedFolder(ResultFolder):
         for name in [name for name in self.entries if not self.has(name)]:
             self.deleted[name] = self.entries.pop(name)
 
-    def _deleted_with_corrections(self) -> dict[str, ResultEntry]:
+    def _deleted_after_review(self) -> dict[str, ResultEntry]:
         gone = ((name, entry) for name, entry in self.deleted.items() if name not in self.entries)
-        return {name: entry for name, entry in gone if entry.is_corrected}
+        return {name: entry for name, entry in gone if entry.is_reviewed}
 
     def _unrecorded_images(self, files: Source) -> list[str]:
         unknown = (name for name in files.names if name not in self.entries and name not in LISTINGS)
@@ -272,7 +270,7 @@ class RecordedFolder(ResultFolder):
             method=self.method,
             images=self.entries,
             stand_in_sets=self.stand_in_sets,
-            deleted=self._deleted_with_corrections(),
+            deleted=self._deleted_after_review(),
         )
         write_file(self.path / RECORD_FILE, record.encode())
         sheet = contact_sheet(self.entries, self._unrecorded_images(files), check)

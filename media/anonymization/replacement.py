@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import cache
 from itertools import islice
@@ -40,6 +40,7 @@ from .crop_geometry_and_attributes import (
     padded,
 )
 from .detection import Face
+from .detection.candidates import CONFIRMED
 from .face_covers import DOUBTFUL_OVAL_SIZE, FITTED_OVAL_SIZE, OVAL_SIZE, Cover, CoverArea, oval_size_around
 from .face_covers import FILL as FILL  # noqa: PLC0414 - released under this path
 from .new_face_checks import Network, find_flaw, looks_blurred
@@ -104,6 +105,8 @@ class Treatment:
     """The age group of the new face, one of `AGES`. By default it is estimated, and in doubt the face is covered."""
     sex: str | None = None
     """The apparent sex of the new face, one of `SEXES`. By default it is estimated."""
+    is_decided: bool = field(default=False, compare=False)
+    """Whether a reviewer chose `action` for this target, instead of an option that applies to all faces."""
 
     @property
     def box(self) -> Box:
@@ -314,7 +317,7 @@ def apply_treatments(
             spared.append(clipped(item.box, image))
         elif item.action is not Action.REPLACE or face is None:
             kind = cover if item.action is Action.REPLACE else Cover(item.action)
-            covers[number] = _cover_area(image, item.target, kind), FillReason.REQUESTED
+            covers[number] = _cover_area(image, item.target, kind), _reason_for_cover(item)
         elif placement := face.placement or (
             face.profile_placement if painter.model.paints_profiles else None
         ):
@@ -346,6 +349,14 @@ def apply_treatments(
         else:
             accepted.append((number, patch, *new))
     return _draw(image, kept, covers, accepted, len(treatments)), kept
+
+
+def _reason_for_cover(wanted: Treatment) -> FillReason:
+    """Return why a target gets the cover that was asked for. If it may be no face at all, that doubt is the reason."""
+    face = wanted.target
+    if wanted.is_decided or not isinstance(face, Face) or face.placement:
+        return FillReason.REQUESTED
+    return FillReason.UNCERTAIN if face.is_doubtful or face.confidence < CONFIRMED else FillReason.REQUESTED
 
 
 def _has_own_paint(painter: FacePainter) -> bool:

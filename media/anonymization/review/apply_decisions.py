@@ -70,6 +70,11 @@ class Area:
         return self.action not in {None, Action.KEEP}
 
     @property
+    def is_open_suggestion(self) -> bool:
+        """Whether this is a doubtful detection that stays visible because nobody has decided about it."""
+        return self.kind is AreaKind.SUGGESTION and self.decision is None
+
+    @property
     def treatment(self) -> Treatment | None:
         """The instruction to replace, cover or keep this area of the photograph; None if the area is to be ignored."""
         if self.action is None:
@@ -80,7 +85,14 @@ class Area:
         seed = self.seed + (self.decision.draw if self.decision else 0) if is_replaced else None
         age, sex = (self.decision.age, self.decision.sex) if self.decision else (None, None)
         target = self.face if is_face else self.face.box
-        return Treatment(target=target, action=self.action, seed=seed, age=age, sex=sex)
+        return Treatment(
+            target=target,
+            action=self.action,
+            seed=seed,
+            age=age,
+            sex=sex,
+            is_decided=self.decision is not None,
+        )
 
     @property
     def frame(self) -> Box:

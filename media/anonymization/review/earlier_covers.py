@@ -14,7 +14,7 @@ from facechain.media.anonymization.anonymization_json import ResultEntry
 from facechain.media.anonymization.conversion.output_options import Size, scaled_box
 from facechain.media.anonymization.replacement import Action
 
-from .apply_decisions import Area, AreaKind, decided_areas, matching_areas
+from .apply_decisions import Area, AreaKind, decided_areas, has_middle_in, matching_areas
 from .decisions import Decision, PhotographDecisions
 
 
@@ -29,9 +29,11 @@ def with_earlier_covers(
 
     `saved` are the decisions in the private folder, in pixels of the new result. `deleted` is the earlier result's
     entry in the record. Either may be missing. A suggestion gets `cover` if the entry shows that it was hidden.
+    If a person had checked the result, so does each hidden place in which nothing is detected any more.
     """
     result = list(areas) if saved is None else _with_covers(areas, saved, size)
-    if deleted is None:
+    # An entry that is not certainly unedited may be of release 0.4.0, which did not record a review's covers as such.
+    if deleted is None or (deleted.is_unedited and not deleted.is_reviewed):
         return result
     actions, earlier_size = dict(deleted.chosen), (deleted.width, deleted.height)
     recorded = PhotographDecisions(
@@ -42,9 +44,19 @@ def with_earlier_covers(
     )
     result = _with_covers(result, recorded.scaled(earlier_size, size), size)
     hidden = [scaled_box(box, earlier_size, size) for box in (*deleted.replaced, *deleted.filled)]
-    for at in matching_areas(hidden, result).values():
-        if result[at].kind is AreaKind.SUGGESTION and result[at].decision is None:
+    matches = matching_areas(hidden, result)
+    for at in matches.values():
+        if result[at].is_open_suggestion:
             result[at] = replace(result[at], decision=Decision(box=result[at].face.box, action=cover))
+    if deleted.is_checked:
+        taken = [area.face.box for area in result if area.is_hidden]
+        lost = (
+            box
+            for number, box in enumerate(hidden)
+            if number not in matches and not has_middle_in(box, taken)
+        )
+        boxes = tuple(Decision(box=box, action=cover) for box in lost)
+        result = _with_covers(result, PhotographDecisions(boxes=boxes), size)
     return result
 
 

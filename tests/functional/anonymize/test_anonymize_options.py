@@ -74,3 +74,11 @@ def test_a_crop_that_does_not_fit_is_named_in_the_output_and_on_the_sheet(comman
 )
 def test_options_that_would_have_no_effect_are_refused(command, options):
     assert run([*command, "--aligned", *options]) == ExitCode.USAGE
+
+
+def test_the_summary_counts_detections_that_are_only_suggested(command, capsys, monkeypatch):
+    unsure = FaceSearch(partial(drawn_faces, confidence=0.4), name="unsure")
+    monkeypatch.setattr(anonymization, "open_detector", lambda *_, **__: unsure)
+    assert run([*command]) == ExitCode.OK
+    assert "1 doubtful detection" in capsys.readouterr().out
+    assert output(capsys, *command)["images"][0]["suggestions"] == 1

@@ -277,3 +277,13 @@ def test_edited_result_of_a_round_size_is_kept(photos, tmp_path):
     (tmp_path / "out/view.jpg").write_bytes(edited)
     anonymize_files(photos, tmp_path / "out", DETECTOR)
     assert (tmp_path / "out/view.jpg").read_bytes() == edited
+
+
+def test_deleted_photographs_on_a_network_drive_are_left_out(tmp_path):
+    for name in ("kept.png", "@Recycle/old.png", "2026/#snapshot/monday/old.png"):
+        (tmp_path / "in" / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / "in" / name).write_bytes(file_of(scene(60, 60)))
+    left_out = []
+    report = anonymize_files(tmp_path / "in", tmp_path / "out", DETECTOR, on_left_out=left_out.append)
+    assert [file.result.name for file in report.files] == ["kept.png"]
+    assert left_out[0].litter == ("2026/#snapshot", "@Recycle")

@@ -415,3 +415,34 @@ def test_no_pixel_hash_is_recorded_if_it_would_be_the_originals(folders):
     assert "pixels_sha256" in folders.entry()
     folders.run({"faces": [{"box": box, "action": "keep"} for box in (FIRST, SECOND, THIRD)]})
     assert "pixels_sha256" not in folders.entry()
+
+
+def sure_of(confidence):
+    """Return a detector under the same name, as another release may have it."""
+    return FaceSearch(partial(drawn_faces, confidence=confidence), name="changing")
+
+
+@pytest.mark.parametrize("lost", ["result", "folder", "result, and a run without it"])
+@pytest.mark.parametrize("is_checked", [True, False])
+def test_only_a_checked_result_keeps_covers_that_the_detector_no_longer_asks_for(folders, lost, is_checked):
+    assert len(folders.run({"checked": is_checked}, sure_of(0.55)).faces) == 3
+    if lost == "folder":
+        shutil.rmtree(folders.out)
+    else:
+        folders.result.unlink()
+    if lost == "result, and a run without it":
+        anonymize_files([], folders.out, sure_of(0.4))
+        shutil.rmtree(folders.private)
+    file = folders.run(None, sure_of(0.4))
+    assert (len(file.faces), file.suggestions) == ((3, 0) if is_checked else (0, 3))
+
+
+def test_a_checked_result_keeps_covers_where_nothing_is_detected_any_more(folders):
+    folders.run({"checked": True}, sure_of(0.55))
+    folders.result.unlink()
+    assert len(folders.run(None, FaceSearch(lambda _: np.empty((0, 15)), name="changing")).boxes) == 3
+
+
+def test_a_doubtful_cover_names_the_doubt_unless_a_reviewer_chose_it(folders):
+    file = folders.run({"faces": [{"box": FIRST, "action": "blur"}]}, sure_of(0.55), replace=False)
+    assert [face.fill_reason for face in file.faces] == ["requested", "uncertain", "uncertain"]
