@@ -350,7 +350,7 @@ class FolderRun:
             dropped=done.entry.dropped,
             is_changed=done.is_changed,
             other_options=done.other_options,
-            suggestions=done.state and sum(area.is_open_suggestion for area in done.state.areas),
+            suggestions=sum(area.is_open_suggestion for area in done.state.areas) if done.state else None,
         )
 
     def _unknown_names(self) -> Iterator[RefusedFile]:

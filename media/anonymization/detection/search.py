@@ -153,7 +153,7 @@ class FaceSearch:
                 is_sure = is_confirmed and self._is_sure(image, candidate, height_min)
                 listed.add(candidate)
                 faces.append(_face(image, candidate, cut_off, is_confirmed=is_sure))
-        weak, shows_people = [], bool(faces)
+        weak, shows_people = list[Face](), bool(faces)
         for candidate in candidates:
             if not listed.explains(candidate):
                 listed.add(candidate)
