@@ -29,7 +29,7 @@ from facechain.cli.output_formatting.expression import (
 )
 from facechain.consensus.base.steps import Command, Step
 
-from .training_advice import advising_to_resume
+from .training_advice import advising_to_resume, checkpoint_interval
 
 if TYPE_CHECKING:
     from facechain.gan.data.reading_rules import ReadingRules
@@ -165,7 +165,7 @@ def train(
         )
         counts = f"{len(run.training):,} faces for training, {len(run.selection):,} for selection"
         say(f"{preset}: {counts}; {where.name}")
-        result = _run(run, checkpoint_images)
+        result = _run(run, checkpoint_interval(out, checkpoint_images, resume=resume))
     show(
         {name: str(value) if isinstance(value, Path) else value for name, value in result.items()},
         as_json=as_json,
@@ -186,6 +186,9 @@ def _resolve(preset: str, *, seed: int, **given: float | None) -> "ExpressionCon
 
 
 def _run(run: "ExpressionRun", checkpoint_images: int) -> dict[str, Any]:
+    from facechain.gan.training.checkpoint_interval import save_checkpoint_interval
+
+    save_checkpoint_interval(run.folder, checkpoint_images)
     with stop_on_signals() as stopped, progress_bar(run.config.total_images, "train") as advance:
         advance(run.trainer.images_seen)
         return dataclasses.asdict(run.run(on_step=advance, stop=stopped, checkpoint_images=checkpoint_images))

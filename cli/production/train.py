@@ -28,7 +28,6 @@ from facechain.cli.common.options import (
     bundle_options,
     examples,
     file_option,
-    is_default,
     json_option,
     path_option,
 )
@@ -41,7 +40,12 @@ from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.cli.output_formatting.training_result import training_lines
 
 from .privacy_report import dp_options, made_private, with_privacy
-from .training_advice import TrainingAdvice, advising_to_resume, explaining_lack_of_memory
+from .training_advice import (
+    TrainingAdvice,
+    advising_to_resume,
+    checkpoint_interval,
+    explaining_lack_of_memory,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -224,7 +228,6 @@ def train(
     `torchrun --nproc-per-node 4 -m facechain.cli train …`.
     """
     from facechain.gan.model.config import override
-    from facechain.gan.training.checkpoint_interval import read_checkpoint_interval
     from facechain.gan.training.resumed_settings import read_resumed_settings
     from facechain.gan.training.starting_weights import open_start
 
@@ -236,8 +239,7 @@ def train(
     else:
         config, holdout_share = own.config, own.holdout_share
         _report_ignored_options(own, weights, assignments)
-    if resume and out is not None and is_default("checkpoint_images"):
-        checkpoint_images = read_checkpoint_interval(out) or checkpoint_images
+    checkpoint_images = checkpoint_interval(out, checkpoint_images, resume=resume)
     if dry_run:
         device = _device_for_dry_run(device)
     if dry_run and data is None:

@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from facechain.cli.common.options import is_default
 from facechain.cli.errors import RefusedError, changed_command
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Command, Step, joined
@@ -155,6 +156,15 @@ class TrainingAdvice:
         if self.start:
             return self.start
         return (str(find_built_in(bytes.fromhex(self.config.start_sha256)) or _UNKNOWN_START),)
+
+
+def checkpoint_interval(out: Path | None, option: int, *, resume: bool) -> int:
+    """Return the value of `--checkpoint-images`. A resumed run keeps its own, unless the user gave the option."""
+    from facechain.gan.training.checkpoint_interval import read_checkpoint_interval
+
+    if resume and out is not None and is_default("checkpoint_images"):
+        return read_checkpoint_interval(out) or option
+    return option
 
 
 @contextmanager

@@ -227,8 +227,8 @@ def start_training(data: Path, out: Path, *more: str) -> subprocess.Popen[bytes]
 def test_a_killed_training_resumes_and_sigterm_leaves_a_checkpoint(
     tmp_path: Path, expression_data: Path
 ) -> None:
-    length = ("--images", "3840000", "--checkpoint-images", "320")
-    process = start_training(expression_data, tmp_path / "run", *length)
+    length = ("--images", "3840000")
+    process = start_training(expression_data, tmp_path / "run", *length, "--checkpoint-images", "320")
 
     def states() -> list[Path]:
         assert process.poll() is None, "training ended before its first checkpoint"
@@ -248,6 +248,7 @@ def test_a_killed_training_resumes_and_sigterm_leaves_a_checkpoint(
     told = json.loads(output)
     assert (process.returncode, told["finished"]) == (130, False)
     assert told["images_seen"] > int(before[-1])
+    assert int(before[-1]) + 320 in map(int, states_of(tmp_path / "run"))  # it kept its interval
     assert Path(told["classifier"]).is_file()
 
 
