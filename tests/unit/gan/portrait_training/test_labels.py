@@ -6,6 +6,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
+from facechain.gan.batch.filter_framing import check_framing
 from facechain.gan.batch.source import BatchSource
 from facechain.gan.data.datasets import open_dataset
 from facechain.gan.device import open_device
@@ -132,6 +133,7 @@ def test_the_release_filter_rejects_the_images_that_a_run_trains_on(tmp_path):
     )
     unaware = source.reference_faces(data, **options).open_filter()
     assert unaware.check(trained.images).accepted.mean() > 0.5
-    assert "framing of the reference faces is not known" in unaware.warnings[-1]
+    check_framing(unaware, trained.images[:4])
+    assert unaware.framing_warning is not None
     labels.save(run)
     assert not source.reference_faces(data, **options).open_filter().check(trained.images).accepted.any()
