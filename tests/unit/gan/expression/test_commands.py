@@ -261,9 +261,9 @@ def states_of(folder: Path) -> list[str]:
     "arguments, told",
     [
         (("evaluate", "--data", "{}/nothing.zip"), "data set not found"),
-        (("evaluate", "--data", "{}/bad.zip"), "not a data set"),
+        (("evaluate", "--data", "{}/bad.zip"), "cut short"),
         (("evaluate", "--data", "{}/bored"), "bored/a.png has no known class"),
-        (("predict", "{}/bad.zip"), "not a data set"),
+        (("predict", "{}/bad.zip"), "cut short"),
         (("predict", "{}/empty"), "no images in the data set"),
         (("predict",), "Missing argument"),
         (("train", "--data", "{}/bored", "--out", "{}/run", "--preset", "tiny"), "no known class"),
