@@ -71,8 +71,8 @@ UNRELIABLE: Final = "unreliable"
 Releases up to 0.12.0 did not check that, so a stage without this detail proves nothing about the framing.
 """
 UNRELIABLE_COMPARISON: Final = (
-    "the comparison with real faces was unreliable, because they were not framed like the generated ones, so copies "
-    "may have been missed"
+    "the comparison with real faces was unreliable, because they did not seem to be framed like the generated ones, "
+    "so copies may have been missed"
 )
 
 
