@@ -6,9 +6,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from facechain.consensus.base.short_repr import short_repr
 from facechain.node.client.auditing.trust.header_chain import read_headers
 from facechain.node.client.auditing.trust.trust_store import read_network, trust_store
 from facechain.node.client.base.errors import CheckFailedError, NotFoundError, RefusedError, UsageError
+from facechain.node.client.base.file_errors import reading_input
 from facechain.node.client.base.hash_parsing import read_digest
 from facechain.node.settings.data_dir import DataDir
 
@@ -30,6 +32,7 @@ class NoProof(NotFoundError):
     """The node has no valid proof that an image is registered, or that it is not. The message says why."""
 
 
+@short_repr("content", "absence", "awaits_checkpoint")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Proof:
     """A proof that an image or a batch is registered, or that an image is not."""
@@ -78,6 +81,7 @@ async def fetch_proof(
     return Proof(content=content, absence=absence.for_bare_hash() if found.image is None else absence)
 
 
+@reading_input()
 def verify_proof(
     image: Path | bytes | str,
     proof: Path | bytes,

@@ -19,6 +19,7 @@ from facechain.node.client import (
     ReceiptEvent,
     UnreachableError,
     UsageError,
+    verify_proof,
 )
 from support.api_thread import ApiThread
 from support.chain import STRANGER, SUBMITTER
@@ -172,6 +173,12 @@ def test_unreadable_file_is_both_a_usage_error_and_the_built_in_one(tmp_path: Pa
                 assert isinstance(error, UsageError)
                 assert (error.filename, error.errno) == (str(path), raised.value.__cause__.errno)
                 assert str(path) in str(error)
+
+
+def test_missing_proof_file_is_a_usage_error_too(tmp_path: Path) -> None:
+    with pytest.raises(FileNotFoundError) as raised:
+        verify_proof(PICTURE.data, tmp_path / "absent.fcproof")
+    assert isinstance(raised.value, UsageError)
 
 
 def test_error_says_whether_the_batch_outlasts_the_client(tmp_path: Path) -> None:
