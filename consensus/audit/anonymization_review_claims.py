@@ -85,8 +85,11 @@ def is_review_list(key: str) -> bool:
     return key.partition("_")[0] == REVIEW
 
 
+@dataclass(init=False)
 class ReviewRecord:
     """Reads the reviews from the (key, value) pairs of a batch's provenance record."""
+
+    _details: dict[str, str]
 
     def __init__(self, details: Iterable[tuple[str, str]]) -> None:
         self._details = dict(details)

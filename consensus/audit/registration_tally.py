@@ -33,13 +33,13 @@ class PartTally:
     """How many of the photographs have each review. None stands for a review that was not recorded."""
 
 
+@dataclass(slots=True, kw_only=True)
 class RegistrationTally:
     """How many images of a set have each registration. The order in which they are added makes no difference."""
 
-    def __init__(self) -> None:
-        self._parts: dict[bytes, PartTally] = {}
-        self._batch_ids: dict[bytes, bytes] = {}
-        self._model_sizes: dict[bytes, int] = {}
+    _parts: dict[bytes, PartTally] = field(default_factory=dict, repr=False)
+    _batch_ids: dict[bytes, bytes] = field(default_factory=dict, repr=False)
+    _model_sizes: dict[bytes, int] = field(default_factory=dict, repr=False)
 
     @classmethod
     def of_image(cls, provenance: Provenance) -> RegistrationTally:
