@@ -50,12 +50,14 @@ def invented_error(kind):
 
 
 def content(value):
-    """Return what must be equal in a copy. Errors are otherwise compared by identity."""
+    """Return what must be equal in a copy. Errors and plain objects are otherwise compared by identity."""
     if isinstance(value, BaseException):
         steps = [(step, step.commands, step.kind) for step in value.steps]
         return type(value), str(value), value.args, vars(value), steps
     if dataclasses.is_dataclass(value):
         return type(value), [content(getattr(value, field.name)) for field in dataclasses.fields(value)]
+    if type(value).__module__.startswith("facechain.") and type(value).__bases__ == (object,):
+        return type(value), content(value.__getstate__())
     if isinstance(value, Mapping):
         return {key: content(item) for key, item in value.items()}
     return list(map(content, value)) if isinstance(value, tuple | list) else value
