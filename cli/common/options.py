@@ -319,8 +319,7 @@ def wait_options(command: Command) -> Command:
             default=DEFAULT_WAIT_SECONDS,
             callback=_timeout,
             metavar="SECONDS",
-            help=f"Give up --wait after this long. With `--wait final`, the default is {FINAL_WAIT_SECONDS:g}, "
-            "plus the time until the regular checkpoint if the statement has to wait for that.",
+            help=f"Give up --wait after this long. `final` allows {FINAL_WAIT_SECONDS:g} s once a vote is due.",
         ),
     )
 
