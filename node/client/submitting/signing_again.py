@@ -32,14 +32,16 @@ class NodeMayBeBehind(RefusedError):
 
 async def check_really_lost(
     client: NodeApi, batch: PreparedBatch, slot: str, pause_in_time: Callable[[float], Awaitable[bool]]
-) -> None:
+) -> bool:
     """Raise NodeMayBeBehind if the statement that `slot` had earlier may be on the chain of other nodes.
 
     A node that does not mine shows that a statement is lost only by a block in which another has its number. If that
     other statement is still in the mempool of a node with peers, this waits for the block.
+
+    Return whether such a block was found. It settles the batch's later statements too, so they need no check.
     """
     if slot not in batch.earlier_ids or await status_if_held(client, batch.earlier_ids[slot]):
-        return
+        return False
     earlier = batch.saved.statement(slot)
     while True:
         status = await client.status()
@@ -49,12 +51,12 @@ async def check_really_lost(
             and is_follower
             and await _next_mined_number(client, earlier) > earlier.sequence
         ):
-            return
+            return earlier.id == batch.earlier_ids[slot]
         await check_in_step(client, batch, status)
         if earlier is None or not is_follower or batch.given_link is None:
-            return
+            return False
         if await next_sequence(client, earlier.author) <= earlier.sequence:
-            return
+            return False
         if not status.content.get("peers") or not await pause_in_time(POLL_SECONDS):
             raise _refusal(client, batch, "has no block yet that rules out the earlier registration")
 

@@ -79,6 +79,7 @@ class StatementSender:
         self._pause = pause
         self._key: LedgerKey | None = None
         self._are_models_checked = False
+        self._is_proven_lost = False
         self.batch = batch
         self.progress = BatchProgress.of(batch)
 
@@ -247,7 +248,9 @@ class StatementSender:
             await self._check_models()
             await self._check_not_withdrawn(item, header)
             if statement is None:
-                await check_really_lost(self._client, self.batch, item.slot, self.pause_in_time)
+                self._is_proven_lost = self._is_proven_lost or await check_really_lost(
+                    self._client, self.batch, item.slot, self.pause_in_time
+                )
                 self.signing_key()  # it may ask for a passphrase, for which no other program should wait
             try:
                 async with signing_lock(self.batch.outbox.root, self.batch.keys[0]):

@@ -193,8 +193,12 @@ def test_a_sequence_number_that_was_taken_meanwhile_is_replaced(
     with other:
         more = ("--api", other.url)
         used = output(capsys, *submit(images(tmp_path / "other", 2), *more))
-        again = output(capsys, *submit(tmp_path / "one", *more))
-        assert len(other.waiting()) == 6
+        assert run([str(part) for part in submit(tmp_path / "one", *more, "--timeout", "0.5")]) == 5
+        assert "was not signed again" in "".join(capsys.readouterr())
+        assert len(other.waiting()) == 1, "until a block has the number, this node may only be behind"
+        other.seal()
+        again = output(capsys, *submit(tmp_path / "one", *more, "--timeout", "5"))
+        assert len(other.waiting()) == 5, "that one block is enough for all statements of the batch"
     assert used["complete"]
     assert again["complete"]
     assert set(again["batches"]).isdisjoint(first["batches"])
