@@ -175,12 +175,8 @@ def resume(world, *, at, repeats):
         answer = world.run("submit --resume --json", at)
         if at.waiting:
             world.mine(at)
-            if (
-                answer.code == ExitCode.REFUSED
-            ):  # a batch is signed again only once a block has taken its number
-                answer = world.run("submit --resume --json", at)
-                if at.waiting:
-                    world.mine(at)
+            if "has no block yet that rules out" in answer.text and not at.waiting:
+                continue  # with a running miner, the command would have waited for that block
         if due and not at.waiting:
             world.check(
                 "advice-works", all(map(world.chain(at).of_pixels, due)), "a batch is still lost", answer
