@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Final
 
@@ -101,6 +101,8 @@ class BanList:
         self._scored_max = scored_max
         self._bans: dict[PeerPattern, Ban] = {}
         self._networks: set[PeerPattern] = set()
+        self._noticed_ms: dict[PeerPattern, int] = {}
+        """For each automatic ban that is dated in the future, the Unix time at which that was first noticed."""
         self._offences: OrderedDict[bytes, list[tuple[int, int]]] = OrderedDict()
         """The recent offences of each peer, by its public key. Each is (Unix time in milliseconds, penalty points)."""
         self._discouraged: OrderedDict[str, int] = OrderedDict()
@@ -115,17 +117,8 @@ class BanList:
         return len(self._bans)
 
     def active(self, now_ms: int) -> dict[PeerPattern, Ban]:
-        """Remove expired bans, and return those still in force.
-
-        An automatic ban that began in the future starts again now, so that it lasts only its own length. The
-        operator's bans keep their dates, because it may be the present time that is wrong.
-        """
-        for pattern, ban in self._bans.items():
-            if ban.since_ms > now_ms and not ban.by_operator:
-                self._bans[pattern] = replace(
-                    ban, since_ms=now_ms, until_ms=now_ms + ban.until_ms - ban.since_ms
-                )
-        for pattern in [item for item, ban in self._bans.items() if ban.until_ms <= now_ms]:
+        """Remove expired bans, and return those still in force."""
+        for pattern in [item for item in self._bans if not self._is_in_force(item, now_ms)]:
             self.unban(pattern)
         return dict(self._bans)
 
@@ -150,6 +143,7 @@ class BanList:
     def unban(self, pattern: PeerPattern) -> bool:
         """Lift a ban and reset the key's misbehaviour score. Return whether there was a ban."""
         self._networks.discard(pattern)
+        self._noticed_ms.pop(pattern, None)
         if pattern.node_key is not None:
             self._offences.pop(pattern.node_key, None)
         return self._bans.pop(pattern, None) is not None
@@ -163,9 +157,8 @@ class BanList:
         if node_key is not None:
             candidates.append(PeerPattern(node_key=node_key))
         for pattern in candidates:
-            ban = self._bans.get(pattern)
-            if ban is not None and ban.until_ms > now_ms:
-                return ban
+            if pattern in self._bans and self._is_in_force(pattern, now_ms):
+                return self._bans[pattern]
         return None
 
     def on_offence(self, node_key: bytes, host: str, reason: str, detail: str, now_ms: int) -> Ban | None:
@@ -195,7 +188,21 @@ class BanList:
         """Make connections from an address the first to be evicted, until `until_ms`."""
         put_bounded(self._discouraged, host, max(until_ms, self._discouraged.pop(host, 0)), self._scored_max)
 
+    def _is_in_force(self, pattern: PeerPattern, now_ms: int) -> bool:
+        """Return whether a ban still applies.
+
+        An automatic ban that is dated in the future lasts only its own length from when that was noticed. Its
+        dates are not changed, because it may be the present time that is wrong, as after a boot in 1970.
+        """
+        ban = self._bans[pattern]
+        if ban.by_operator or ban.since_ms <= now_ms:
+            self._noticed_ms.pop(pattern, None)
+            return ban.until_ms > now_ms
+        noticed_ms = self._noticed_ms[pattern] = min(self._noticed_ms.get(pattern, now_ms), now_ms)
+        return is_recent(noticed_ms, now_ms, ban.until_ms - ban.since_ms)
+
     def _put(self, pattern: PeerPattern, ban: Ban) -> None:
+        self._noticed_ms.pop(pattern, None)
         self._bans[pattern] = ban
         if pattern.network is not None:
             self._networks.add(pattern)
@@ -206,6 +213,7 @@ class BanList:
             )
             del self._bans[first]
             self._networks.discard(first)
+            self._noticed_ms.pop(first, None)
 
 
 def _unexpired(offences: list[tuple[int, int]], now_ms: int) -> list[tuple[int, int]]:

@@ -37,6 +37,14 @@ def test_only_an_automatic_ban_from_the_future_ends_after_its_own_length(by_oper
     assert (bans.find(HOST, KEY, NOW_MS + 1_000) is not None) == by_operator
 
 
+def test_an_automatic_ban_outlasts_a_boot_in_1970_and_the_correction() -> None:
+    bans = BanList()
+    ban = bans.ban(MINE, "for the test", now_ms=NOW_MS, ban_ms=1_000)
+    assert bans.active(0) == {MINE: ban}
+    assert bans.active(NOW_MS + 999) == {MINE: ban}
+    assert bans.active(NOW_MS + 1_000) == {}
+
+
 def test_a_banned_network_keeps_every_key_out_before_and_after_its_proof() -> None:
     bans = BanList()
     bans.ban(NET, "for the test", now_ms=NOW_MS, ban_ms=1_000, by_operator=True)
