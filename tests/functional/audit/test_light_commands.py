@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from PIL import Image
 
 from facechain.cli.errors import CheckFailedError
 from facechain.cli.main import run
@@ -158,6 +159,25 @@ def test_a_reader_with_a_slow_clock_is_told_of_it_and_succeeds_once_it_is_right(
         assert failure(capsys, *verify, "--network", "ab" * 32)[0] == 2
         assert failure(capsys, "verify", str(path / "00000000.png"), *verify[2:])[0] == 2
     output(capsys, *audit)
+
+
+def test_a_slow_clock_does_not_hide_an_altered_folder(
+    image_node: ApiThread, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: Capture
+) -> None:
+    folder, chain = tmp_path / "fetched", tmp_path / "x.fcheaders"
+    link = output(capsys, *submit(images(tmp_path / "images")))["link"]
+    run(["fetch", link, "--out", str(folder)])
+    capsys.readouterr()
+    output(capsys, "headers", "sync", "--out", str(chain))
+    verify = ("verify", str(folder), "--headers", str(chain))
+    monkeypatch.setattr("time.time_ns", lambda: 0)
+    code, err = failure(capsys, *verify)
+    assert (code, "this machine's clock" in err) == (8, True)
+    first, second, *_ = sorted(folder.rglob("*.png"))
+    with Image.open(second) as image:
+        image.transpose(Image.Transpose.FLIP_LEFT_RIGHT).point(lambda value: value ^ 1).save(first)
+    code, err = failure(capsys, *verify)
+    assert (code, "does not match its proof" in err) == (2, True)
 
 
 class ShownNode(NodeApi):

@@ -27,6 +27,7 @@ from facechain.node.client.auditing.image.regenerator import RegenerationPolicy
 from facechain.node.client.auditing.trust.batch_nodes import BatchNodes, find_nodes, remembered_nodes
 from facechain.node.client.auditing.trust.cut_off import cut_off_warning
 from facechain.node.client.auditing.trust.node_and_network import NodeAndNetwork
+from facechain.node.client.auditing.trust.untrusted_chain import HeaderFromFuture
 from facechain.node.client.base.asyncio_bridge import in_thread, run_offline
 from facechain.node.client.base.errors import (
     CheckFailedError,
@@ -92,7 +93,8 @@ class Auditor(AuditOptions):
             is_strict = self.subset or not self.spares_plain_folders or bool(data_set.batches)
             _check_limits(data_set, is_strict=is_strict)
             # 2. Verify the proof files.
-            proofs = await in_thread(self._read_proofs, data_set)
+            async with self._alterations_first(path, lambda alone: alone.audit_data_set(path)):
+                proofs = await in_thread(self._read_proofs, data_set)
             fetched = await self._fetched_batches(data_set)
             # 3. Find the batches.
             found, unknown, rest = await self._find_batches(data_set, proofs)
@@ -126,7 +128,8 @@ class Auditor(AuditOptions):
         """Audit a folder or archive that is one batch. Raise NotFoundError if the node does not have that."""
         async with _opened(path) as data_set:
             _check_limits(data_set, is_strict=True)
-            proofs = await in_thread(self._read_proofs, data_set)
+            async with self._alterations_first(path, lambda alone: alone.audit_folder(path)):
+                proofs = await in_thread(self._read_proofs, data_set)
             found = await self._find_batch(data_set.only_batch(), proofs, is_only=True)
             return (await self._check_folders([found], None))[0][0]
 
@@ -183,7 +186,8 @@ class Auditor(AuditOptions):
             CheckFailedError: a proof is invalid, or none is about this batch.
         """
         reader = ProofReader(trust=self.trust, headers=self.headers, on_proof=self.listener.proof)
-        batches = merge_proofs([await in_thread(reader.read_one, proof) for proof in self.proofs], ())
+        async with self._alterations_first(batch_id.hex(), lambda alone: alone.audit_proven_batch(batch_id)):
+            batches = merge_proofs([await in_thread(reader.read_one, proof) for proof in self.proofs], ())
         for batch in batches:
             if batch_id in {batch.id, batch.plain_id, *(part.id for part in batch.parts)}:
                 source = self.trust.of_proof(batch.id, batch.provenance.network_id).source
@@ -192,6 +196,21 @@ class Auditor(AuditOptions):
             f"the proof is about batch {batches[0].id.hex()}, and not about {batch_id.hex()}",
             advice="name the hash with which the proof was saved, or the batch's folder",
         )
+
+    @asynccontextmanager
+    async def _alterations_first(
+        self, subject: Path | str, audit: Callable[[Auditor], Awaitable[BatchAudit | DataSetAudit]]
+    ) -> AsyncIterator[None]:
+        """Repeat `audit` without headers that are dated in the future, so that a slow clock hides no alteration."""
+        try:
+            yield
+        except HeaderFromFuture as error:
+            found = await audit(replace(self, headers=None, listener=AuditListener()))
+            if found.exit_code == ExitCode.FAILED:
+                raise CheckFailedError(
+                    f"{subject} does not match its proof", advice="verify it without the headers to see why"
+                ) from error
+            raise
 
     def _read_proofs(self, data_set: DataSet) -> list[RegisteredBatch]:
         if self.trust.client is not None:
