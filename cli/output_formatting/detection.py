@@ -209,8 +209,8 @@ class DetectedSet:
 
     @property
     def headline(self) -> str:
-        """The number of images with each result."""
-        counts = sorted(self._results.items(), key=lambda pair: (-pair[1], self._rank(pair[0])))
+        """The number of images with each result, the most serious first."""
+        counts = sorted(self._results.items(), key=lambda pair: self._rank(pair[0]))
         return f"{images_text(self._results.total())}: {counts_text(dict(counts))}"
 
     @property

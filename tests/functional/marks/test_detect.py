@@ -67,13 +67,14 @@ def test_a_folder_has_a_line_for_each_picture_and_without_a_node_files_still_spe
     (found / "notes.txt").write_text("no picture")
     (found / "e-damaged.png").write_bytes(b"\x89PNG")
     assert run(["detect", str(found)]) == 2
-    assert capsys.readouterr().out.startswith("ALTERED: 5 images: 2 marked")
+    counts = "5 images: 1 altered, 1 unreadable, 1 not found, 2 marked"
+    assert capsys.readouterr().out.startswith(f"ALTERED: {counts}")
     assert run(["detect", str(found), "--verbose"]) == 2
     told = capsys.readouterr()
     assert [line.split("  ")[0] for line in told.out.splitlines()] == [
         *("MARKED", "MARKED", "ALTERED", "NOT FOUND", "UNREADABLE")
     ]
-    assert "5 images: 2 marked" in told.err
+    assert counts in told.err
 
     assert detected(capsys, found / "a-marked.png", "--api", silent)[0] == 0
     assert run(["detect", str(found / "d-stranger.png"), "--api", silent]) == 4
