@@ -60,6 +60,7 @@ def expect(net, monkeypatch):
             code, text = net.run(command)
             shown.append(without_changing_values(f"$ facechain {command}\n{text}[exit code {code}]\n", net))
             assert re.match(r"[A-Z ]+: ", text), text
+            assert text.startswith(("VERIFIED", "FETCHED", "MARKED")) == (code == 0), text
             assert text.count("\nnext: ") <= 1, text
             assert code == 0 or "\nnext: " in text or name == "absent", text
             labels = [label for label in re.findall(r"^(\w+)  ", text, re.MULTILINE) if label in LABELS]
