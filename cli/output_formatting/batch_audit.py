@@ -6,12 +6,12 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from facechain.consensus.audit.combine_registrations import Result
-from facechain.consensus.audit.model_terms import registered_terms
+from facechain.consensus.audit.model_terms import batch_terms
 from facechain.consensus.audit.revocation import Reason
 from facechain.consensus.base.steps import Step
 from facechain.media.dataset.layout import METADATA_FILE, PUBLISHED_LABELS_FILE
 from facechain.media.dataset.title import title_of
-from facechain.media.marks.generator_model import name_for_programs
+from facechain.media.marks.generator_model import common_model, name_for_programs
 from facechain.media.verdict.sentence_formatting import sentence
 from facechain.node.client.auditing.data_set.results import BatchAudit
 from facechain.node.client.auditing.image.bulk_audit import ImageProblem
@@ -63,7 +63,7 @@ _NO_LABELS: Final = f"Incomplete: the author's published labels, {PUBLISHED_LABE
 
 def batch_json(found: BatchAudit) -> dict[str, Any]:
     """Return the audit of a batch as an object, for the summary that --json prints with --out."""
-    provenance = found.batch.provenance
+    model = common_model(found.batch)
     return {
         "id": found.batch.id.hex(),
         "result": found.result.value,
@@ -74,12 +74,12 @@ def batch_json(found: BatchAudit) -> dict[str, Any]:
         "why_not_exact": found.why_not_exact,
         "complete": None if found.folder is None else found.is_complete,
         "path": None if found.folder is None else str(found.folder),
-        "title": title_of(provenance),
+        "title": title_of(found.batch.provenance),
         "newer_version": found.newer_version and found.newer_version.to_json(),
         "network_from_link": found.network_from_link,
         "authors": [key.hex() for key in found.batch.authors],
-        "model": None if provenance.model is None else name_for_programs(provenance.model.stage),
-        "terms": registered_terms(provenance),
+        "model": None if model is None else name_for_programs(model),
+        "terms": batch_terms(found.batch),
         "registered": found.registered,
         "present": None if found.folder is None else found.present,
         "moved": found.moved,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
-from facechain.consensus.audit.model_terms import registered_terms
+from facechain.consensus.audit.model_terms import batch_terms
 from facechain.media.dataset.layout import FETCHED_FILES
 from facechain.media.dataset.title import title_of
 from facechain.node.client.base.errors import ExitCode
@@ -76,7 +76,7 @@ def _share_json(share: BatchShare) -> dict[str, Any]:
         "id": share.batch.id.hex(),
         "title": title_of(share.batch.provenance),
         "authors": [key.hex() for key in share.batch.authors],
-        "terms": registered_terms(share.batch.provenance),
+        "terms": batch_terms(share.batch),
         "registered": len(share.batch),
         "present": share.present,
         "excused": share.excused,

@@ -5,12 +5,14 @@ Both are details of provenance stages. They are the author's claims, and no cons
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.enums_and_permissions import StageType
 
 if TYPE_CHECKING:
+    from .batch_evidence import RegisteredBatch
     from .extract_provenance import Provenance
 
 TERMS: Final = "terms"
@@ -115,6 +117,25 @@ def registered_terms(provenance: Provenance) -> str | None:
     model = provenance.model
     of_model = None if model is None else model_terms(model.stage.artifact.hex(), dict(model.stage.details))
     return image_terms(of_model, generation_details(provenance))
+
+
+def batch_terms(batch: RegisteredBatch) -> str | None:
+    """Return the terms of use of all parts of a batch in one line, or None if no part states any."""
+    images = Counter[str | None]()
+    for part in batch.parts:
+        images[registered_terms(part.provenance)] += len(part.records)
+    return combined_terms(images)
+
+
+def combined_terms(images: Mapping[str | None, int]) -> str | None:
+    """Return one line on the terms of a set, given how many of its images have each, or None if none has any.
+
+    Images without terms are counted first, so that the terms of the others are not taken for theirs.
+    """
+    stated = "; ".join(filter(None, images))
+    if stated and (count := images.get(None)):
+        return f"not stated for {count:,} of {sum(images.values()):,} images; for the rest: {stated}"
+    return stated or None
 
 
 def generation_details(provenance: Provenance) -> dict[str, str]:

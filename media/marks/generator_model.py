@@ -11,7 +11,7 @@ from __future__ import annotations
 import base64
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Final, Protocol, Self
+from typing import TYPE_CHECKING, Final, Protocol, Self
 
 from facechain.consensus.audit.model_terms import BUILT_IN_NAMES, FROM_PORTRAITS_TERMS, TERMS, trained_from
 from facechain.consensus.base.encoding import as_text
@@ -20,6 +20,9 @@ from facechain.consensus.base.hashing import HASH_BYTES
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import MAX_NAME_BYTES, Stage
 from facechain.media.errors import MarkError
+
+if TYPE_CHECKING:
+    from facechain.consensus.audit.batch_evidence import RegisteredBatch
 
 VERSION_BYTES_MAX: Final = 64
 VERSION_DETAIL: Final = "model_version"
@@ -151,6 +154,13 @@ def _check_text(field: str, text: str, max_bytes: int) -> None:
         ) from error
     if not text.strip():
         raise MarkError(f"{problem}: it is empty").with_values(expected="some text", got="nothing")
+
+
+def common_model(batch: RegisteredBatch) -> Stage | None:
+    """Return the stage of the model that every part of a batch names, or None if they name different ones or none."""
+    stages = [part.provenance.model.stage for part in batch.parts if part.provenance.model is not None]
+    names = {(name_for_programs(stage), version_in(stage)) for stage in stages}
+    return stages[0] if len(stages) == len(batch.parts) and len(names) == 1 else None
 
 
 def name_for_programs(stage: _AnyStage) -> str:

@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
-from facechain.consensus.audit.model_terms import DECLARED_ORIGIN
+from facechain.consensus.audit.model_terms import DECLARED_ORIGIN, combined_terms
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import Stage
 from facechain.consensus.statement import BatchHeader
@@ -91,7 +91,7 @@ def card_view(
         title=counted if data["is_whole"] else "Images",
         images_hash=link.batch,
         model=stages.get(header.model) if len(data["facts"]["models"]) == 1 else None,
-        terms="; ".join(terms for terms, _ in data["facts"]["terms"] if terms) or None,
+        terms=combined_terms(dict(data["facts"]["terms"])),
         is_declared=generation is not None and DECLARED_ORIGIN in generation.details,
         variety=None if recipe is None else recipe.options.variety,
         columns=column_meanings(row, authored),

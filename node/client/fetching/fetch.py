@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.audit.combine_registrations import Result, result_of
 from facechain.consensus.audit.judgement import UNVOUCHED_TEXT
+from facechain.consensus.audit.model_terms import batch_terms
 from facechain.consensus.audit.registration_tally import RegistrationTally
 from facechain.consensus.audit.revocation import Cause
 from facechain.consensus.base.exit_codes import advice_of
@@ -33,7 +34,13 @@ from facechain.media.errors import FileRejected
 from facechain.media.files.atomic_write import write_file
 from facechain.media.files.image_finder import join_names
 from facechain.media.files.listed_paths import OWN_PROOF
-from facechain.media.marks.generator_model import model_label, name_for_programs, name_in, version_in
+from facechain.media.marks.generator_model import (
+    common_model,
+    model_label,
+    name_for_programs,
+    name_in,
+    version_in,
+)
 from facechain.media.portraits.recipe import CannotRegenerate, names_portraits, portrait_recipe
 from facechain.node.client.auditing.data_set.batch_download import (
     read_registered_batch,
@@ -457,7 +464,7 @@ def _result(
     obstacles: Sequence[str],
 ) -> FetchedBatch:
     registration = registration_of(batch)
-    model, missing = batch.provenance.model, [image.stem for image in files.lacking(wanted)]
+    model, missing = common_model(batch), [image.stem for image in files.lacking(wanted)]
     forged = {stem: WRONG_FILE for stem in missing if stem in files.rejected}
     saved = [image for image in wanted if image.stem in files.saved]
     return FetchedBatch(
@@ -466,12 +473,12 @@ def _result(
         network_id=registration.network_id,
         author=registration.author,
         author_name=batch.provenance.author_name,
-        model=None if model is None else name_for_programs(model.stage),
-        model_label=None if model is None else model_label(name_in(model.stage), version_in(model.stage)),
+        model=None if model is None else name_for_programs(model),
+        model_label=None if model is None else model_label(name_in(model), version_in(model)),
         time_ms=batch.provenance.block_time_ms,
         is_model_published=PublishedModel.of(batch.provenance) is not None,
-        names_portraits=names_portraits(batch.provenance),
-        terms=registration.terms,
+        names_portraits=all(names_portraits(part.provenance) for part in batch.parts),
+        terms=batch_terms(batch),
         title=title_of(batch.provenance),
         registration=batch.result,
         registered=len(batch),

@@ -31,6 +31,7 @@ class FetchedBatch:
     author: bytes
     author_name: str | None
     model: str | None
+    """The model's name. None if the batch names no model, or if its parts name different ones."""
     names_portraits: bool
     """Whether the registered model is the built-in `portraits`, whose images an audit can prove."""
     terms: str | None

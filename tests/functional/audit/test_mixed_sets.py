@@ -4,11 +4,13 @@ import html
 import re
 import shutil
 import urllib.request
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from facechain.cli.main import run
+from facechain.media.dataset.registration_file import read_registration, write_registration
 from support.commands import output
 from support.mixed_batch import register_mixed_batch
 from support.portrait_batches import checkpoint, photograph, register
@@ -74,6 +76,19 @@ def test_every_command_and_the_page_count_the_images_that_differ(said, image_nod
     assert re.search("Release filter 3 of 4 images: none .* 1 of 4 images: .* Warning: ", page)
 
 
+def test_json_does_not_give_a_batch_the_model_and_terms_of_its_first_part(said, image_node, capsys):
+    batch = register_mixed_batch(image_node, Path("all"))
+    copy("loose", "checked", "private")
+    Path("loose/metadata.csv").write_text("file_name,age\nchecked.png,1\nprivate.png,2\n")
+    terms = "not stated for 3 of 4 images; for the rest: CC0"
+    fetched = output(capsys, "fetch", batch.hex(), "--out", "fetched")
+    (audited,) = output(capsys, "audit", "fetched", "--out", "batch.csv")["batches"]
+    for found in (fetched, audited):
+        assert (found["model"], found["terms"]) == (None, terms)
+    (loose,) = output(capsys, "audit", "loose", "--out", "loose.csv")["data_sets"]
+    assert [share["terms"] for share in loose["batches"]] == [terms]
+
+
 def test_a_part_of_a_batch_is_described_by_the_images_that_are_there(said, image_node):
     batch = register_mixed_batch(image_node, Path("all"))
     fetched = said(f"fetch {batch.hex()} --out some --count 2")
@@ -107,8 +122,8 @@ def test_a_failing_command_has_no_verified_headline(said, image_node, capsys):
         assert said(f"audit {subject} --exact", 2).startswith("NOT EXACT")
 
     Path("set/stray.png").write_bytes(photograph())
-    assert said("audit set", 1).startswith("NOT FOUND")
-    assert said("verify set", 2).startswith("FAILED")
+    assert re.match("NOT FOUND: .* PASSED: a batch of 2 images", said("audit set", 1))
+    assert re.match("FAILED: .* PASSED: a batch of 2 images", said("verify set", 2))
     said("audit set/stray.png --out saved.csv", 1)
     assert said("audit set/faces --out saved.csv", 1).startswith("NOT FOUND: in saved.csv")
 
@@ -117,6 +132,24 @@ def test_a_failing_command_has_no_verified_headline(said, image_node, capsys):
         assert said(f"{command} set/faces --exact", 2).startswith("NOT EXACT")
     summary = output(capsys, "audit", "set/faces", "--exact", "--out", "new.csv", code=2)
     assert (summary["batches"][0]["result"], summary["exact"]) == ("verified", False)
+
+
+def test_registered_images_do_not_verify_a_folder_that_names_an_unknown_batch(said, image_node):
+    batch = register(image_node, Path("made"), 2)
+    checkpoint(image_node)
+    said(f"fetch {batch.group.hex()} --out faces")
+    unknown = b"u" * 32
+    named = replace(read_registration(Path("faces")), batch=unknown, parts=(unknown,), link=None)
+    write_registration(Path("faces"), named)
+    text = said("audit faces", 1)
+    assert re.match("NOT FOUND: the node cannot show the batch .* PASSED: 2 images in faces", text)
+
+
+def test_detect_cannot_tell_if_it_must_regenerate_an_image_and_cannot(said, image_node):
+    (face,) = register(image_node, Path("made"), 1, public=False).files
+    for subject in (face, face.parent):
+        assert said(f"detect {subject}").startswith("MARKED")
+        assert said(f"detect {subject} --regenerate", 8).startswith("CANNOT TELL")
 
 
 def test_a_missing_image_is_not_blamed_on_the_texts(said, image_node):
