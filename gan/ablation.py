@@ -24,6 +24,7 @@ from .clusters.feature_space import Floats, pixel_rows
 from .clusters.kmeans import KMeansBackend, find_centroids, nearest_centroids
 from .clusters.quality import measure_quality, rounded_score
 from .data.datasets import FaceSet, Pixels, split_by_identity
+from .data.reading_rules import LATEST_RULES, ReadingRules, recorded_rules
 from .device import Device
 from .errors import ConfigError
 from .faces.generation import Renderer
@@ -122,6 +123,11 @@ class AblationOptions:
     holdout_share: float
     within_clusters: bool = False
     """Whether to add the version `WITHIN_CLUSTERS`. The training faces are then divided into `clusters` clusters."""
+
+
+def rules_of_study(out: Path) -> ReadingRules:
+    """Return the rules by which to read the data of the study in `out`. One that has begun keeps those of its runs."""
+    return min(filter(None, map(recorded_rules, out.glob("*/"))), default=LATEST_RULES)
 
 
 def run_trainings(

@@ -69,7 +69,6 @@ def ablation(
     than the spread between seeds shows no effect.
     """
     from facechain.gan import ablation as study
-    from facechain.gan.data.reading_rules import recorded_rules
     from facechain.gan.device import open_device
     from facechain.gan.metrics.extractors import open_network
     from facechain.gan.model.checkpoints import GENERATOR_FILE
@@ -84,8 +83,7 @@ def ablation(
         holdout_share=holdout_share,
         within_clusters=within_clusters,
     )
-    earlier_rules = min(filter(None, map(recorded_rules, out.glob("*/"))), default=None)
-    faces = load_faces(data, config.generator.resolution, rules=earlier_rules)
+    faces = load_faces(data, config.generator.resolution, rules=study.rules_of_study(out))
     where = open_device(device, bf16=config.bf16)
     network = open_network("efficientnet-lite0", device=where.torch_device)
     trainings = study.run_trainings(

@@ -287,7 +287,7 @@ def test_photographs_are_anonymised_from_and_to_s3_and_a_second_run_continues(s3
         "empty.png": b"",
         "names.txt": b"Erika",
     }
-    for name, data in (files | {".DS_Store": b"x"}).items():
+    for name, data in (files | {".DS_Store": b"x", "trip/@Recycle/old.png": crop}).items():
         s3.pipe_file(f"{url}/{name}", data)
     arguments = ("anonymize", url, "--out", out, "--aligned")
     first = output(capsys, *arguments, code=3)

@@ -10,6 +10,7 @@ from click.testing import CliRunner
 from facechain.cli.main import run
 from facechain.cli.production.ablation import ablation
 from facechain.gan import ablation as study
+from facechain.gan.data.reading_rules import LATEST_RULES, ReadingRules
 from facechain.gan.device import Device
 from facechain.gan.errors import ConfigError
 from facechain.gan.metrics.extractors import open_network
@@ -68,6 +69,13 @@ def test_a_folder_of_another_budget_is_not_mixed_in(
     other = study.AblationOptions(images=8, seeds=1, count=6, clusters=2, holdout_share=0.4)
     with pytest.raises(ConfigError, match="another budget"):
         study.run_trainings(TINY, FACES, network, tmp_path, options=other, device=cpu)
+
+
+def test_a_study_that_has_begun_keeps_the_reading_rules_of_its_runs(tmp_path):
+    assert study.rules_of_study(tmp_path / "new") is LATEST_RULES
+    (tmp_path / "as-printed-0").mkdir()
+    (tmp_path / "as-printed-0/dataset.json").write_text('{"digest": "00", "files": {}}')
+    assert study.rules_of_study(tmp_path) is ReadingRules.FIRST
 
 
 def test_each_batch_comes_from_one_cluster_and_all_images_are_equally_likely():

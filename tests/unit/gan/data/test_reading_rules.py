@@ -3,17 +3,22 @@
 import json
 import shutil
 import zipfile
+from dataclasses import replace
 
 import pytest
 
 from facechain.gan.batch.build_release_filter import ReferenceFaces
+from facechain.gan.batch.provenance import ProduceOptions
 from facechain.gan.batch.source import BatchSource
+from facechain.gan.batch.unfinished_run import open_run
 from facechain.gan.data.datasets import open_dataset
 from facechain.gan.data.reading_rules import LATEST_RULES, ReadingRules, rules_to_train
 from facechain.gan.errors import DatasetError
-from facechain.gan.faces.load_generator import open_generator, rules_of_generator
+from facechain.gan.faces.load_generator import open_any_generator, open_generator, rules_of_generator
 from facechain.gan.model.presets import TINY
+from facechain.gan.producer_setup import ProducerSetup
 from facechain.gan.training.train_generator import TrainingRun
+from facechain.media.dataset.seed_store import SeedStore
 from support.expressions import unpacked, zipped
 from support.faces import made_faces, png
 
@@ -118,6 +123,21 @@ def test_a_run_keeps_its_files_and_people_when_it_resumes_and_for_its_filter(tmp
         data, kind="pixels", false_match_rate=1e-4, holdout_share=0.3
     )
     assert ReferenceFaces.from_json(reference.to_json()).rules is rules
+
+
+@pytest.mark.slow
+def test_a_stopped_batch_keeps_the_rules_of_its_reference(tmp_path):
+    data, out = unpacked(IMAGES | {"@Recycle/old.png": DELETED}, tmp_path / "data"), tmp_path / "batch"
+    source = BatchSource.of_generator(*open_any_generator("celeba-32"))
+    reference = source.reference_faces(data, kind="pixels", false_match_rate=1e-4, holdout_share=0.3)
+    options, seeds = ProduceOptions(count=100, seed=bytes(32)), SeedStore(folder=tmp_path / "seeds")
+    setup = ProducerSetup(source=source, options=options, seeds=seeds, reference=reference)
+    assert setup.describe(out).reference.rules is LATEST_RULES
+    began = replace(setup.describe(out), reference=replace(reference, rules=ReadingRules.FIRST))
+    with pytest.raises(KeyboardInterrupt), open_run(out) as stopped:
+        stopped.begin(began, is_seed_drawn=False)
+        raise KeyboardInterrupt
+    assert setup.describe(out).reference.rules is ReadingRules.FIRST
 
 
 def test_rules_of_a_later_release_are_refused(tmp_path):
