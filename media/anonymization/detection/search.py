@@ -63,7 +63,7 @@ Below `ANIMAL_HEIGHT`, where a needless cover does little harm, every upright de
 TINY_HEIGHT: Final = 24
 """In an image that has a face, every upright detection below this height (pixels) is covered, however weak it is.
 
-About half of them are distant people, and a needless cover of this size does little harm.
+Most of them are no faces, but some are distant people, and a needless cover of this size does little harm.
 """
 
 ANIMAL_HEIGHT: Final = 40
