@@ -37,11 +37,15 @@ def settings_for_uv(folder, **variables):
     return None if done.returncode else dict(re.findall(r"^(UV_\w+)=(.*)", done.stdout, re.MULTILINE))
 
 
-def test_uv_gets_the_index_of_pip(tmp_path):
+@pytest.fixture(autouse=True)
+def checkout(tmp_path):
     if find_spec("pip") is None:
         pytest.skip("this environment has no pip")
     (tmp_path / ".venv").symlink_to(sys.prefix)
     (tmp_path / "pip.conf").write_text(PIP_CONF)
+
+
+def test_uv_gets_the_index_of_pip(tmp_path):
     assert settings_for_uv(tmp_path) == {}
     assert settings_for_uv(tmp_path, PIP_NO_INDEX="1") is None
     configured = settings_for_uv(tmp_path, PIP_CONFIG_FILE="pip.conf")
@@ -52,3 +56,12 @@ def test_uv_gets_the_index_of_pip(tmp_path):
         tmp_path, PIP_CONFIG_FILE="pip.conf", PIP_INDEX_URL="https://named.example/simple"
     )
     assert named["UV_DEFAULT_INDEX"] == "https://named.example/simple"
+
+
+def test_uv_gets_only_the_index_that_outranks_the_others_even_if_pip_is_quiet(tmp_path):
+    (tmp_path / "pip").mkdir()
+    (tmp_path / "pip" / "pip.conf").write_text("[install]\nindex-url = https://system.example/simple\n")
+    found = settings_for_uv(
+        tmp_path, XDG_CONFIG_DIRS=str(tmp_path), PIP_CONFIG_FILE="pip.conf", PIP_QUIET="1"
+    )
+    assert found["UV_DEFAULT_INDEX"] == "https://install.example/simple"
