@@ -296,9 +296,8 @@ def _verify_image(
     else:
         content = {**absence_json(result), "network_trusted": named is not None}
         answer, verdict = absence_answer(result, is_trusted=named is not None), result.verdict
-    if isinstance(result, Audit) or isinstance(
-        subject, Path
-    ):  # a file's hash does not show that pixels differ
+    # A bare hash that does not fit a proof of absence may be the SHA-256 of the very image that the proof is about.
+    if isinstance(result, Audit) or isinstance(subject, Path):
         answer = other_image_answer(verdict, commands.detect(str(image))) or answer
     answer.emit(content, as_json=as_json, verbose=verbose)
     return answer.exit_code
