@@ -16,7 +16,7 @@ NAMED_IN_A_LINE: Final = 3
 _REASONS: Final = {
     "no-room": "the disk or the quota has no room for it",
     "oversized": "it has an image above this node's size limit",
-    "lost": "this node has lost some of its files",
+    "lost": "this node has lost some of its files, unless they were uploaded to another node",
     "unavailable": "no peer hands out the missing files",
     "no-peer": "no connected peer can pass on whole sets",
     "waiting": "the missing files have not arrived yet",

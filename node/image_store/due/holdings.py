@@ -266,6 +266,8 @@ class SetCount:
     """What is known of the sets that this round does not count."""
     first_new_height: int | None = None
     """From this block on, the list of uploads is known to be complete, because no restore can have set it back."""
+    known_elsewhere: Container[bytes] = ()
+    """The sets that an earlier round found to have been submitted through another node."""
     sets: dict[bytes, FileCounts] = field(default_factory=dict)
 
     def run(self, ids: Collection[bytes]) -> Iterator[bool]:
@@ -294,21 +296,21 @@ class SetCount:
                 set_id in denied or counts.is_submitted or not self._awaits_peers(counts)
             )
         listed.replace_noted(SetNote.AT_NO_PEER, listed.noted(SetNote.AT_NO_PEER).difference(ids) | denied)
-        self._note_sets_elsewhere()
+        for counts in self.sets.values():
+            counts.is_elsewhere = self._went_elsewhere(counts)
 
-    def _note_sets_elsewhere(self) -> None:
-        """Mark the own authors' sets whose file list or labels this node has certainly never had.
+    def _went_elsewhere(self, counts: FileCounts) -> bool:
+        """Return whether an own author's file list or labels have certainly never been on this node.
 
-        Later, such a set would look like one that was lost in a restore, so the mark is saved.
+        The node knows that only for sets that arrived since it started. An older set looks the same as one
+        whose files were lost in a restore.
         """
-        listed = self.contents.folders.uploaded.listed
-        noted = listed.noted(SetNote.ELSEWHERE)
-        for set_id, counts in self.sets.items():
-            is_new = self.first_new_height is not None and counts.facts.place.height >= self.first_new_height
-            is_absent = counts.is_own and counts.lacks_recorded and not counts.is_submitted
-            counts.is_elsewhere = is_absent and (set_id in noted or (is_new and self.has_peers))
-        found = {set_id for set_id, counts in self.sets.items() if counts.is_elsewhere}
-        listed.replace_noted(SetNote.ELSEWHERE, listed.noted(SetNote.ELSEWHERE).difference(self.sets) | found)
+        if not counts.is_own or not counts.lacks_recorded or counts.is_submitted:
+            return False
+        if counts.facts.batch.id in self.known_elsewhere:
+            return True
+        is_new = self.first_new_height is not None and counts.facts.place.height >= self.first_new_height
+        return is_new and self.has_peers
 
     def _awaits_peers(self, counts: FileCounts) -> bool:
         facts, is_own = counts.facts, counts.is_own

@@ -271,6 +271,7 @@ class ImageUpkeep:
             has_peers=self._fetcher.has_peers,
             earlier=earlier,
             first_new_height=self.first_new_height,
+            known_elsewhere={item.facts.batch.id for item in self._tally.lacking() if item.is_elsewhere},
         )
         async for _ in _with_rests(found.run(ids)):
             pass

@@ -84,8 +84,6 @@ class SetNote(StrEnum):
     """The node has mirrored the set, and no longer does."""
     AT_NO_PEER = "at-no-peer"
     """The node never had a file of the set, and its peers have answered that they have none."""
-    ELSEWHERE = "elsewhere"
-    """The author publishes through this node, but submitted this set through another, so no restore lost its files."""
 
 
 class UploadList:

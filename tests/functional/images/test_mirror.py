@@ -504,12 +504,17 @@ async def test_list_that_went_to_another_node_is_not_lost(lab, authors, start, t
     if is_restored:
         mark_behind(tmp_path / "home/store")
     batch = await publish(lab, authors, PICTURES[1:2], TABLE)
-    for _ in range(2):
-        async with start(lab, name="home", mirror=False) as home:
-            await home.until(lambda: home.height == lab.height)
+    async with start(lab, name="home", mirror=False) as home:
+        await home.until(lambda: home.height == lab.height)
+        for _ in range(2):
             missing = await home.node.hub.images.upkeep.count()
             assert missing.lost_label_batches == ((batch.id.hex(),) if is_restored else ())
-            assert any("lost" in item.found for item in await findings(home)) == is_restored
+        assert any("lost" in item.found for item in await findings(home)) == is_restored
+    async with start(lab, name="home", mirror=False) as home:  # after a restart, it cannot tell the two apart
+        await home.node.hub.images.upkeep.count()
+        losses = [item.found for item in await findings(home) if "lost" in item.found]
+        assert losses
+        assert all("another node" in found for found in losses)
 
 
 @pytest.mark.parametrize("is_lab_named", [True, False])
