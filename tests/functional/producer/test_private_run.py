@@ -221,6 +221,7 @@ def test_public_generator_never_publishes_the_digest_of_faces_that_it_was_only_e
     assert re.fullmatch("salted [0-9a-f]{64}", salted)
     assert not any(digest.encode() in path.read_bytes() for path in Path("public").glob("*.*"))
     assert "warning" not in said(f"{EVALUATE} --generator public --beside public")
+    assert "another data_sha256" in said(f"{EVALUATE} --data open --generator public --beside public", 3)
 
     # Release 0.12.0 wrote the digest into the run, and from there into generated folders and batches.
     stage_file, batch_file = Path("public/stage.json"), Path("batch/batch.json")
