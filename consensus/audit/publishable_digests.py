@@ -29,8 +29,9 @@ def publishable_details(details: Details, stages: Sequence[StageLike]) -> Detail
     return public_details(details, WITHHELD)
 
 
-def reveals_other_faces(stages: Sequence[StageLike]) -> bool:
-    """Return whether `stages` are a public generator's, and have the digest of faces that it was not trained on."""
+def digests_of_other_faces(stages: Sequence[StageLike]) -> set[str]:
+    """Return the plain digests in a public generator's `stages` that stand for faces on which it was not trained."""
     if public_data_name(stages) is not None:
-        return False
-    return any(publishable_details(stage.details, stages) != stage.details for stage in stages)
+        return set()
+    revealing = (stage for stage in stages if publishable_details(stage.details, stages) != stage.details)
+    return {dict(stage.details)[DATA_DIGEST] for stage in revealing}

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.audit.privacy_claims import DescribedStage, reveals_digest
-from facechain.consensus.audit.publishable_digests import reveals_other_faces
+from facechain.consensus.audit.publishable_digests import digests_of_other_faces
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.statement import seed_commitment
 
@@ -180,9 +180,9 @@ def may_be_sheet(name: str, width: int, height: int) -> bool:
     return width == _PAIRS_WIDTH and height in _PAIRS_HEIGHTS
 
 
-def has_digest_of_other_faces(data: bytes) -> bool:
-    """Return whether a stage file has the plain digest of faces on which a public generator was only evaluated."""
-    return _STAGES.match(data) is not None and reveals_other_faces(_stages_in(data))
+def revealed_digests(data: bytes) -> set[str]:
+    """Return a stage file's plain digests of faces on which a public generator was only evaluated."""
+    return digests_of_other_faces(_stages_in(data)) if _STAGES.match(data) else set()
 
 
 def _by_content(name: str, start: bytes, read_all: Callable[[], bytes]) -> str | None:

@@ -15,7 +15,7 @@ from facechain.media.dataset.attachment_contents import why_not_attached
 from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX, RecordedFile, pieces_of
 from facechain.media.dataset.file_list import FILES_MAX, LIST_BYTES_MAX, ListedFile, encode_list
 from facechain.media.dataset.layout import STAGE_FILE, find_batches
-from facechain.media.dataset.secret_files import OwnSecrets, SecretSearch, has_digest_of_other_faces
+from facechain.media.dataset.secret_files import OwnSecrets, SecretSearch, revealed_digests
 from facechain.media.dataset.shards import ShardForm
 from facechain.media.errors import FileRejected, MissingPackageError
 from facechain.media.files.file_names import is_system_file
@@ -71,7 +71,7 @@ def read_published_folder(
     """
     with open_tree(path) as tree, ExitStack() as stack:
         _check_not_produced(path, tree)
-        own, withheld = tuple(filter(is_own_name, tree.names)), _revealing_stage_files(tree)
+        own, withheld = tuple(filter(is_own_name, tree.names)), _revealing_files(tree)
         names = sorted(set(tree.names).difference(own, withheld))
         _check_paths(path, names)
         plain = [name for name in names if not is_image(tree, name)]
@@ -105,11 +105,20 @@ def read_published_folder(
         )
 
 
-def _revealing_stage_files(tree: FolderSource | ZipSource) -> list[str]:
-    """Return the stage files of an earlier release that have the plain digest of faces which may be private."""
-    named = (name for name in tree.names if name.rpartition("/")[2] == STAGE_FILE)
-    small = (name for name in named if _size_of(tree, name) <= MAX_FILE_BYTES)
-    return [name for name in small if has_digest_of_other_faces(tree.read(name))]
+def _revealing_files(tree: FolderSource | ZipSource) -> list[str]:
+    """Return the records and reports of an earlier release that have the plain digest of faces which may be private.
+
+    Only a stage file shows that a digest is not that of the generator's training data. Files such as
+    `evaluation.json` are therefore found only if the folder also has a stage file with the same digest.
+    """
+
+    def content(name: str) -> bytes:
+        return tree.read(name) if _size_of(tree, name) <= MAX_FILE_BYTES else b""
+
+    stage_files = (name for name in tree.names if name.rpartition("/")[2] == STAGE_FILE)
+    digests = [digest.encode() for name in stage_files for digest in revealed_digests(content(name))]
+    records = (name for name in tree.names if digests and name.endswith((".json", ".html")))
+    return [name for name in records if any(map(content(name).__contains__, digests))]
 
 
 def _read_images(

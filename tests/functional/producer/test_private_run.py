@@ -233,7 +233,11 @@ def test_public_generator_never_publishes_the_digest_of_faces_that_it_was_only_e
     assert digest in batch_file.read_text()
     shutil.copy(stage_file, "loose")
     said(f"submit --batch batch {SIGNED}")
-    assert "may be private: stage.json" in said(f"submit --batch loose --publish-folder {SIGNED}")
+    Path("loose/evaluation.json").write_text(json.dumps(evaluation("public") | {"data_sha256": digest}))
+    shutil.copy("public/config.json", "loose")
+    published = said(f"submit --batch loose --publish-folder {SIGNED}")
+    assert re.search("may be private: evaluation.json(,| and) stage.json", published)
+    assert re.search(r"attached +config.json", published)
     for image in (min(Path("batch/images").iterdir()), min(Path("loose").rglob("*.png"))):
         audit = said(f"audit --json {image} --trust-network {network_id()}")
         assert '"data_sha256": "withheld"' in audit

@@ -3,7 +3,7 @@
 import pytest
 
 from facechain.consensus.audit.privacy_claims import DescribedStage
-from facechain.consensus.audit.publishable_digests import publishable_details, reveals_other_faces
+from facechain.consensus.audit.publishable_digests import digests_of_other_faces, publishable_details
 
 DIGEST, OTHER = "d1" * 32, "c0" * 32
 EVALUATION = {"generator_sha256": "ab" * 32, "split": "held-out people, share 0.125"}
@@ -28,7 +28,7 @@ def test_digest_is_kept_only_if_the_data_set_stage_shows_it(data_sets, name, pub
     evaluation = stage(EVALUATION | {"data_sha256": name})
     stages = [*data_sets, evaluation]
     assert dict(publishable_details(evaluation.details, stages)) == EVALUATION | {"data_sha256": published}
-    assert reveals_other_faces(stages) == (published == "withheld")
+    assert digests_of_other_faces(stages) == ({DIGEST} if published == "withheld" else set())
 
 
 def test_an_authors_own_stage_keeps_a_detail_of_the_same_name():
