@@ -84,18 +84,21 @@ def with_privacy(
     return dataclasses.replace(config, privacy=privacy)
 
 
-def made_private(config: "TrainingConfig") -> "TrainingConfig":
+def made_private(config: "TrainingConfig", *, lists_changes: bool = True) -> "TrainingConfig":
     """Return `config` without the features that training with differential privacy cannot use.
 
-    Each change is reported on stderr. If `config` does not ask for differential privacy, it is returned
-    unchanged.
+    The changes are listed on stderr, or only mentioned if `lists_changes` is False. If `config` does not ask for
+    differential privacy, it is returned unchanged.
     """
     from facechain.gan.training.dp.adjust_config import changes, private_recipe
 
     if not config.privacy.active:
         return config
-    for line in changes(config):
-        say(f"private training: {line}")
+    if lists_changes:
+        for line in changes(config):
+            say(f"private training: {line}")
+    elif changes(config):
+        say("private training changes some settings of the recipe, which --dry-run lists")
     return private_recipe(config)
 
 

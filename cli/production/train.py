@@ -235,7 +235,8 @@ def train(
     own = read_resumed_settings(out) if resume and out is not None else None
     if own is None:
         chosen = recipe.config()
-        config = made_private(override(chosen if weights is None else weights.of(chosen), assignments))
+        chosen = override(chosen if weights is None else weights.of(chosen), assignments)
+        config = made_private(chosen, lists_changes=dry_run)
     else:
         config, holdout_share = own.config, own.holdout_share
         _report_ignored_options(own, weights, assignments)

@@ -280,7 +280,10 @@ def test_private_training_and_its_report_by_command(data: Path, tmp_path: Path) 
         ],
     )
     assert trained.exit_code == 0, trained.exception
-    assert "private training: R1 and R2 are off" in trained.stderr
+    assert "changes some settings of the recipe, which --dry-run lists" in trained.stderr
+    assert "R1 and R2" not in trained.stderr
+    planned = CliRunner().invoke(producer.train, ["--dry-run", "--dp-epsilon", "9", "--preset", "tiny"])
+    assert "private training: R1 and R2 are off" in planned.stderr
     told = json.loads(trained.stdout)
     assert (told["dp_unit"], told["dp_steps"]) == ("identity", 4)
     arguments = [str(out), "--data", str(data), "--generated", "32", "--false-match-rate", "1e-4"]
