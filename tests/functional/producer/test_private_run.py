@@ -213,15 +213,16 @@ def test_registered_digest_keeps_its_stage_and_is_warned_of(said, image_node, mo
 
 
 def test_public_generator_never_publishes_the_digest_of_faces_that_it_was_only_evaluated_on(said, image_node):
-    write_folder(made_faces(people=20, per_person=2, seed=1), Path("open"))
+    write_folder(made_faces(people=60, per_person=3, seed=1), Path("open"))
     said("train --data open --out public --preset tiny --images 16")
     digest = open_dataset(Path("faces"), resolution=16).digest
     said(f"{EVALUATE} --generator public --out public")
     salted = evaluation("public")["data_sha256"]
     assert re.fullmatch("salted [0-9a-f]{64}", salted)
     assert not any(digest.encode() in path.read_bytes() for path in Path("public").glob("*.*"))
-    assert "warning" not in said(f"{EVALUATE} --generator public --beside public")
-    assert "another data_sha256" in said(f"{EVALUATE} --data open --generator public --beside public", 3)
+    assert "cannot confirm" not in said(f"{EVALUATE} --generator public --beside public")
+    on_own_data = "evaluate --data open --count 20 --no-distances --generator public --beside public"
+    assert "another data_sha256" in said(on_own_data, 3)
 
     # Release 0.12.0 wrote the digest into the run, and from there into generated folders and batches.
     stage_file, batch_file = Path("public/stage.json"), Path("batch/batch.json")

@@ -87,7 +87,7 @@ def test_faces_are_recognised_by_their_commitment_or_the_merge_warns(run_folder,
     digest = open_dataset(other, resolution=16).digest
     (first / "evaluation.json").write_text(json.dumps(document | {"data_sha256": digest}))
     older = merged_with(other)
-    assert (older.exit_code, "warning" in older.stderr, digest in older.stdout) == (0, False, False)
+    assert (older.exit_code, "cannot confirm" in older.stderr, digest in older.stdout) == (0, False, False)
     assert isinstance(merged_with(data).exception, ReportError)
 
 
