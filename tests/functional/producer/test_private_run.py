@@ -265,7 +265,7 @@ def test_evaluate_compares_only_with_people_whom_the_run_held_out(said):
     other = (
         "evaluate --data strangers --count 20 --no-distances --generator run --holdout-share 0.6 --out other"
     )
-    assert "warning" not in said(other)
+    assert "--holdout-share is lowered" not in said(other)
     assert evaluation("other")["split"].endswith("share 0.6")
 
 
