@@ -176,19 +176,19 @@ def reproduction_line(found: Reproduction) -> str:
 
 
 def is_routine(found: Reproduction, provenance: Provenance) -> bool:
-    """Return whether an image was not generated again only because nobody could prove it. `--verbose` says so."""
-    return found.regenerated is None and found.error is None and not may_be_proven(provenance)
+    """Return whether an image was not generated again only because its registration has no seed. `--verbose` says so."""
+    return found.regenerated is None and found.error is None and not claims_seed(provenance)
 
 
-def may_be_proven(provenance: Provenance) -> bool:
-    """Return whether a registration says that the built-in `portraits` generated its images from a seed."""
-    from facechain.media.portraits.recipe import CannotRegenerate, check_generated, names_portraits
+def claims_seed(provenance: Provenance) -> bool:
+    """Return whether a registration says that its images were generated from a seed, so that somebody could check it."""
+    from facechain.media.portraits.recipe import CannotRegenerate, check_generated
 
     try:
         check_generated(provenance)
     except CannotRegenerate:
         return False
-    return names_portraits(provenance)
+    return True
 
 
 def reproduction_note(found: Reproduction | None) -> str:

@@ -18,7 +18,7 @@ from facechain.node.client.auditing.image.bulk_audit import ImageProblem
 from facechain.node.client.auditing.image.regenerator import NOT_SAMPLED
 
 from .answer import ONLY_A_CLAIM, Row, offline_line
-from .audit import may_be_proven
+from .audit import claims_seed
 from .bulk_audit_lines import printable_name
 from .short_texts import images_text
 
@@ -51,11 +51,11 @@ def found_images_proven(count: int) -> str:
 
 
 def _has_only_routine_limits(found: BatchAudit | LooseAudit) -> bool:
-    """Return whether images were not generated again only because nobody could prove them."""
+    """Return whether images were not generated again only because their registrations have no seed."""
     failures = found.problems if isinstance(found, BatchAudit) else found.failures
     if found.tried or ImageProblem.UNPROVEN in failures:
         return False
-    return not any(may_be_proven(part.provenance) for part in found.registrations.parts)
+    return not any(claims_seed(part.provenance) for part in found.registrations.parts)
 
 
 def _not_tried_lines(found: BatchAudit | LooseAudit) -> Iterator[str]:
