@@ -125,7 +125,7 @@ PPSA_ADAPT = replace(
     optimizer=OptimizerConfig(learning_rate=5e-5, learning_rate_end=3e-5, beta1=0.5, beta2=0.99),
     total_images=3_200,
     flip=False,
-    matching_side=64,
+    matching_side=128,
     adapt=True,
 )
 """A preset that adapts a public generator to other faces, optionally with differential privacy.
@@ -133,6 +133,9 @@ PPSA_ADAPT = replace(
 The generator learns to reproduce statistics of the faces' features in pretrained networks, but not statistics
 of their pixels. Experiments that included pixel statistics, at two and eight times this learning rate,
 destroyed the faces.
+
+The feature network sees the faces at 128 pixels. That takes twice as long on a CPU as 64 pixels, but brings the
+result closer to the real faces. The features are bounded at any size, so the privacy guarantee is the same.
 """
 
 R3_ATTN_32 = TrainingConfig(

@@ -4,6 +4,8 @@ People are held out as in `facechain train`. The generator is adapted to 1,500 o
 The distances are to held-out faces, in ResNet-18, through which no generator is trained. A stopped measurement continues
 with the faces that it has saved in WORK. That folder also gets `faces.webp`, with one row for each generator.
 
+With `--sides`, it compares values of `matching_side` instead, on the 1,500 faces and with each of `--seeds`.
+
 Run: make bench BENCH=adaptation ARGS="CROPS WORK"
 """
 
@@ -13,6 +15,7 @@ import argparse
 import secrets
 from dataclasses import replace
 from functools import cache
+from itertools import product
 from pathlib import Path
 
 import numpy as np
@@ -39,6 +42,8 @@ FEW = 1_500
 SHOWN = 10
 BUDGETS = (1.0, 3.0, 10.0, None)
 """The values of ε per image. None is an adaptation without noise."""
+BUDGETS_FOR_ALL_FACES = (1.0, None)
+COMPARED_BUDGETS = (10.0, 3.0)
 
 
 @torch.no_grad()
@@ -49,10 +54,13 @@ def draw(generator: torch.nn.Module, count: int) -> Pixels:
     return np.concatenate([quantize(generator(part)) for part in latents.split(32)])
 
 
-def adapt(faces: FaceSet, epsilon: float | None, sums: dict[int, torch.Tensor]) -> torch.nn.Module:
-    """Return the adapted generator. All runs on the same faces have the same `sums` before the noise, and share them."""
+def adapt(
+    faces: FaceSet, epsilon: float | None, sums: dict[tuple[int, ...], torch.Tensor], **settings: int
+) -> torch.nn.Module:
+    """Return the adapted generator. Runs that differ only in ε have the same `sums` before the noise, and share them."""
     start, device = open_start(EMBEDDED), open_device("cpu", bf16=False)
-    config = start.of(PPSA_ADAPT)
+    config = replace(start.of(PPSA_ADAPT), **settings)
+    key = (len(faces), config.matching_side, config.seed)
     if epsilon is None:
         trainer = AdaptingTrainer(config, faces.images, device)
     else:
@@ -63,9 +71,9 @@ def adapt(faces: FaceSet, epsilon: float | None, sums: dict[int, torch.Tensor]) 
     compute = trainer._sum
 
     def shared_sum(weights):
-        if len(faces) not in sums:
-            sums[len(faces)] = compute(weights)
-        return sums[len(faces)]
+        if key not in sums:
+            sums[key] = compute(weights)
+        return sums[key]
 
     trainer._sum = shared_sum
     trainer.start_from(start)
@@ -93,6 +101,8 @@ def main() -> None:
     parser.add_argument("work", type=Path, help="folder for the generated faces")
     parser.add_argument("--count", type=int, default=500, help="faces on each side of a distance")
     parser.add_argument("--dp-sgd", type=Path, help="a private run from random weights, for one more row")
+    parser.add_argument("--sides", type=int, nargs="+", help="values of matching_side to compare")
+    parser.add_argument("--seeds", type=int, nargs="+", default=[1, 2], help="the table uses the first")
     options = parser.parse_args()
     count, sums = options.count, {}
     options.work.mkdir(exist_ok=True)
@@ -111,20 +121,28 @@ def main() -> None:
         print(f"{name}: fd_resnet18 {distance:.2f}", flush=True)
         return made
 
+    def measure_adaptation(part, epsilon, *, side, seed):
+        budget = "no-noise" if epsilon is None else f"epsilon-{epsilon:g}"
+        name = f"{len(part)}-faces-side-{side}-{budget}-seed-{seed}"
+        return measure(name, lambda: draw(adapt(part, epsilon, sums, seed=seed, matching_side=side), count))
+
     measure("real", lambda: evenly_spaced(private.images, count))
     rows = {
         "celeba-32, not adapted": measure(
             "unadapted", lambda: draw(open_start(EMBEDDED).generator.module, count)
         )
     }
-    for part in (few, private):
-        for epsilon in BUDGETS:
-            name = f"{len(part)}-faces-" + ("no-noise" if epsilon is None else f"epsilon-{epsilon:g}")
+    if options.sides:
+        for seed, epsilon, side in product(options.seeds, COMPARED_BUDGETS, options.sides):
+            measure_adaptation(few, epsilon, side=side, seed=seed)
+        return
+    for part, budgets in ((few, BUDGETS), (private, BUDGETS_FOR_ALL_FACES)):
+        for epsilon in budgets:
             title = f"adapted: {len(part):,} faces, " + (
                 "no noise" if epsilon is None else f"ε = {epsilon:g}"
             )
-            rows[title] = measure(
-                name, lambda part=part, epsilon=epsilon: draw(adapt(part, epsilon, sums), count)
+            rows[title] = measure_adaptation(
+                part, epsilon, side=PPSA_ADAPT.matching_side, seed=options.seeds[0]
             )
     if options.dp_sgd:
         loaded, _ = open_generator(options.dp_sgd)
