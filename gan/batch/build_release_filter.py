@@ -39,7 +39,10 @@ CALIBRATION_SHARE = 0.125
 """The share of the people on whom the threshold is measured, if the model held none out."""
 FIRST_VERSION = 1
 VERSION = 2
-"""The version of the filter's rules. Version 2 cuts CelebA's frames for celeba-32, and gives a recogniser every face."""
+"""The version of the filter's rules.
+
+Version 2 cuts CelebA's frames for celeba-32, finds moved copies by their pixels, and gives a recogniser every face.
+"""
 
 
 def _face_filter(training: FaceSet, held_out: FaceSet, *, false_match_rate: float) -> ReferenceFilter:
@@ -103,11 +106,6 @@ class ReferenceFaces:
     version: int = VERSION
     """A stopped run keeps its version, so that all its images pass the same filter."""
 
-    @property
-    def differs_from_first_version(self) -> bool:
-        """Whether the filter's first version could decide differently."""
-        return self.version > FIRST_VERSION and (self.is_for_celeba_32 or self.recognition is not None)
-
     def open_filter(
         self, on_image: Callable[[int], object] | None = None, on_progress: Progress = lambda *_: None
     ) -> CalibratedFilter:
@@ -135,9 +133,11 @@ class ReferenceFaces:
             kind=self.kind,
             people=self.people,
         )
-        if views[-1] is not views[0]:
-            with threadpool_limits(limits=1):
+        with threadpool_limits(limits=1):
+            if views[-1] is not views[0]:
                 release_filter.add_views(views[-1].images)
+            if self.kind == "pixels" and self.version > FIRST_VERSION:
+                release_filter.add_moved_copies([view.images for view in views])
         self._note_reference(release_filter, faces, views)
         return release_filter
 

@@ -34,7 +34,8 @@ def check_framing(release_filter: ReferenceFilter | RecognizerFilter, generated:
     def count_found(images: Pixels) -> int:
         if isinstance(release_filter, RecognizerFilter):
             return int(release_filter.finds_by_pixels(images).sum())
-        return int((~release_filter.check(images).accepted).sum())
+        # The trial moves faces more neatly than another method of cropping does, so `moved_copies` would flatter it.
+        return int(release_filter.reaches_threshold(images).sum())
 
     difference = framing_difference(
         release_filter.samples,

@@ -148,8 +148,9 @@ class BatchProducer:
             except CannotRepair:
                 # A finished folder does not record its filter's version, and may be older than the current one.
                 reference = producer.description.reference
-                if reference is None or not reference.differs_from_first_version:
+                if reference is None or reference.version == FIRST_VERSION:
                     raise
+                run.clear()  # a stopped attempt at this repair would be taken for another batch
                 producer = self._with_rules(replace(reference, version=FIRST_VERSION))
                 batch = producer._complete(run, on_progress)  # noqa: SLF001 - an instance of this class
             yield batch

@@ -31,6 +31,8 @@ from facechain.gan.data.thumbnails import FULL_SIZE_MAX, THUMBNAIL_SIDE
 from facechain.gan.data.training_files import Coverage
 from facechain.gan.errors import FilterError
 
+from . import moved_copies
+
 FEATURES = "within-class-whitened-pca"
 PLAIN_FEATURES = "whitened-pca"
 """The name under which reports list the image features that are used if every person has only one image.
@@ -222,6 +224,7 @@ class ReferenceFilter:
     """Some real images in each framing that is compared, with which `filter_framing` tests the filter."""
     framing_warning: str | None = None
     """Why the filter cannot be relied on for the images that it is to check, if `filter_framing` found a reason."""
+    _moved_copies: moved_copies.MovedCopies | None = None
 
     def __init__(
         self,
@@ -262,8 +265,20 @@ class ReferenceFilter:
         added = [self._embedder.embed(view) for view in (images, images[:, :, ::-1])]
         self._references = np.concatenate([self._references, *added])
 
+    def add_moved_copies(self, views: Sequence[Pixels]) -> None:
+        """Make the filter also reject slightly moved copies of the images in `views`, if those are large enough."""
+        if views[0].shape[1] >= moved_copies.SIDE:
+            self._moved_copies = moved_copies.MovedCopies(self._embedder.embed, views)
+
+    def reaches_threshold(self, images: Pixels) -> NDArray[np.bool_]:
+        """Return for each image whether it is rejected as it is, without being aligned with a real one."""
+        return self._nearest(images) >= self.calibration.threshold
+
     def check(self, images: Pixels) -> FilterDecision:
-        return FilterDecision(accepted=self._nearest(images) < self.calibration.threshold)
+        accepted = ~self.reaches_threshold(images)
+        if self._moved_copies is not None:
+            accepted[np.flatnonzero(accepted)] = ~self._moved_copies.find(images[accepted])
+        return FilterDecision(accepted=accepted)
 
     def facts(self) -> dict[str, object]:
         calibration = self.calibration

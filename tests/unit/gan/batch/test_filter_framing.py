@@ -86,6 +86,40 @@ def test_a_run_that_began_with_the_first_filter_keeps_it_and_records_its_doubt(
     assert any(["comparison", "unreliable"] in stage["details"] for stage in stages)
 
 
+def test_a_folder_that_the_first_filter_made_is_repaired(source, reference, tmp_path, monkeypatch):
+    monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
+    monkeypatch.setattr("facechain.gan.batch.producer.check_framing", lambda *_: None)  # as in that version
+    options = ProduceOptions(
+        count=4, first=216, seed=bytes(32), micro_batch=8, clustering=ClusteringOptions(clusters=1)
+    )
+    seeds, out = SeedStore(folder=tmp_path / "seeds"), tmp_path / "batch"
+
+    def produce(reference):
+        setup = ProducerSetup(source=source, options=options, seeds=seeds, reference=reference)
+        with setup.open(setup.describe(out)) as producer, producer.batch(out):
+            return {path: path.read_bytes() for path in (out / "images").iterdir()}
+
+    made = produce(replace(reference, version=FIRST_VERSION))
+    assert int(min(made).stem) < len(crops())  # a copy, which the current filter would reject
+    min(made).write_bytes(b"")
+    assert produce(reference) == made
+    assert not unfinished_folder(out).exists()
+
+
+def test_slightly_moved_copies_are_found_and_no_more_strangers_are_rejected(source, tmp_path):
+    real = write_faces(tmp_path / "real", crops()[:210])
+    reference = source.reference_faces(real, kind="pixels", **SMALL_REFERENCE)
+    current, first = reference.open_filter(), replace(reference, version=FIRST_VERSION).open_filter()
+    turned = [
+        Image.fromarray(face).rotate(4, Image.Resampling.BICUBIC, translate=(2, -1)) for face in crops()[:20]
+    ]
+    copies = np.concatenate([np.stack(turned), np.stack(turned)[:, :, ::-1]])
+    assert current.check(copies).accepted.mean() <= 0.1
+    assert first.check(copies).accepted.mean() > 0.3
+    others = np.concatenate([crops()[210:], np.zeros_like(crops()[:1])])
+    assert current.check(others).accepted.tolist() == first.check(others).accepted.tolist()
+
+
 @pytest.mark.parametrize("reframe, is_warned", [(wide_frame, True), (celeba_frame, False)])
 def test_an_evaluation_warns_of_another_framing_but_cuts_celebas_frames(source, tmp_path, reframe, is_warned):
     data = write_faces(tmp_path / "real", map(reframe, crops()[:12]))
