@@ -1,6 +1,7 @@
 import json
 import re
 import shutil
+from dataclasses import replace
 from html.parser import HTMLParser
 from pathlib import Path
 
@@ -8,8 +9,10 @@ import pytest
 from click.testing import CliRunner, Result
 
 from facechain.cli.production.paper_report import report
+from facechain.consensus.audit.privacy_claims import COMPARISON, UNRELIABLE, UNRELIABLE_COMPARISON
 from facechain.gan.device import Device
 from facechain.gan.errors import ReportError
+from facechain.gan.provenance_records import read_stages, write_stages
 from facechain.gan.report.collect import Sources, gather
 from facechain.gan.report.page import SECTIONS, present_parts
 from facechain.gan.report.paper_claims import CLAIMS
@@ -105,6 +108,16 @@ def test_the_page_holds_everything_and_fetches_nothing(everything: dict[str, Pat
     measured = json.loads((everything["evaluation"] / "evaluation.json").read_text())
     matrix = measured["discriminator"]["confusion"]
     assert f"held-out people ({sum(matrix['real'].values())})" in page.text
+
+
+def test_the_page_warns_of_an_unreliable_comparison(everything: dict[str, Path], tmp_path: Path) -> None:
+    measured = Path(shutil.copytree(everything["evaluation"], tmp_path / "measured"))
+    *stages, privacy = read_stages(measured / "stage.json")
+    write_stages(measured, [*stages, replace(privacy, details=((COMPARISON, UNRELIABLE),))])
+    for evaluation in (everything["evaluation"], measured):
+        out = tmp_path / f"{evaluation == measured}.html"
+        invoke(everything["run"], "--evaluation", evaluation, "--out", out, "--mining-blocks", 0)
+        assert (UNRELIABLE_COMPARISON in Page(out.read_text()).text) == (evaluation == measured)
 
 
 def test_what_was_not_measured_is_named_with_its_command(everything: dict[str, Path], tmp_path: Path) -> None:
