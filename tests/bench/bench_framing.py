@@ -1,11 +1,12 @@
 """Plants copies of real faces under many pairs of framings, and checks that the release filter catches them or warns.
 
-    make bench BENCH=framing ARGS="lfw-deepfunneled --celeba celeba64.zip --fer fer2013.zip"
+    make bench BENCH=framing ARGS="lfw-deepfunneled --celeba celeba64.zip --fer fer2013.zip --offset 2"
 
 Each reference has `--faces` photographs. The checked folder has exact, mirrored and noisy copies of
 100 of them, and 100 other people. The script also counts false warnings on honest sets, and fails if either test does.
 The framings of LFW are cut from its frames of 250 pixels, and `crop` needs the face detector. CelebA's frames
-are made by padding its crops.
+are made by padding its crops, and FairFace's framing is cut from the output of `crop`. The limits of the check
+were chosen with `--offset 0`, and the offsets 1 to 4 take other photographs.
 """
 
 import argparse
@@ -22,7 +23,7 @@ from PIL import Image
 
 from facechain.gan.batch.filter_framing import check_framing
 from facechain.gan.batch.image_folder import open_image_folder
-from facechain.gan.batch.source import BatchSource
+from facechain.gan.batch.source import GENERATED_SAMPLE, BatchSource
 from facechain.gan.cropping.face_crops import CropOptions, crop_faces
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.load_generator import open_any_generator
@@ -36,6 +37,7 @@ PAIRS = [
     ("crop", "frame"),
     ("crop", "central-140"),
     ("crop", "like-crop"),
+    ("like-crop", "crop"),
     ("crop", "quarter-uncropped"),
     ("crop", "loose"),
     ("central-140", "frame"),
@@ -60,11 +62,11 @@ def square(image, side, left=None, top=None):
     return image.crop((left, top, left + side, top + side))
 
 
-def lfw_framings(folder, count):
+def lfw_framings(folder, count, offset):
     """Return each framing of the first photograph of `count` people, skipping photographs with several faces."""
     detector, rng = yunet.open_detector(), np.random.default_rng(0)
     photographs = (
-        Image.open(min(person.iterdir())).convert("RGB") for person in sorted(folder.iterdir())[::5]
+        Image.open(min(person.iterdir())).convert("RGB") for person in sorted(folder.iterdir())[offset::5]
     )
     found = ((image, crop_faces(np.asarray(image), detector, CropOptions()).crops) for image in photographs)
     pairs = list(islice(((image, faces[0]) for image, faces in found if len(faces) == 1), count))
@@ -72,6 +74,7 @@ def lfw_framings(folder, count):
     frames = [image.crop((36, 16, 214, 234)) for image in whole]
     return {
         "crop": crops,
+        "fairface": [crop.resize((128, 128), box=(10.1, 20.2, 53.9, 64)) for crop in crops],
         "lfw-250": whole,
         "frame": frames,
         "squeezed": [frame.resize((64, 64)) for frame in frames],
@@ -82,11 +85,12 @@ def lfw_framings(folder, count):
     }
 
 
-def fer_framings(path, count):
+def fer_framings(path, count, offset):
     with zipfile.ZipFile(path) as archive:
         names = [entry for entry in archive.namelist() if entry.endswith((".webp", ".png", ".jpg"))]
         images = [
-            Image.open(archive.open(entry)).convert("RGB") for entry in names[:: len(names) // count][:count]
+            Image.open(archive.open(entry)).convert("RGB")
+            for entry in names[offset :: len(names) // count][:count]
         ]
     return {"fer": images, "fer-40": [square(image, 40) for image in images]}
 
@@ -97,18 +101,18 @@ def padded(face, size, left, top, side):
     return Image.fromarray(np.pad(np.asarray(face.resize((side, side))), margins, mode="edge"))
 
 
-def celeba_with_people(path, count):
+def celeba_with_people(path, count, offset):
     """Return two images each of `count` / 2 people, for the filter `face`, which needs such pairs."""
     with zipfile.ZipFile(path) as archive:
         people = {}
         for row in csv.DictReader(archive.read("labels.csv").decode().splitlines()):
             people.setdefault(row["identity"], []).append(row["file"])
         names = [name for files in people.values() if len(files) > 1 for name in files[:2]]
-        return [Image.open(archive.open(name)).convert("RGB") for name in names[:count]]
+        return [Image.open(archive.open(name)).convert("RGB") for name in names[offset * count :][:count]]
 
 
-def celeba_framings(path, count):
-    faces = celeba_with_people(path, count)
+def celeba_framings(path, count, offset):
+    faces = celeba_with_people(path, count, offset)
     return {
         "celeba": faces,
         "celeba-frame": [padded(face, (178, 218), 15, 35, 148) for face in faces],
@@ -148,15 +152,19 @@ def measure_pair(faces, reference, scratch, kind):
     source = BatchSource.of_folder(folder, model=None)
     release_filter = open_filter(source, reference, kind)
     caught = {name: int((~release_filter.check(images).accepted).sum()) for name, images in copies.items()}
+    is_accepted = ~release_filter.reaches_threshold(others)
+    caught["others_taken_for_moved_copies"] = int(
+        (is_accepted & ~release_filter.check(others).accepted).sum()
+    )
     return caught | {"warns": warns(release_filter, source.sample())}
 
 
-def honest_warnings(framings, reference, scratch):
+def honest_warnings(framings, reference, scratch, adapted):
     """Yield a name, and whether each attempt was warned, for users who give the right kind of reference."""
-    for generator in ("celeba-32", "portraits"):
+    for generator, own in {"celeba-32": "celeba-frame", "portraits": "fairface"}.items():
         source = BatchSource.of_generator(*open_any_generator(generator))
         sample = source.sample()
-        for kind in filter(framings.__contains__, ("celeba", "celeba-frame", "crop")):
+        for kind in filter(framings.__contains__, (own, "celeba", "crop")):
             yield f"{generator} with {kind}", [warns(open_filter(source, reference(kind)), sample)]
     renderer = Renderer(
         open_any_generator("celeba-32")[0], seed=bytes([1] * 32), device="cpu", micro_batch=20
@@ -164,6 +172,8 @@ def honest_warnings(framings, reference, scratch):
     drawn = np.stack([pixels for _, pixels in renderer.render(range(4 * SMALL_BATCHES))])
     source = BatchSource.of_folder(open_image_folder(save(scratch, drawn[:4])), model=None)
     release_filter = open_filter(source, reference("crop"))
+    for path in adapted:
+        yield f"{path.stem} with crop", [warns(release_filter, np.load(path)[:GENERATED_SAMPLE])]
     real = {kind: scaled(framings[kind][-len(drawn) :]) for kind in ("crop", "celeba") if kind in framings}
     for kind, images in {"celeba-32": drawn, **real}.items():
         batches = np.split(images, SMALL_BATCHES)
@@ -176,12 +186,16 @@ def main():
     parser.add_argument("--celeba", type=Path, help="aligned crops of 64 pixels")
     parser.add_argument("--fer", type=Path)
     parser.add_argument("--faces", type=int, default=400)
+    parser.add_argument("--offset", type=int, choices=range(5), default=0, help="which photographs to take")
+    parser.add_argument(
+        "--adapted", type=Path, nargs="+", default=[], help="faces that BENCH=adaptation saved"
+    )
     options, failures = parser.parse_args(), 0
-    framings = lfw_framings(options.lfw, options.faces + OTHERS)
+    framings = lfw_framings(options.lfw, options.faces + OTHERS, options.offset)
     if options.celeba:
-        framings |= celeba_framings(options.celeba, options.faces + OTHERS)
+        framings |= celeba_framings(options.celeba, options.faces + OTHERS, options.offset)
     if options.fer:
-        framings |= fer_framings(options.fer, options.faces + OTHERS)
+        framings |= fer_framings(options.fer, options.faces + OTHERS, options.offset)
     with TemporaryDirectory() as scratch:
 
         def reference(name):
@@ -199,7 +213,7 @@ def main():
             counted = ("exact", "mirrored", "noisy") if kind == "pixels" else ("exact", "mirrored")
             failures += not found["warns"] and np.mean([found[name] for name in counted]) < 0.9 * PLANTED
             print(json.dumps({"images": own, "reference": real, "filter": kind, **found}), flush=True)
-        for name, warned in honest_warnings(framings, reference, Path(scratch, "four")):
+        for name, warned in honest_warnings(framings, reference, Path(scratch, "four"), options.adapted):
             failures += sum(warned)
             print(json.dumps({"honest": name, "attempts": len(warned), "warnings": sum(warned)}), flush=True)
     return 1 if failures else 0
