@@ -27,7 +27,7 @@ def network(tmp_path_factory):
     """A client, and a folder with the images of two batches, of which one is withdrawn and one is not registered."""
     root = tmp_path_factory.mktemp("sets")
     with pytest.MonkeyPatch.context() as patch:
-        node = serve(patch)
+        node = serve(patch, root / "objects")
         try:
             register_mixed_batch(node, root / "all")
             pictures = {"second": make_picture(20), "withdrawn": make_picture(21)}
