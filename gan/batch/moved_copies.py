@@ -33,6 +33,15 @@ ROUGH_MIN: Final = 0.7
 """The correlation that one of the `ZOOMS` must reach at some shift for the slower alignment to be tried."""
 ALIGNED_MIN: Final = 0.95
 """The correlation from which an aligned image is a copy. Photographs of different people seldom exceed 0.9."""
+ALIGNED_MAX: Final = 0.985
+"""The most that the limit is raised, so that a reference full of duplicates does not turn the search off."""
+COPY_DISTANCE: Final = 0.3
+"""A copy's correlation falls short of 1 by at most this share of what is typical between different real images.
+
+That raises the limit where all faces share a hard outline, such as an oval mask, which makes any two of them agree.
+"""
+SAMPLES: Final = 15
+"""How many real images are compared with the others to find that typical correlation."""
 
 
 class MovedCopies:
@@ -48,26 +57,44 @@ class MovedCopies:
         self._embed = embed
         self._vectors = np.concatenate([embed(block) for block in blocks])
         self._windows = np.stack([_window(image) for block in blocks for image in block])
+        self._limit = self._measure_limit(views[0])
 
     def find(self, images: Pixels) -> NDArray[np.bool_]:
         """Return for each image whether it, or its mirror image, is a copy."""
         found = np.zeros(len(images), np.bool_)
-        count = min(CANDIDATES, len(self._vectors))
         for view in (images, images[:, :, ::-1]):
             for start in range(0, len(view), BLOCK):
                 similarities = self._embed(view[start : start + BLOCK]) @ self._vectors.T
                 for row, scores in enumerate(similarities, start):
-                    nearest = np.argpartition(scores, -count)[-count:]
-                    found[row] = found[row] or _is_copy(_detail(view[row]), self._windows[nearest])
+                    found[row] = found[row] or self._best_correlation(view[row], scores) >= self._limit
         return found
 
+    def _measure_limit(self, real: Pixels) -> float:
+        """Return the correlation from which an image is a copy. `real` is the first of the views."""
+        if len(real) <= CANDIDATES:  # an image would be tried against itself
+            return ALIGNED_MIN
+        rows = np.linspace(0, len(real) - 1, SAMPLES).astype(np.int64)
+        correlations = []
+        for row, scores in zip(rows, self._vectors[rows] @ self._vectors.T, strict=True):
+            scores[row :: len(real)] = -np.inf  # the image itself, in each view
+            correlations.append(self._best_correlation(real[row], scores))
+        typical = float(np.median(correlations))
+        return float(np.clip(1 - COPY_DISTANCE * (1 - typical), ALIGNED_MIN, ALIGNED_MAX))
 
-def _is_copy(detail: Floats, windows: NDArray[np.int8]) -> bool:
+    def _best_correlation(self, image: Pixels, scores: Floats) -> float:
+        """Align an image with the real images that have the highest `scores`, and return its best correlation."""
+        count = min(CANDIDATES, len(scores))
+        nearest = np.argpartition(scores, -count)[-count:]
+        return _aligned_correlation(_detail(image), self._windows[nearest])
+
+
+def _aligned_correlation(detail: Floats, windows: NDArray[np.int8]) -> float:
+    """Return the correlation with the window that fits best, or 0 if none is worth aligning."""
     zoomed = np.stack([_warped(detail, _warp(zoom, 0, 0), SIDE) for zoom in ZOOMS])
     moved = sliding_window_view(zoomed, (WINDOW, WINDOW), axis=(1, 2))
     correlations = _unit_rows(windows) @ _unit_rows(moved).T
     if correlations.max() < ROUGH_MIN:
-        return False
+        return 0.0
     best, zoom, top, left = np.unravel_index(correlations.argmax(), (len(windows), *moved.shape[:3]))
     window, start = windows[best].astype(np.float32), _warp(ZOOMS[zoom], int(left), int(top))
     until, everywhere = (
@@ -77,10 +104,10 @@ def _is_copy(detail: Floats, windows: NDArray[np.int8]) -> bool:
     try:
         warp = cv2.findTransformECC(window, detail, start, cv2.MOTION_AFFINE, until, everywhere, 1)[1]
     except cv2.error:  # OpenCV raises this if the alignment does not converge
-        return False
+        return 0.0
     # OpenCV's own correlation covers only the overlap, which can shrink to a few pixels.
     aligned = _warped(detail, np.asarray(warp, np.float32), WINDOW)
-    return float((_unit_rows(window) * _unit_rows(aligned)).sum()) >= ALIGNED_MIN
+    return float((_unit_rows(window) * _unit_rows(aligned)).sum())
 
 
 def _warp(zoom: float, left: int, top: int) -> Floats:

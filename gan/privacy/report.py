@@ -390,6 +390,7 @@ def _filter_facts(
         release = ReferenceFilter(training, held_out, false_match_rate=rate)
     except FilterError as error:
         return {}, (f"release filter: {error}",)
+    release.add_moved_copies([training.images])
     planted = training.images[np.linspace(0, len(training) - 1, PLANTED).round().astype(np.int64)]
     planted = np.concatenate([planted, planted[:, :, ::-1]])
     left_out = {UNNAMED, *release.coverage.facts()}

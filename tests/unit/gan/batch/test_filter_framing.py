@@ -120,6 +120,17 @@ def test_slightly_moved_copies_are_found_and_no_more_strangers_are_rejected(sour
     assert current.check(others).accepted.tolist() == first.check(others).accepted.tolist()
 
 
+def test_faces_that_share_an_oval_mask_are_not_taken_for_moved_copies(source, tmp_path):
+    rows, columns = np.mgrid[:32, :32]
+    oval = ((columns - 15.5) / 10) ** 2 + ((rows - 16) / 13) ** 2 < 1
+    masked = np.where(oval[:, :, None], crops(), 255).astype(np.uint8)
+    real = write_faces(tmp_path / "real", masked[:210])
+    release_filter = source.reference_faces(real, kind="pixels", **SMALL_REFERENCE).open_filter()
+    others = masked[210:]
+    only_as_moved = ~release_filter.check(others).accepted & ~release_filter.reaches_threshold(others)
+    assert only_as_moved.mean() <= 0.1
+
+
 @pytest.mark.parametrize("reframe, is_warned", [(wide_frame, True), (celeba_frame, False)])
 def test_an_evaluation_warns_of_another_framing_but_cuts_celebas_frames(source, tmp_path, reframe, is_warned):
     data = write_faces(tmp_path / "real", map(reframe, crops()[:12]))
