@@ -148,7 +148,7 @@ class BatchProducer:
             except CannotRepair:
                 # A finished folder does not record its filter's version, and may be older than the current one.
                 reference = producer.description.reference
-                if reference is None or reference.version == FIRST_VERSION:
+                if reference is None or reference.version == FIRST_VERSION or run.is_written:
                     raise
                 run.clear()  # a stopped attempt at this repair would be taken for another batch
                 producer = self._with_rules(replace(reference, version=FIRST_VERSION))

@@ -107,15 +107,20 @@ class UnfinishedRun:
     folder: Path
 
     @property
+    def is_written(self) -> bool:
+        """Whether the run has finished its batch, which may still await delivery."""
+        return (self.folder / WRITTEN_FILE).exists()
+
+    @property
     def holds_work(self) -> bool:
         """Whether any candidates are saved, or the batch is written."""
         log = self.folder / LOG_FILE
-        return (log.exists() and log.stat().st_size > 0) or (self.folder / WRITTEN_FILE).exists()
+        return (log.exists() and log.stat().st_size > 0) or self.is_written
 
     @property
     def is_stopped(self) -> bool:
         """Whether there is a run to continue. There is none if the user has taken its complete batch away."""
-        is_moved = (self.folder / WRITTEN_FILE).exists() and not (self.folder / PIXELS_FILE).exists()
+        is_moved = self.is_written and not (self.folder / PIXELS_FILE).exists()
         return (self.folder / RUN_FILE).exists() and not (is_moved and not self.out.exists())
 
     def begin(self, description: BatchDescription, *, is_seed_drawn: bool) -> None:
