@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.base.steps import Plan, Step, StepKind
+from facechain.consensus.enums_and_permissions import Kind
 from facechain.node.client.base.errors import RefusedError
 from facechain.node.client.base.responses import Fields
 from facechain.node.client.submitting.outbox.sequence_numbers import next_sequence, status_if_held
@@ -38,7 +39,8 @@ async def check_really_lost(
     A node that does not mine shows that a statement is lost only by a block in which another has its number. If that
     other statement is still in the mempool of a node with peers, this waits for the block.
 
-    Return whether such a block was found. It settles the batch's later statements too, so they need no check.
+    Return whether such a block was found for a stage. The batch's later statements depend on that stage, so they need no
+    check. One lost part says nothing about the other parts.
     """
     if slot not in batch.earlier_ids or await status_if_held(client, batch.earlier_ids[slot]):
         return False
@@ -51,7 +53,7 @@ async def check_really_lost(
             and is_follower
             and await _next_mined_number(client, earlier) > earlier.sequence
         ):
-            return earlier.id == batch.earlier_ids[slot]
+            return earlier.id == batch.earlier_ids[slot] and earlier.kind is Kind.STAGE
         await check_in_step(client, batch, status)
         if earlier is None or not is_follower or batch.given_link is None:
             return False
