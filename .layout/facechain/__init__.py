@@ -1,4 +1,4 @@
-"""facechain is a peer-to-peer ledger of synthetic faces.
+"""facechain is a peer-to-peer ledger of synthetic faces and other AI-generated images.
 
 Importing this package installs the import hook that keeps old module paths working. The import must stay
 fast, so `__version__` is computed on first access.

@@ -50,6 +50,9 @@ async def test_images_that_may_show_anything_are_not_called_faces(tmp_path: Path
         lists = ("/", "/gallery", "/models", "/producers", "/block/1", "/detect")
         for path in (*lists, f"/gallery/{batch}", f"/statement/{batch}", f"/image/{image}"):
             page = re.sub('(class|id|aria-labelledby)=".*?"|/faces/user-17', "", await served.page(path))
+            page = page.replace(
+                "ledger of synthetic faces and other AI-generated images", ""
+            )  # about facechain
             assert (path, re.findall(r"(?i).{0,30}\b(?:faces?|real person)\b", page)) == (path, [])
 
 
