@@ -29,6 +29,10 @@ class ReadingRules(IntEnum):
     SECOND = 2
     """Skips the recycle bins and snapshots of network drives, and reads CelebA's identity list like any table."""
 
+    def stage_facts(self) -> dict[str, object]:
+        """Return what a data set's stage says about these rules. The first version is left out, as it always was."""
+        return {} if self is ReadingRules.FIRST else {READING_RULES: int(self)}
+
     @classmethod
     def recorded_as(cls, value: object) -> ReadingRules:
         """Return the rules that a record names with `value`, which is None if it names none.

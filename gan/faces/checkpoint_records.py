@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.audit.model_terms import BUILT_IN_NAMES, TERMS, TRAINED_FROM
 from facechain.consensus.enums_and_permissions import StageType
+from facechain.gan.data.reading_rules import ReadingRules, recorded_rules
 from facechain.gan.data.training_files import DATASET_FILE
 from facechain.gan.errors import ProducerError
 from facechain.gan.json_files import DOCUMENT_BYTES_MAX, read_bounded, read_document
@@ -142,5 +143,6 @@ def _data_record(run: Path) -> tuple[StageRecord, ...]:
     with suppress(OSError, KeyError, ValueError, ProducerError):
         known = read_document(run / DATASET_FILE) or {}
         facts, digest = {name: known[name] for name in _DATA_FACTS}, bytes.fromhex(str(known["digest"]))
+        facts |= (recorded_rules(run) or ReadingRules.FIRST).stage_facts()
         return (make_record(StageType.DATASET, str(known["source"]), facts, source=None, artifact=digest),)
     return ()

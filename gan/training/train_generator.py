@@ -38,7 +38,7 @@ from facechain.gan.data.datasets import FaceSet, Pixels, split_by_identity
 from facechain.gan.data.decode_image import RESIZER
 from facechain.gan.data.identities import PeopleRule, PeopleSource
 from facechain.gan.data.person_folders import check_folders_are_people
-from facechain.gan.data.reading_rules import READING_RULES, ReadingRules
+from facechain.gan.data.reading_rules import READING_RULES
 from facechain.gan.data.training_files import write_training_list
 from facechain.gan.device import Device
 from facechain.gan.errors import ConfigError, PrivacyError
@@ -437,8 +437,7 @@ class TrainingRun:
         name = facts.pop("source")
         digest = str(facts.pop("digest"))
         artifact = bytes.fromhex(digest)
-        if self._faces.rules is not ReadingRules.FIRST:
-            facts[READING_RULES] = int(self._faces.rules)
+        facts |= self._faces.rules.stage_facts()
         if self.config.privacy.active:
             artifact = SecretFolder.of(self.folder).commit(digest)
             facts[ARTIFACT_KIND] = SALTED_COMMITMENT
