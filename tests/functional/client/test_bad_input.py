@@ -445,7 +445,9 @@ def test_a_clock_that_is_an_hour_behind_is_told(world: World) -> None:
         )
         try:
             line = wait_until(
-                lambda: next(iter(re.findall(r".*clock.*", (world.root / "output").read_text())), None),
+                lambda: next(
+                    iter(re.findall(r".*from a peer.*clock.*", (world.root / "output").read_text())), None
+                ),
                 seconds=SECONDS,
                 what="a word on the clock",
             )
