@@ -9,9 +9,11 @@ import torch
 from torch import distributed
 
 from facechain.cli.main import run
+from facechain.gan.batch.source import BatchSource
 from facechain.gan.data.datasets import open_dataset
 from facechain.gan.device import DeviceError, open_device
 from facechain.gan.errors import ConfigError
+from facechain.gan.faces.load_generator import open_any_generator
 from facechain.gan.metrics.extractors import open_network
 from facechain.gan.portrait_training.run import PortraitRun, open_labels
 from facechain.gan.provenance_records import read_stages
@@ -56,7 +58,10 @@ def test_training_runs_on_the_card_and_uses_only_native_bfloat16(data, tmp_path,
     assert bool(machine.precisions["bfloat16"]) == (card is A100)
 
 
-def test_a_filtered_batch_is_rendered_on_the_card_in_float32(data, run_folder, tmp_path, capsys):
+def test_a_filtered_batch_is_rendered_on_the_card_in_float32(data, run_folder, tmp_path, capsys, monkeypatch):
+    # The sample for the framing check is drawn on the CPU, so that its result is the same on every device.
+    sample = BatchSource.of_generator(*open_any_generator(run_folder)).sample()
+    monkeypatch.setattr(BatchSource, "sample", lambda _: sample)
     reference = ("--reference", data, "--false-match-rate", "1e-4", "--holdout-share", "0.3")
     batch = ("--count", "8", "--clusters", "2", "--micro-batch", "8", "--seed", "1", "--no-submit")
     places = (
