@@ -40,17 +40,18 @@ class CommandEntry:
 
 
 _SECTIONS: Final = {
-    "Try it, or run a node": {
+    "Get started": {
         "cli.demo.commands:demo": "Run a network, register synthetic faces and audit them, in one go.",
         "cli.testnet.commands:testnet": "Run a test network of several nodes on this machine.",
         "cli.operate.node:node": "Start, inspect and stop a node.",
+        "cli.registry.submit:submit": "Register a batch of images on the chain.",
+        "cli.registry.audit:audit": "Find out who registered an image, when, and from which model.",
         "cli.completion:completion": "Print a shell completion script.",
     },
     "Make and publish a data set (making faces needs the extra 'generate')": {
         "cli.production.produce:produce": "Generate, filter, cluster and register a batch of faces.",
         "cli.production.generate:generate": "Generate synthetic faces as PNG files.",
         "cli.production.cluster_faces:cluster": "Sort faces into clusters by mini-batch k-means.",
-        "cli.registry.submit:submit": "Register a batch of images on the chain.",
         "cli.registry.outbox:outbox": "List and drop the batches that you submitted.",
         "cli.registry.retract:retract": "Withdraw the registration of an image, a batch or a stage.",
         "cli.registry.erase:erase": "Delete the files of registered images from all nodes.",
@@ -58,7 +59,6 @@ _SECTIONS: Final = {
     "Get a data set and prove it": {
         "cli.registry.list_data_sets:list_command": "List a node's published data sets, newest first.",
         "cli.registry.fetch:fetch": "Download a published batch as a data set, with its labels and card.",
-        "cli.registry.audit:audit": "Find out who registered an image, when, and from which model.",
         "cli.registry.verify:verify": "Check a proof file or a signed result offline.",
         "cli.registry.attest_regenerated_image:attest": "Generate an image again, and confirm the match on the chain.",
         "cli.registry.download_block_headers:headers": "Download block headers to verify proofs offline.",

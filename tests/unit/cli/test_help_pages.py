@@ -72,8 +72,8 @@ def test_the_first_screen_has_the_main_commands(arguments, capsys, monkeypatch) 
     page = "".join(capsys.readouterr())
     assert len(page.splitlines()) <= 50
     shown = re.findall(r"(?m)^  (\w+)  ", page)
-    assert shown[:6] == ["demo", "testnet", "node", "produce", "generate", "submit"]
-    assert shown[6:10] == ["list", "fetch", "audit", "verify"]
+    assert shown[:6] == ["demo", "testnet", "node", "submit", "audit", "produce"]
+    assert shown[6:10] == ["generate", "list", "fetch", "verify"]
 
 
 def test_both_help_pages_put_a_command_under_the_same_heading(capsys) -> None:
