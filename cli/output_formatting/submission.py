@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Final
 from facechain.cli.common.output import columns, facts, plain
 from facechain.media.system.command_lines import quote_url
 from facechain.node.client.base.links import is_local_link
-from facechain.node.client.batch.provenance_stages import is_statement_id
 from facechain.node.client.submitting.uploads.upload_result import ONLY_LIST_HELD, UploadState
 
 from .short_texts import author_text, images_text
@@ -98,6 +97,8 @@ def plan_lines(
     if is_public and not request.upload:
         files = "not uploaded: the hashes are public, and the files may be uploaded later"
     author = author_text(request.author, author_name) if request.author else "not chosen yet; pass --key"
+    from facechain.node.client.batch.provenance_stages import is_statement_id
+
     has_earlier_model = plan.model is not None and is_statement_id(plan.model)
     rows: list[tuple[str, object]] = [] if plan.title is None else [("title", plan.title)]
     rows += [("author", author), ("terms", _terms_text(plan.terms, has_earlier_model=has_earlier_model))]

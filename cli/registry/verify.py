@@ -41,14 +41,14 @@ from facechain.node.client.auditing.trust.trust_store import trust_store
 from facechain.node.client.base.asyncio_bridge import run_offline
 from facechain.node.client.base.hash_parsing import hash_unless_file
 
-from .audit_output import AuditOutput, OutputOptions
-from .audit_set import SetOptions, follow_set
 from .data_set_options import exact_choice, exact_option, expected_batch, subset_option
 from .next_commands import PROOF_SUFFIX, NextCommands
 
 if TYPE_CHECKING:
     from facechain.node.client.auditing.data_set.auditor import Auditor
     from facechain.node.settings.data_dir import DataDir
+
+    from .audit_output import AuditOutput
 
 _HEIGHT_OF_ROLES: Final = "--height applies only to a role proof, and this is the proof of an image"
 
@@ -185,6 +185,8 @@ def verify(
             headers=headers,
             data_dir=data_dir.root,
         )
+        from .audit_output import AuditOutput, OutputOptions
+
         output = AuditOutput(OutputOptions(as_json=as_json, exact=exact, verbose=verbose), commands)
         return _verify_data_set(image, auditor, output)
     _check_single_proof(regenerate=bool(choice), exact=exact, has_more=bool(more), batch=batch)
@@ -265,6 +267,8 @@ def _verify_role(
 
 def _verify_data_set(path: Path, make_auditor: Callable[..., Auditor], output: AuditOutput) -> int:
     digest = hash_unless_file(str(path))
+    from .audit_set import SetOptions, follow_set
+
     with follow_set(output, SetOptions(lists_loose_files=False)) as listener:
         auditor = make_auditor(listener=listener)
         if digest is None:
