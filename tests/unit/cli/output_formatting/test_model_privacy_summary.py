@@ -5,8 +5,8 @@ from importlib.resources import files
 
 import pytest
 
-from facechain.cli.output_formatting.audit import _stage_line
 from facechain.cli.output_formatting.model_privacy_summary import privacy_line
+from facechain.cli.output_formatting.model_rows import _stage_fact
 from facechain.consensus.audit.extract_provenance import StageFact
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.node.api.views.statements import stage_view
@@ -62,5 +62,5 @@ def test_the_embedded_generators_record_is_a_short_line() -> None:
 def test_an_epsilon_of_an_earlier_release_gets_a_warning(stage_type, details, is_warned) -> None:
     stage = make_stage(stage_type, name="run", **details)
     fact = StageFact(id=bytes(32), author=bytes(32), stage=stage, retractions=())
-    assert ("not established" in _stage_line(fact, bytes(32))) is is_warned
+    assert ("not established" in str(_stage_fact("model", fact, bytes(32)))) is is_warned
     assert ("not established" in (stage_view(stage)["warning"] or "")) is is_warned

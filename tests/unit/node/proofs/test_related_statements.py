@@ -6,7 +6,7 @@ from functools import cache
 
 import pytest
 
-from facechain.cli.output_formatting.audit import _model_rows
+from facechain.cli.output_formatting.model_rows import model_rows
 from facechain.consensus.audit.evidence_verification import verify_evidence
 from facechain.consensus.audit.extract_provenance import Provenance, read_provenance
 from facechain.consensus.audit.proof_file_format import MAX_STATEMENTS, Evidence
@@ -143,7 +143,7 @@ def test_an_audit_says_when_its_proof_may_lack_privacy_reports():
     for count, is_said in ((MEASUREMENTS_EACH - 1, False), (20, True)):
         registered = registered_among_strangers()
         registered.mine(measure(registered, SUBMITTER, count, "said"))
-        assert ("there may be more reports" in str(list(_model_rows(provenance_of(registered))))) is is_said
+        assert ("there may be more reports" in str(model_rows(provenance_of(registered)))) is is_said
 
 
 def attesting(registered: Registered, order: Sequence[LedgerKey]) -> tuple[bytes, ...]:

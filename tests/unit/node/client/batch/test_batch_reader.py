@@ -355,7 +355,7 @@ def test_archives_in_a_folder_are_read_and_copies_in_them_are_not(tmp_path: Path
     assert batch.left_out == ("copy.zip/deep.zip/0.png",)
     assert [data for _, data in read_image_files(batch)] == [make_png(0), make_png(1)]
     (folder / "broken.zip").write_bytes(b"PK\x03\x04 no archive")
-    with pytest.raises(BatchRejected, match=r"broken\.zip: the zip data is damaged"):
+    with pytest.raises(BatchRejected, match=r"broken\.zip: the zip archive is cut short"):
         read_batch(folder)
 
 
