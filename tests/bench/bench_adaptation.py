@@ -42,7 +42,7 @@ FEW = 1_500
 SHOWN = 10
 BUDGETS = (1.0, 3.0, 10.0, None)
 """The values of ε per image. None is an adaptation without noise."""
-BUDGETS_FOR_ALL_FACES = (1.0, None)
+BUDGETS_FOR_ALL_FACES = (1.0,)
 COMPARED_BUDGETS = (10.0, 3.0)
 
 
