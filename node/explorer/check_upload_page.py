@@ -84,7 +84,7 @@ def _sort_files(files: Mapping[str, bytes]) -> tuple[bytes, bytes]:
     if not _is_about_an_image(image):
         return image, proof
     if _is_about_an_image(proof):
-        message = "neither file is an image; send one proof file or signed answer, alone or with its image"
+        message = "neither file is an image; upload one proof file or signed result, alone or with its image"
         raise ApiProblem(400, "bad-request", message, expected="one proof file", got="two")
     return proof, image
 
@@ -115,9 +115,9 @@ async def _check(context: ApiContext, data: bytes) -> tuple[Upload, Detection | 
 
 
 async def _download_url(context: ApiContext, upload: Upload, detection: Detection) -> str:
-    """Return the node's signed answer to whether an image is AI-generated, as a `data:` URL for a download link.
+    """Return the node's signed detection result as a `data:` URL for a download link.
 
-    With such a URL, the node need not store the answer.
+    With such a URL, the node need not store the result.
     """
     text = json.dumps(await signed_result(context, detection, upload.file_hash), indent=2) + "\n"
     return f"data:application/json;base64,{base64.b64encode(text.encode()).decode()}"

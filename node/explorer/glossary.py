@@ -8,34 +8,36 @@ from typing import Final
 
 TERMS: Final[Mapping[str, str]] = MappingProxyType(
     {
-        "attested": "Somebody other than the author generated exactly the same pixels with the named model.",
-        "batch": "Images that an organisation registered together, under one signature.",
-        "block": "A signed page of the ledger. Each one names the one before it, so nothing in between can be changed "
-        "unnoticed.",
-        "checkpoint": "A block that the network's administrators signed. What was registered up to there is final.",
-        "claimed synthetic": "An organisation says under its name that this image is AI-generated. The ledger proves who "
-        "said so and when, not that it is true.",
-        "cluster": "A group of similar images, as sorted by the producer's program.",
+        "AI-generated": "An organisation has signed a statement that this image is AI-generated. The ledger proves who "
+        "made that claim and when, but not that it is true.",
+        "attested": "Someone other than the author has reproduced exactly the same pixels with the registered model.",
+        "batch": "A set of images that an organisation registered together, under one signature.",
+        "block": "A signed page of the ledger. Each block refers to the one before it, so earlier blocks cannot "
+        "be changed unnoticed.",
+        "checkpoint": "A block that the network's administrators have signed. Everything registered up to that block is final.",
+        "cluster": "A set of similar images, as grouped by the producer's software.",
         "confirmations": (
             "The number of blocks from this registration's block to the newest, counting both. The more "
-            "there are, the harder it is to undo."
+            "there are, the harder the registration is to undo."
         ),
-        "file hash": "A fingerprint of the file's bytes. Re-encoding the image gives another one.",
-        "filter": "Leaves out generated images before release, such as those that are too close to the training data.",
+        "file hash": "A fingerprint of the file's bytes. It changes when the image is re-encoded.",
+        "filter": "A step that removes generated images before release, for example because they are too close to "
+        "the training data.",
         "generator index": (
-            "The number from which the model generated this image. With the batch's seed, the image can "
-            "be generated again."
+            "The number from which the model generated this image. Together with the batch's seed, it allows "
+            "the image to be regenerated."
         ),
-        "most typical image": "The image whose perceptual hash has most in common with the others of its cluster.",
-        "mining": "Searching for the number that completes a block. It limits how fast blocks come; nobody is paid for it.",
-        "perceptual hash": "A fingerprint of 256 bits that stays nearly the same when an image is resized or re-encoded.",
+        "most typical image": "The image whose perceptual hash is most similar to the others in its cluster.",
+        "mining": "Searching for the number that completes a block. It limits how quickly blocks are added. "
+        "Miners are not paid.",
+        "perceptual hash": "A 256-bit fingerprint that stays nearly the same when an image is resized or re-encoded.",
         "photograph with covered faces": "A camera took this image, and the faces in it were hidden. Nothing in it is generated.",
         "photograph with replaced faces": "A camera took this image, and the faces in it were replaced with synthetic ones. "
-        "Hair, bodies, clothes and the place are real.",
-        "pixel hash": "A fingerprint of the image's pixels. Changing a single one gives another fingerprint.",
-        "proof": "A small file that shows who registered this image and when. Anybody can check it without this node.",
-        "spread": "A small spread means that the images of a cluster are nearly the same, a large one that they only share "
-        "some traits.",
-        "statement": "Anything that somebody signed for the ledger: a batch of images, a model, a withdrawal.",
+        "Hair, bodies, clothes and surroundings are real.",
+        "pixel hash": "A fingerprint of the image's pixels. It changes if even a single pixel changes.",
+        "proof": "A small file that shows who registered this image and when. Anyone can check it without this node.",
+        "spread": "A small spread means that the images in a cluster are nearly identical. A large one means that they "
+        "only share some traits.",
+        "statement": "A signed entry in the ledger, such as a batch of images, a model or a withdrawal.",
     }
 )

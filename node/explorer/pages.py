@@ -270,7 +270,7 @@ async def static(request: web.Request) -> web.Response:
     """Serve a static file with unlimited caching, since its URL includes a hash of the content."""
     file = static_files().get(request.match_info["name"])
     if file is None:
-        raise not_found("no-such-path", f"the explorer has no file {request.path}", got=request.path)
+        raise not_found("no-such-path", f"the explorer has no file at {request.path}", got=request.path)
     media_type, data = file
     return web.Response(
         body=data, content_type=media_type, charset="utf-8", headers={"Cache-Control": STATIC_CACHE}

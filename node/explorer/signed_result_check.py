@@ -20,7 +20,7 @@ def check_signed_result(context: ApiContext, data: bytes, file_hash: bytes | Non
     `file_hash` is the SHA-256 of the image that the visitor sent with it, if any. This call blocks.
     """
     if len(data) > FILE_BYTES_MAX:
-        return {"verdict": "failed", "detail": f"it has more than {FILE_BYTES_MAX:,} bytes"}
+        return {"verdict": "failed", "detail": f"the file is larger than {FILE_BYTES_MAX:,} bytes"}
     try:
         signed = verify_result(data)
     except InvalidResultError as error:

@@ -121,7 +121,7 @@ def _check_network(request: web.Request) -> None:
     own = context_of(request).node.chain.network_id.hex()
     for named in request.query.getall("network", ()):
         if named.lower() != own:
-            message = f"this link is for another network: it does not name this node's, which is {own}"
+            message = f"this link is for another network; this node is on network {own}"
             raise not_found("other-network", message, expected=own, got=named[:80])
 
 

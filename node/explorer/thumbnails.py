@@ -143,7 +143,7 @@ class Thumbnails:
     @contextmanager
     def _queued(self, limit: int) -> Iterator[None]:
         if self._waiting >= limit:
-            message = f"the node is busy making {self._waiting} thumbnails; try again"
+            message = f"the node is busy generating {self._waiting} thumbnails; try again"
             raise ApiProblem(503, "busy", message, headers={"Retry-After": "1"})
         self._waiting += 1
         try:

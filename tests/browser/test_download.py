@@ -70,7 +70,7 @@ async def test_visitor_downloads_the_zip_checks_an_image_and_proves_the_folder(
         await page.goto(link)
         for width, height in ((1280, 720), (390, 664)):
             await page.set_viewport_size({"width": width, "height": height})
-            for name in ("Download the zip (about", "Table of labels", "Proof file"):
+            for name in ("Download the zip (about", "Label table", "Proof file"):
                 box = await page.get_by_role("link", name=name).bounding_box()
                 assert box["y"] + box["height"] < height
             assert await page.evaluate("document.documentElement.scrollWidth") <= width

@@ -5,7 +5,7 @@ const PIXELS_MAX = 100_000_000;
 const BYTES_MAX = 192 * 2 ** 20;
 const TAG = "facechain/pixels/v1";
 
-// SHA-256 (FIPS 180-4), for pages that came without TLS: there browsers do not lend their own, which is faster.
+// SHA-256 (FIPS 180-4), for pages that came without TLS: browsers offer their own, faster version only to secure pages.
 const { constants, start } = (() => {
   const primes = [];
   for (let number = 2; primes.length < 64; number++) {
@@ -122,16 +122,16 @@ for (const form of document.querySelectorAll("form[data-detect]")) {
       const photograph = ANONYMIZED.exec(found?.headline ?? "")?.[0];
       const claim = photograph ? `a ${photograph}` : generated;
       said.textContent = found
-        ? `This exact image is registered here as ${claim}. Check it to see who says so. `
-        : "This exact image is not registered here. It may still be an edited copy or carry a mark: check it to find out.";
+        ? `This exact image is registered here as ${claim}. Check it to see who registered it. `
+        : "This exact image is not registered here. It may still be an edited copy or carry a mark, so check it to find out.";
       if (found && !("detectOnly" in document.documentElement.dataset)) {
         const link = document.createElement("a");
         link.href = `${document.documentElement.dataset.root}image/${found.hash}`;
-        link.textContent = `See the registration (${found.headline})`;
+        link.textContent = found.result === "verified" ? "See the registration" : `See the registration (${found.headline})`;
         said.append(link);
       }
     } catch {
-      said.textContent = "It could not be looked up by its hash.";
+      said.textContent = "The image could not be looked up by its hash.";
     }
   };
   input.addEventListener("change", ask);

@@ -3,7 +3,7 @@
 
 const root = document.documentElement.dataset.root;
 
-// An image, a proof file or signed answer, or both can be dropped anywhere. They go to the page's own form, or to /detect.
+// An image, a proof file or signed result, or both can be dropped anywhere. They go to the page's own form, or to /detect.
 {
   const carriesFiles = (event) => event.dataTransfer !== null && event.dataTransfer.types.includes("Files");
   const mark = (isOver) => document.documentElement.classList.toggle("over", isOver);
@@ -77,7 +77,7 @@ for (const code of document.querySelectorAll(".full, .command code, .share code"
   code.after(" ", button);
 }
 
-// Times are in UTC; beside them stands what the visitor's clock showed.
+// Times are in UTC; the visitor's local time is added next to them.
 const tellLocalTimes = (part) => {
   if (new Date().getTimezoneOffset() === 0) return;
   for (const time of part.querySelectorAll("time")) {

@@ -41,11 +41,11 @@ async def test_index_folds_blocks_that_registered_nothing() -> None:
         page = await served.page("/")
         assert '<meta http-equiv="refresh"' in page
         assert f'<a href="./block/7">7</a> to <a href="./block/{block.hash.hex()}">32</a>' in page
-        assert "<b>5 images</b> · 6 provenance stages, 1 batch" in page
-        assert "5 blocks registered nothing" in page
+        assert "<b>5 images</b> in 1 batch · 6 provenance stages" in page
+        assert "No registrations in 5 blocks" in page
         assert "genesis" in page
         older = await served.page("/?before=4")
-        assert "3 blocks registered nothing" in older
+        assert "No registrations in 3 blocks" in older
         assert told.pictures[0].pixel_hash.hex() not in older
 
 
@@ -58,12 +58,12 @@ async def test_index_follows_what_it_shows() -> None:
         assert "<b>3</b></a> was mined" in await served.page("/")
         payload, header = picture_batch([make_picture(77)])
         await served.node.put(SUBMITTER, payload, header)
-        assert "1 waiting for a block" in await served.page("/")
+        assert "1 statement waiting" in await served.page("/")
 
 
 async def test_index_shows_data_sets_without_private_or_withdrawn_images(tmp_path: Path) -> None:
     async with serve(objects=tmp_path) as served:
-        assert "No data set is published" in await served.page("/")
+        assert "No data sets" in await served.page("/")
         told = await register(served.node, 20)
         private, header = picture_batch([make_picture(80)], public=False)
         await served.node.put(SUBMITTER, private, header)
@@ -115,7 +115,7 @@ async def test_image_page_tells_the_whole_trail() -> None:
             )
         ]
         assert places == sorted(places)
-        assert "claimed synthetic" in page
+        assert '"badge good">registered as AI-generated<' in page
         assert f"/v1/evidence/{told.pictures[0].pixel_hash.hex()}?claim=0" in page
 
 
@@ -148,12 +148,12 @@ async def test_image_page_tells_retraction_attestation_and_second_claims() -> No
         await served.node.put(SUBMITTER, payload, header)
         await served.node.seal()
         page = await served.page(f"/image/{first.pixel_hash.hex()}")
-        assert "claimed synthetic, and attested" in page
+        assert "AI-generated and attested<" in page
         assert "All registrations of this image" in page
         own = await served.page(f"/image/{told.pictures[2].pixel_hash.hex()}")
         assert "attested" not in own.split("</h1>", maxsplit=1)[0].split("<h1>")[1]
-        assert "its own author, which proves nothing" in own
-        assert "attested by its own author" in (await _audit(served, told.pictures[2].data))[1]
+        assert "only by its own author" in own
+        assert "only by its own author" in (await _audit(served, told.pictures[2].data))[1]
         assert "by 1 auditor" in (await _audit(served, first.data))[1]
         gone = await served.page(f"/image/{second.pixel_hash.hex()}")
         assert "too &lt;close&gt;" in gone
@@ -199,14 +199,14 @@ async def test_search_goes_to_whatever_is_named() -> None:
         missing = await served.page(f"/search?q={seed('unknown').hex()}", status=404)
         assert "Nothing was found for" in missing
         short = await served.page(f"/search?q={seed('unknown').hex()[:12]}", status=404)
-        assert ("all 64 digits" in short, "If it is an image" in short, "If it is an image" in missing) == (
+        assert ("all 64 digits" in short, "for an image:" in short, "for an image:" in missing) == (
             True,
             False,
             True,
         )
         assert "&lt;script&gt;" in await served.page("/search?q=%3Cscript%3E", status=404)
         await served.page("/search?q=" + "a" * 201, status=400)
-        assert "Type a height" in await served.page("/search")
+        assert "Enter a title" in await served.page("/search")
 
 
 async def test_search_lists_what_begins_alike(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -232,7 +232,7 @@ async def test_audit_page_verifies_a_registered_image() -> None:
         told = await register(served.node)
         status, page = await _audit(served, told.pictures[1].data)
         assert (status, _verdict(page)) == (200, "verified")
-        assert "Every pixel is as it was registered" in page
+        assert "Every pixel matches" in page
         assert f'href="./image/{told.pictures[1].pixel_hash.hex()}"' in page
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from facechain.consensus.payloads import ProtocolUpgrade
 from support.api import serve
 from support.chain import ADMIN, keys, make_genesis
@@ -12,7 +14,8 @@ async def test_a_scheduled_version_is_shown_by_status_metrics_and_pages() -> Non
     async with serve() as api:
         status = await api.get("/v1/status")
         assert (status["block_version"], status["upgrade"]) == (1, None)
-        assert "Protocol version" not in await api.page("/")
+        assert "takes effect" not in (page := await api.page("/"))
+        assert "<span>Protocol version 1</span>" in page
         await api.node.put(ADMIN, ProtocolUpgrade(version=4, activation_height=50))
         await api.node.seal()
         scheduled = {"version": 4, "activation_height": 50, "known": False}
@@ -25,9 +28,7 @@ async def test_a_scheduled_version_is_shown_by_status_metrics_and_pages() -> Non
             "requests": [],
         }
         for path in ("/", "/network", "/block/1"):
-            assert "This node does not know protocol version 4, which begins with block 50" in await api.page(
-                path
-            )
+            assert re.search("not support protocol version 4.* block 50", await api.page(path))
         metrics = await api.page("/metrics")
         assert "facechain_upgrade_height 50.0" in metrics
         assert "facechain_upgrade_unknown 1.0" in metrics
@@ -37,7 +38,7 @@ async def test_a_version_that_is_known_is_announced() -> None:
     async with serve() as api:
         await api.node.put(ADMIN, ProtocolUpgrade(version=2, activation_height=50))
         await api.node.seal()
-        assert "Protocol version 2 begins with block 50." in await api.page("/")
+        assert "version 2 takes effect at block 50." in await api.page("/")
         assert "facechain_upgrade_unknown 0.0" in await api.page("/metrics")
 
 

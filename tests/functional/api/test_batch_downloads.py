@@ -185,7 +185,7 @@ def test_page_has_the_card_and_keeps_users_text_out_of_its_markup():
     with serving(operator_url=address, public_url="https://node.example") as node:
         portraits, own = register(node, Path("batch"), 2).parts[0], submit(node, title=title)
         text, other = page(node, own), page(node, portraits)
-    assert (title in text, address in text, "the operator's word" in text) == (False, False, True)
+    assert (title in text, address in text, "not confirmed by the chain" in text) == (False, False, True)
     assert html.unescape(re.search(r'href="(https://lab[^"]*)"', text)[1]) == address
     described = json.loads(re.search(r'ld\+json">(.*?)</script>', text)[1])
     assert (described["name"], described["identifier"]) == (title, own.hex())
@@ -251,7 +251,7 @@ def test_missing_files_of_another_generator_are_refused_before_the_first_byte(no
     upload(node, batch, 1)
     assert refusal(node, batch.group) == (404, "object-not-available")
     text = page(node, batch.group)
-    assert ("dataset.zip" in text, "/batch.fcproof" in text, "lacks some of the files" in text) == (
+    assert ("dataset.zip" in text, "/batch.fcproof" in text, "missing some of the files" in text) == (
         False,
         True,
         True,

@@ -199,7 +199,7 @@ async def test_only_the_built_in_weights_get_the_figures_of_their_card():
         for how in ({}, {"weights": seed("only named portraits")}):
             (batch,) = await register_portraits(served.node, [[len(how)]], PortraitOptions(), **how)
             page = await served.page(f"/model/{batch.header.batch.model.hex()}")
-            assert "No measurement of its quality or privacy is on this chain" in page
+            assert "No quality or privacy measurements" in page
             assert ("87.6%" in page) is (not how)
 
 

@@ -72,7 +72,7 @@ async def test_filters_select_exactly_the_matching_images_on_all_pages(options: 
                 found += shown(page)
                 following = re.findall(r'\?([^"]+)#images" rel="next"', page)
             assert found == [at for at, row in rows.items() if wanted.items() <= row.items()] != []
-        assert "No image matches" in await served.page(f"{path}?cluster=70000")
+        assert "No images match" in await served.page(f"{path}?cluster=70000")
         assert "female, male" in await served.page(f"{path}?sex=x", status=400)
 
 
@@ -81,7 +81,7 @@ async def test_private_batch_and_unknown_rules_give_no_labels_and_no_proof(how: 
     async with serve() as served:
         path = f"/statement/{(await register_portraits(served.node, PARTS, FOUR, **how))[0].id.hex()}"
         page = await served.page(path)
-        assert not re.search("female|Person|People|Make-up|--regenerate", page)
+        assert not re.search("female|Person|People|Composition|--regenerate", page)
         assert await served.page(f"{path}?sex=male&person=100") == page
         assert [words[1] for words in commands(page)] == (["fetch"] if how.get("public", True) else [])
         assert commands(await served.page(f"/image/{record_of(400).pixel_hash.hex()}")) == []
@@ -134,9 +134,9 @@ async def test_part_that_is_shown_alone_says_so() -> None:
     async with serve() as served:
         first, *_ = await register_portraits(served.node, PARTS, FOUR, sent=1)
         page = await served.page(f"/statement/{first.id.hex()}")
-        assert "shows only part 1 of the batch's 2" in page
+        assert "only part 1 of 2" in page
         assert shown(page) == PARTS[0]
-        assert "That fetches only part 1" in page
+        assert "fetches only part 1" in page
 
 
 async def test_search_finds_models_by_name() -> None:
@@ -165,5 +165,5 @@ async def test_network_page_shows_images_intervals_and_waiting_statements() -> N
         assert '<dt>Registered images</dt><dd><a href="./gallery">139</a>' in page
         assert '"Images per block, oldest first: 29, 110"' in page
         assert f'"Block intervals, oldest first: {(tip.time_ms - tip.parent.time_ms) / 1000:.1f}"' in page
-        assert "<dt>Waiting statements</dt><dd>1 " in page
+        assert "<dt>Pending statements</dt><dd>1 " in page
         assert f'statement/{waiting.id.hex()}">Image batch of 3' in page

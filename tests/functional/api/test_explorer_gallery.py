@@ -23,7 +23,7 @@ from support.pictures import encode_png, make_picture, picture_batch
 
 async def test_browsing_leads_from_batches_to_clusters_models_and_producers(tmp_path: Path) -> None:
     async with serve(objects=tmp_path) as served:
-        assert "Nothing is registered here yet" in await served.page("/gallery")
+        assert "Nothing has been registered" in await served.page("/gallery")
         told = await register(served.node, 20)
         await served.node.put(SUBMITTER, *picture_batch([make_picture(80)], public=False))
         await served.node.seal()

@@ -217,7 +217,7 @@ def test_image_page_offers_the_image_that_its_proof_is_about(image_node, tmp_pat
     path = f"/image/{batch.records[0].pixel_hash.hex()}"
     page = get(image_node, path).decode()
     assert found(page, "regenerated") == ["same" if has_files else "pixels-only"]
-    assert "claim alone" not in page
+    assert "only the author's claim" not in page
     for name, link in zip(("image", "proof"), re.findall(r'href="\.\.([^"]+)" download', page), strict=True):
         (tmp_path / name).write_bytes(get(image_node, html.unescape(link)))
     assert run(["verify", str(tmp_path / "image"), str(tmp_path / "proof")]) == 0
@@ -248,7 +248,7 @@ def test_registered_file_is_vouched_for_only_once_the_node_has_checked_it(image_
     path = f"/image/{batch.records[0].file_hash.hex()}"
     page = get(image_node, path).decode()
     assert found(page, "regenerated") == ["pixels-only"]
-    assert "image is no photograph" not in page
+    assert "image is not a photograph" not in page
     write_objects(tmp_path / "objects", (describe(photograph()),))
 
     def refuse(*_):

@@ -249,7 +249,7 @@ def test_cut_off_node_says_how_old_its_evidence_is(lab, capsys, reader):
         with NodeClient(lab.node.url, network=lab.link.network.hex()) as node:
             assert bool(node.audit(Path("ours/ann/1.png")).cut_off) == is_cut_off
         with urllib.request.urlopen(str(lab.link)) as page:
-            assert (b"This node has no peers, so these pages are as of" in page.read()) == is_cut_off
+            assert (b"has no peers, so these pages" in page.read()) == is_cut_off
 
 
 @pytest.mark.parametrize("name", ["ann/1.png", "ages.csv"])
@@ -269,7 +269,7 @@ def test_set_without_its_list_gets_no_zip_and_does_not_verify_as_whole(lab, caps
     with refused.value as answer:
         assert b"lacks the batch's file list" in answer.read()
     with urllib.request.urlopen(str(lab.link)) as page:
-        assert b"so it offers no zip" in page.read()
+        assert b"missing some of the files" in page.read()
     fetch(capsys, str(lab.link), *reader, code=1)
     for command in ("audit", "verify"):
         assert "the author's file list is missing" in said(capsys, command, "theirs", *reader)

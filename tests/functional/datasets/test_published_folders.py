@@ -290,7 +290,7 @@ def test_folder_with_too_many_copies_has_no_zip_and_can_be_fetched(capsys, monke
     assert (zip_refusal(receipt), table_of(receipt)) == ("zip-too-large", sorted(FACES))
     with urllib.request.urlopen(receipt["link"]) as answer:
         page = answer.read()
-    assert (b"too many copies" in page, b"dataset.zip" in page) == (True, False)
+    assert (b"too many duplicate files" in page, b"dataset.zip" in page) == (True, False)
     assert fetch(capsys, receipt)["attachments"] == 10
 
 

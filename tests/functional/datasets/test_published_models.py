@@ -141,7 +141,7 @@ def test_model_is_stored_once_and_can_be_added_to_registered_images(said):
     assert Path("one/generator.onnx").samefile("two/generator.onnx")
     assert "can redraw" in said(f"erase two/images/00000002.png {SIGNED}")
     said(f"erase {first} --attachments {SIGNED}")
-    assert "does not hand it out" in page(first)
+    assert "does not serve it" in page(first)
     assert "does not hand out the model" in said(f"fetch {first} --out erased --include-model", 1)
     said(f"fetch {second} --out got --include-model")
     assert Path("got/generator.onnx").read_bytes() == Path("own.onnx").read_bytes()

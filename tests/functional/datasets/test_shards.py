@@ -146,7 +146,7 @@ def test_nothing_brings_a_shard_to_a_node_or_from_one(image_node, capsys):
         assert "where its author hosts it" in json.dumps(json.load(answer))
     with urllib.request.urlopen(receipt["link"]) as page:
         html = page.read().decode()
-    assert all(part in html for part in ("README.md", "facechain fetch", "everything but the shards"))
+    assert all(part in html for part in ("README.md", "facechain fetch", "except the shards"))
 
 
 def test_column_of_masks_is_shown_and_can_be_left_unregistered(image_node, capsys):

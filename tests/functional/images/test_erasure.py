@@ -186,7 +186,7 @@ async def test_the_manifest_of_an_erased_file_is_no_longer_found(tmp_path):
         assert await client.api.manifests_of(picture.data) == ()
         with pytest.raises(NotFoundError):
             await client.api.manifest(name)
-        assert b"Its file was erased" in (await ask(node, f"/image/{picture.pixel_hash.hex()}"))[1]
+        assert b"file has been erased" in (await ask(node, f"/image/{picture.pixel_hash.hex()}"))[1]
 
 
 async def test_the_commands_take_an_image_a_hash_or_a_batch(tmp_path, data_dir, monkeypatch, capsys):

@@ -46,15 +46,15 @@ async def test_both_addresses_give_one_answer_and_nothing_needs_an_account() -> 
             assert (status, re.findall('data-finding="([a-z-]+)"', page)) == (200, [finding])
             assert words in re.findall("<h2.*?</h2>", page)[0]
             assert answer_of((await ask(served, data, "/audit"))[1]) == answer_of(page)
-            assert ("The pixels were not judged" in page) == (finding == "not-found")
+            assert ("not guess from the pixels" in page) == (finding == "not-found")
             assert ('class="verdict unconfirmed"' in page) == (finding == "altered")
             assert "good" not in answer_of(page)
         assert "No AI label in the metadata" in page
-        assert "without marks gets this answer too" in page
+        assert "would get the same result" in page
         photograph = created(maker("Example Camera"), "digitalCapture", data=portrait_file(3, form="JPEG"))
         _, page = await ask(served, photograph)
         assert 'data-finding="says-otherwise"' in page
-        assert "The pixels were not judged." in page
+        assert "not guess from the pixels." in page
         status, page = await ask(served, b"no picture")
         assert (status, "cannot be read as an image" in page) == (400, True)
         proof = await served.get_bytes(f"/v1/evidence/{told.pictures[0].pixel_hash.hex()}")
