@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from facechain.consensus.base.ed25519 import check_library
+from facechain.consensus.base.renamed import old_attributes
 from facechain.consensus.base.signing import LedgerKey, NodeKey
 from facechain.consensus.block import Block, SealedHeader
 from facechain.consensus.enums_and_permissions import SEALING_ROLE
@@ -112,6 +113,7 @@ class SystemClock:
         await asyncio.sleep(seconds)
 
 
+@old_attributes(runner="chain_writer")
 class Node:
     """A node with all its components. Create it with :meth:`open`, then call :meth:`run`."""
 
@@ -133,9 +135,13 @@ class Node:
         self._keys = keys
         self._store = store
         self.chain = chain
-        self.runner = ChainWriter.open(chain, clock_ms)
+        self.chain_writer = ChainWriter.open(chain, clock_ms)
         self.peering = NetworkingService(
-            config=config, store=store, runner=self.runner, own_key=keys.identity.public, clock_ms=clock_ms
+            config=config,
+            store=store,
+            chain_writer=self.chain_writer,
+            own_key=keys.identity.public,
+            clock_ms=clock_ms,
         )
         self.hub = self.peering.hub
         self.events = EventHub()
@@ -170,12 +176,12 @@ class Node:
         )
         self._listening = config.listen
         self._started = time.monotonic()
-        self.runner.moved.subscribe(self._on_update)
-        self.runner.moved.subscribe(self.reorgs.on_update)
-        self.runner.blocks_taken.subscribe(self.reorgs.look)
+        self.chain_writer.moved.subscribe(self._on_update)
+        self.chain_writer.moved.subscribe(self.reorgs.on_update)
+        self.chain_writer.blocks_taken.subscribe(self.reorgs.look)
         chain.checkpoint_located.subscribe(self.reorgs.look)
-        self.runner.blocks_taken.subscribe(self.version_watch.on_blocks)
-        self.runner.trouble_changed.subscribe(self._on_trouble)
+        self.chain_writer.blocks_taken.subscribe(self.version_watch.on_blocks)
+        self.chain_writer.trouble_changed.subscribe(self._on_trouble)
         self.reorgs.look()
         self.hub.work.equivocations.tell = self.events.publish
         if self.miner is not None:
@@ -271,7 +277,7 @@ class Node:
             UpgradeNeeded: the chain reached a protocol version that this node does not implement.
         """
         async with AsyncExitStack() as stack:
-            await stack.enter_async_context(self.runner)
+            await stack.enter_async_context(self.chain_writer)
             stack.push_async_callback(self.peering.save_last)
             local = self._local(self.config.listen.port)
             listener = await stack.enter_async_context(self.peering.listener(local))
@@ -382,7 +388,7 @@ class Node:
         """Run the miner, pausing it while the store is failing."""
         await self._catch_up.before_mining(is_enabled=self.config.mining_catch_up)
         while True:
-            await self.runner.until_it_works()
+            await self.chain_writer.until_it_works()
             try:
                 await miner.run()
             except StoreError as error:
@@ -455,7 +461,7 @@ class Node:
     @property
     def pool(self) -> Mempool:
         """The mempool, which callers must not modify."""
-        return self.runner.mempool.pool
+        return self.chain_writer.mempool.pool
 
     def now_ms(self) -> int:
         """Return Unix time in milliseconds."""
@@ -481,7 +487,7 @@ class Node:
 
     async def settled(self) -> None:
         """Wait until any update of the chain and the mempool that is in progress has finished."""
-        await self.runner.call(lambda: None)
+        await self.chain_writer.call(lambda: None)
 
     async def submit(self, statements: Sequence[Statement]) -> Sequence[Submission]:
         """Add statements to the mempool, which is saved on disk, and announce the new ones to peers.
@@ -489,8 +495,8 @@ class Node:
         Raises:
             StoreError: the store is failing, so no statement was accepted.
         """
-        self.runner.check_works()
-        answers = await self.runner.submit(statements)
+        self.chain_writer.check_works()
+        answers = await self.chain_writer.submit(statements)
         self.hub.announce_statements(item.statement for item in answers if item.queued and not item.known)
         await self.hub.work.equivocations.on_submitted(answers)
         if self.miner is not None and answers:
@@ -502,7 +508,7 @@ class Node:
 
         Waits while the store is failing.
         """
-        await self.runner.until_it_works()
+        await self.chain_writer.until_it_works()
         now_ms = clock_ms()  # read before the check, so that a later jump of the clock cannot date a block
         clock = self.clock_trouble()
 
@@ -529,7 +535,7 @@ class Node:
                     > max(self.chain.checkpoint_height, self.chain.tree.tip.height - CONFIRMING_BLOCKS),
                 )
 
-        return await self.runner.call(read_situation)
+        return await self.chain_writer.call(read_situation)
 
     def _awaits_votes(self, statement: Statement) -> bool:
         """Return whether witnesses vote for the block of a statement that was just mined."""
@@ -540,14 +546,14 @@ class Node:
 
     async def build_template(self, *, producer: bytes, now_ms: int) -> Template:
         """Build the next block without its nonce and signature. Raise ConsensusError if none can be valid."""
-        return await self.runner.template(producer, now_ms)
+        return await self.chain_writer.template(producer, now_ms)
 
     async def build_next(self, before: Template, sealed: SealedHeader, *, now_ms: int) -> Template | None:
         """Build a block on top of the just mined template `before`, whose signed header is `sealed`.
 
         Returns None if the mined block must be added to the chain first.
         """
-        return await self.runner.next_template(before, sealed, now_ms)
+        return await self.chain_writer.next_template(before, sealed, now_ms)
 
     async def submit_block(self, block: Block) -> ChainUpdate:
         """Add a block that this node mined to the chain."""
@@ -594,10 +600,10 @@ class Node:
 
     def store_trouble(self) -> StoreTrouble | None:
         """Return why the store cannot be written; None if it works."""
-        trouble = self.runner.trouble
+        trouble = self.chain_writer.trouble
         if trouble is None:
             return None
-        return StoreTrouble(reason=trouble.diagnostics(), since_ms=self.runner.trouble_since_ms)
+        return StoreTrouble(reason=trouble.diagnostics(), since_ms=self.chain_writer.trouble_since_ms)
 
     def clock_trouble(self) -> ClockTrouble | None:
         """Return the current problem with this machine's clock, or None. Log it when it changes."""

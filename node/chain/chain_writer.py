@@ -94,8 +94,8 @@ def _to_completion(
     """Decorate a method that changes the chain or mempool, so that it finishes even if its caller is cancelled."""
 
     @wraps(method)
-    async def shielded(runner: ChainWriter, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return await runner._shielded(method(runner, *args, **kwargs))  # noqa: SLF001
+    async def shielded(chain_writer: ChainWriter, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return await chain_writer._shielded(method(chain_writer, *args, **kwargs))  # noqa: SLF001
 
     return shielded
 
@@ -143,10 +143,10 @@ class ChainWriter:
         mempool = DurableMempool.open(
             chain.store, chain.params, chain.network_id, partial(open_tip, chain), limits
         )
-        runner = cls(chain, mempool, clock_ms)
-        runner._report_tolerated_error()
-        runner._count_votes(filter(None, map(mempool.pool.get, mempool.pool.leaves())))
-        return runner
+        chain_writer = cls(chain, mempool, clock_ms)
+        chain_writer._report_tolerated_error()
+        chain_writer._count_votes(filter(None, map(mempool.pool.get, mempool.pool.leaves())))
+        return chain_writer
 
     async def __aenter__(self) -> Self:
         return self

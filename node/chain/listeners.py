@@ -36,7 +36,7 @@ class Listeners(Generic[P]):
 
 
 class ListenerSlot(Generic[P]):
-    """A descriptor that lets a caller register one event callback by assignment: `runner.on_blocks = callback`.
+    """A descriptor that lets a caller register one event callback by assignment: `chain_writer.on_blocks = callback`.
 
     New code uses `Listeners.subscribe` instead.
     """

@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from facechain.consensus.base.errors import ConsensusError, RuleViolation
+from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.block import Block
 from facechain.consensus.statement import Statement
 from facechain.node.chain.chain_writer import ChainWriter
@@ -65,10 +66,11 @@ _log = logging.getLogger(__name__)
 class ChainBridge:
     """Passes received blocks and statements to the chain and mempool, and announces new ones to peers."""
 
+    @old_keywords(runner="chain_writer")
     def __init__(
         self,
         *,
-        runner: ChainWriter,
+        chain_writer: ChainWriter,
         recent: RecentStatements,
         sync: Synchronizer,
         relay: Relay,
@@ -76,12 +78,12 @@ class ChainBridge:
         perform: Callable[[Iterable[Action]], None],
         clock_ms: Callable[[], int],
     ) -> None:
-        """Connect the chain and mempool in `runner` to the protocols that download blocks and relay statements.
+        """Connect the chain and mempool in `chain_writer` to the protocols that download blocks and relay statements.
 
         Those protocols do no I/O themselves. `perform` carries out the actions that they ask for, such as
         sending a message.
         """
-        self._runner = runner
+        self._chain_writer = chain_writer
         self._recent = recent
         self._sync = sync
         self._relay = relay
@@ -91,14 +93,17 @@ class ChainBridge:
         self._flush_at = 0.0
         self._last_announced_to: PeerId = 0
         self.equivocations = EquivocationWatch(
-            chain=runner.chain, pool=runner.mempool.pool, found=sync.equivocations, now_ms=clock_ms
+            chain=chain_writer.chain,
+            pool=chain_writer.mempool.pool,
+            found=sync.equivocations,
+            now_ms=clock_ms,
         )
-        self.splits = SplitWatch(runner.chain)
+        self.splits = SplitWatch(chain_writer.chain)
         self.on_admitted: Callable[[], None] = lambda: None
         """Callback that is called when statements from peers have entered the mempool."""
-        runner.moved.subscribe(self._on_update)
-        runner.moved.subscribe(self.equivocations.on_update)
-        runner.relayed.subscribe(self._on_relayed)
+        chain_writer.moved.subscribe(self._on_update)
+        chain_writer.moved.subscribe(self.equivocations.on_update)
+        chain_writer.relayed.subscribe(self._on_relayed)
 
     async def run(self) -> None:
         """Connect received blocks, admit received statements and run the protocol timers, until cancelled."""
@@ -125,7 +130,7 @@ class ChainBridge:
                 self._relay.on_checked(item.statement for item in statements)
 
     async def _connect(self, ready: Sequence[BlockReady]) -> None:
-        _, refused = await self._runner.add_blocks([item.block for item in ready], self._announce)
+        _, refused = await self._chain_writer.add_blocks([item.block for item in ready], self._announce)
         for block_hash, error in refused:
             self._on_refused(block_hash, error)
         self._perform(self._sync.on_tip_changed(time.monotonic()))
@@ -145,7 +150,7 @@ class ChainBridge:
 
     async def _admit(self, received: Sequence[StatementReceived]) -> None:
         sources = {item.statement.leaf: item.peer for item in received}
-        results = await self._runner.relay([item.statement for item in received])
+        results = await self._chain_writer.relay([item.statement for item in received])
         for statement, error in results:
             peer = sources.get(statement.leaf)
             if error is None:
@@ -181,7 +186,7 @@ class ChainBridge:
         candidates = [
             item for item, error in refused if not (isinstance(error, RuleViolation) and error.rule.punish)
         ]
-        votes = await self._runner.take_votes(candidates)
+        votes = await self._chain_writer.take_votes(candidates)
         self.announce_statements(votes)
         return votes
 
@@ -223,7 +228,7 @@ class ChainBridge:
             self._recent.add(block)
         # Peers fetch the ancestors of an announced block, so announce only the last, once all are connected.
         announce = self._announce if len(blocks) == 1 else lambda _: None
-        update, refused = await self._runner.add_blocks(blocks, announce)
+        update, refused = await self._chain_writer.add_blocks(blocks, announce)
         own = {block.hash for block in blocks}
         for block_hash in own:
             self.equivocations.on_block(block_hash)
@@ -278,7 +283,7 @@ class ChainBridge:
             returned = (
                 item for block in blocks_in_memory(update.disconnected) for item in block.body.statements
             )
-            pool = self._runner.mempool.pool
+            pool = self._chain_writer.mempool.pool
             self.announce_statements(item for item in returned if item.leaf in pool)
 
     async def _tick(self) -> None:
@@ -289,7 +294,10 @@ class ChainBridge:
             try:
                 if now >= offer_at:
                     offer_at = now + REOFFER_SECONDS
-                    waiting = (*self._runner.chain.votes.told(), *self._runner.mempool.pool.leaves())
+                    waiting = (
+                        *self._chain_writer.chain.votes.told(),
+                        *self._chain_writer.mempool.pool.leaves(),
+                    )
                     self._relay.offer_again(waiting[:MAX_INVENTORY])
                 self._perform(self._sync.on_tick(now))
                 self._perform(self._relay.on_tick(now))
@@ -301,10 +309,10 @@ class ChainBridge:
         """After a store failure, periodically retry the chain's interrupted work until it succeeds."""
         while True:
             await asyncio.sleep(STORE_RETRY_SECONDS)
-            if self._runner.trouble is None:
+            if self._chain_writer.trouble is None:
                 continue
             try:
-                await self._runner.retry()
+                await self._chain_writer.retry()
             except StoreError as error:
                 _log.debug("the store still fails: %s", error)
             else:

@@ -16,6 +16,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 
+from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.block import Block
 from facechain.consensus.statement import Statement
 from facechain.node.chain.active_chain import ActiveChain
@@ -69,10 +70,11 @@ _log = logging.getLogger(__name__)
 class MessageLoop:
     """Passes messages between the peer connections and the protocol state machines. Start it by calling `run`."""
 
+    @old_keywords(runner="chain_writer")
     def __init__(
         self,
         *,
-        runner: ChainWriter,
+        chain_writer: ChainWriter,
         door: PeerAdmission,
         clock_ms: Callable[[], int],
         own_key: bytes,
@@ -81,14 +83,14 @@ class MessageLoop:
     ) -> None:
         """Set up the exchange of blocks, statements and the image files in `folders` with peers.
 
-        `runner` writes the chain and mempool. `own_key` and `own_address` (if known) identify this node.
+        `chain_writer` writes the chain and mempool. `own_key` and `own_address` (if known) identify this node.
         """
-        self._runner = runner
+        self._chain_writer = chain_writer
         self._door = door
         self._clock_ms = clock_ms
         self._own_key = own_key
         self._recent = RecentStatements()
-        self.sync = _synchronizer(runner.chain, self.find_statement)
+        self.sync = _synchronizer(chain_writer.chain, self.find_statement)
         self.relay = Relay(
             self.find_statement,
             counts=self.sync.counts,
@@ -99,20 +101,20 @@ class MessageLoop:
         self.links: dict[PeerId, PeerLink] = {}
         self._clones = CloneWatch()
         self.clocks = ClockOffsets(
-            runner.chain.params.future_limit_ms // 2, setting_ms=lambda: clock_ms() - monotonic_ms()
+            chain_writer.chain.params.future_limit_ms // 2, setting_ms=lambda: clock_ms() - monotonic_ms()
         )
         self._gossip = AddressGossip(
             book=door.book, clocks=self.clocks, links=self.links, clock_ms=clock_ms, own_address=own_address
         )
         self.images = ImageExchange(
-            runner=runner,
+            chain_writer=chain_writer,
             folders=folders,
             clocks=self.sync.clocks,
             is_behind=self.sync.is_behind,
             perform=self.perform,
         )
         self._dispatcher = MessageDispatcher(
-            chain=runner.chain,
+            chain=chain_writer.chain,
             sync=self.sync,
             relay=self.relay,
             gossip=self._gossip,
@@ -121,7 +123,7 @@ class MessageLoop:
             images=self.images,
         )
         self.work = ChainBridge(
-            runner=runner,
+            chain_writer=chain_writer,
             recent=self._recent,
             sync=self.sync,
             relay=self.relay,
@@ -134,7 +136,7 @@ class MessageLoop:
 
     def _intake_capacity(self) -> int:
         """Return how many statements this node may request from peers at a time, given the free space in its mempool."""
-        pool = self._runner.mempool.pool
+        pool = self._chain_writer.mempool.pool
         return max(REQUESTED_WHEN_FULL, pool.limits.statements - len(pool))
 
     def find_statement(self, leaf: bytes) -> Statement | None:
@@ -142,11 +144,15 @@ class MessageLoop:
 
         The mempool, the latest blocks and the administrators' checkpoint votes are searched.
         """
-        return self._runner.intake.find(leaf) or self._recent.get(leaf) or self._runner.chain.votes.get(leaf)
+        return (
+            self._chain_writer.intake.find(leaf)
+            or self._recent.get(leaf)
+            or self._chain_writer.chain.votes.get(leaf)
+        )
 
     def _is_unconfirmed(self, leaf: bytes) -> bool:
         """Return whether a statement is still unconfirmed, and so worth announcing to peers."""
-        return leaf in self._runner.mempool.pool or self._runner.chain.votes.get(leaf) is not None
+        return leaf in self._chain_writer.mempool.pool or self._chain_writer.chain.votes.get(leaf) is not None
 
     async def run(self) -> None:
         """Process received blocks and statements, run the protocol timers, and fetch images, until cancelled."""
@@ -276,7 +282,7 @@ class MessageLoop:
             )
             self.sync.clocks[link.id].is_transferring = link.connection.is_transferring
             self.sync.clocks[link.id].may_be_alive = link.connection.may_be_alive
-            waiting = (*self._runner.mempool.pool.leaves(), *self._runner.chain.votes.told())
+            waiting = (*self._chain_writer.mempool.pool.leaves(), *self._chain_writer.chain.votes.told())
             self.perform(self.relay.on_connected(link.id, waiting, blocks_only=link.blocks_only))
             if not link.blocks_only:
                 host = link.connection.remote[0]

@@ -15,6 +15,7 @@ from dataclasses import replace
 from functools import partial
 from random import SystemRandom
 
+from facechain.consensus.base.renamed import old_keywords
 from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.image_store.due.unservable_files import WithheldFiles
 from facechain.node.image_store.storage.combined_store import ImageFolders
@@ -55,12 +56,13 @@ class NetworkingService:
     Call `save_last` afterwards, to store which peers to reconnect to at the next start.
     """
 
+    @old_keywords(runner="chain_writer")
     def __init__(
         self,
         *,
         config: NodeConfig,
         store: Store,
-        runner: ChainWriter,
+        chain_writer: ChainWriter,
         own_key: bytes,
         clock_ms: Callable[[], int],
     ) -> None:
@@ -68,14 +70,14 @@ class NetworkingService:
         self._config = config
         self._limits = ConnectionLimits(max_inbound=config.max_inbound)
         self._store = store
-        self._runner = runner
+        self._chain_writer = chain_writer
         self._clock_ms = clock_ms
         random = SystemRandom()
         memory = load_stored_peers(
             store, random=random, new_secret=partial(secrets.token_bytes, SECRET_BYTES)
         )
         if memory.trouble is not None:
-            runner.note_trouble(memory.trouble)
+            chain_writer.note_trouble(memory.trouble)
         self.book, self.bans = memory.book, memory.bans
         self.door = PeerAdmission(
             book=self.book,
@@ -86,10 +88,10 @@ class NetworkingService:
             deny=config.deny,
             mirrors=config.mirror_peers,
         )
-        runner.chain.erasures.keep_in(config.layout.erasures)
-        self.images = _open_image_folders(config, runner)
+        chain_writer.chain.erasures.keep_in(config.layout.erasures)
+        self.images = _open_image_folders(config, chain_writer)
         self.hub = MessageLoop(
-            runner=runner,
+            chain_writer=chain_writer,
             door=self.door,
             clock_ms=clock_ms,
             own_key=own_key,
@@ -123,7 +125,7 @@ class NetworkingService:
             admits_host=self.door.admits_host,
             make_room=self.hub.make_room,
             limits=self._limits,
-            genesis=GenesisOffer(encoded=self._runner.chain.genesis.encode(), refusal=refusal),
+            genesis=GenesisOffer(encoded=self._chain_writer.chain.genesis.encode(), refusal=refusal),
         )
 
     async def run(self, local: LocalNode) -> None:
@@ -170,18 +172,18 @@ class NetworkingService:
             if link.dialed is not None:
                 self.book.on_alive(*link.dialed, now_ms)
         snapshot = take_peer_snapshot(self.book, self.bans, now_ms)
-        await self._runner.call(partial(save_peer_snapshot, self._store, snapshot))
+        await self._chain_writer.call(partial(save_peer_snapshot, self._store, snapshot))
 
     async def save_last(self) -> None:
         """At a clean shutdown, save the address book, the bans, and the peers to reconnect to at the next start."""
         snapshot = take_peer_snapshot(self.book, self.bans, self._clock_ms(), self._last_anchors)
         try:
-            await self._runner.call(partial(save_peer_snapshot, self._store, snapshot))
+            await self._chain_writer.call(partial(save_peer_snapshot, self._store, snapshot))
         except StoreError as error:
             _log.warning("could not save the address book: %s", error)
 
 
-def _open_image_folders(config: NodeConfig, runner: ChainWriter) -> ImageFolders:
+def _open_image_folders(config: NodeConfig, chain_writer: ChainWriter) -> ImageFolders:
     """Return the node's image storage, with its reference copies and the list of files that it must not serve."""
     if config.mirror_authors and not config.mirror:
         _log.warning("mirror_authors has no effect, because this node is no mirror; set mirror = true")
@@ -195,7 +197,7 @@ def _open_image_folders(config: NodeConfig, runner: ChainWriter) -> ImageFolders
     return replace(
         folders,
         keys=config.layout.keys,
-        hidden=WithheldFiles(runner.chain, config.layout.hidden_pictures, held=folders),
+        hidden=WithheldFiles(chain_writer.chain, config.layout.hidden_pictures, held=folders),
         references=References(config.layout.references, quota_bytes=config.references_mib * 2**20),
     )
 

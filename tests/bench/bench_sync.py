@@ -72,7 +72,7 @@ def accept(chain: ActiveChain, blocks: list[Block]) -> float:
 async def catch_up(folder: Path, genesis: Genesis, blocks: list[Block]) -> tuple[float, float]:
     """Return the seconds of a catch-up, and the longest time that the loop of both nodes stood still."""
     async with live_node(folder / "full", genesis) as full:
-        await full.node.runner.add_blocks(blocks, lambda _block: None)
+        await full.node.chain_writer.add_blocks(blocks, lambda _block: None)
         started = time.perf_counter()
         worst = asyncio.create_task(longest_stall())
         async with live_node(folder / "new", genesis, peers=[full]) as new:

@@ -1,7 +1,7 @@
 """A whole node on the simulated network: `service.Node` itself, in a process of its own.
 
 Everything from the composition root down is the node's own code, on an event loop in virtual time (`process`): hub,
-dialer, chain runner, mempool, machines, connections with their queues. What comes from outside is the simulation's
+dialer, chain writer, mempool, machines, connections with their queues. What comes from outside is the simulation's
 (`ambient`): clock, chance, sockets; no HTTP API; and a store that keeps what was committed. Work of threads takes time,
 and messages come in meanwhile.
 """
@@ -132,11 +132,11 @@ class SimNode(Host):
 
     @property
     def mempool(self) -> DurableMempool:
-        return self.node.runner.mempool
+        return self.node.chain_writer.mempool
 
     @property
     def intake(self) -> StatementIntake:
-        return self.node.runner.intake
+        return self.node.chain_writer.intake
 
     @property
     def sync(self) -> Synchronizer:
@@ -208,7 +208,7 @@ class SimNode(Host):
             self.events.note("no start", self.name)
             self.on_crash()
             return
-        self.node.runner.moved.subscribe(self._on_update)
+        self.node.chain_writer.moved.subscribe(self._on_update)
         self.headers_before = frozenset(chain.tree.nodes)
         self.headers_seen = self.headers_before
         self._stop = asyncio.Event()

@@ -188,8 +188,8 @@ def check_states(nodes: Iterable[SimNode]) -> None:
 
 def check_promises(node: SimNode, promised: Iterable[Statement]) -> None:
     """What a node acknowledged is on its chain or on its disk, whenever it is not between two of its steps."""
-    runner = node.node.runner
-    if runner._unapplied or runner._changes:
+    chain_writer = node.node.chain_writer
+    if chain_writer._unapplied or chain_writer._changes:
         return
     with node.aside(), node.chain.snapshot() as reader:
         for statement in promised:

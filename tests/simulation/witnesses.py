@@ -97,7 +97,7 @@ async def run_witness(node, key, folder, *, depth, is_old, on_vote):
         tell=lambda _: None,
     )
     moved = asyncio.Event()
-    node.node.runner.moved.subscribe(lambda *_: moved.set())
+    node.node.chain_writer.moved.subscribe(lambda *_: moved.set())
     while True:
         await moved.wait()
         moved.clear()

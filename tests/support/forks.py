@@ -28,7 +28,7 @@ class Server(ApiThread):
 
     def __enter__(self):
         super().__enter__()
-        self.node.runner.moved.subscribe(lambda update, _: self.blocks.extend(update.connected))
+        self.node.chain_writer.moved.subscribe(lambda update, _: self.blocks.extend(update.connected))
         return self
 
     @property
@@ -78,7 +78,7 @@ class Servers(ExitStack):
         server = self.enter_context(Server(objects))
         if copy_of is not None:
             server.node.clock.now_ms = copy_of.node.clock.now_ms + self.count
-            server._call(server.node.runner.add_blocks(copy_of.blocks, lambda _: None))
+            server._call(server.node.chain_writer.add_blocks(copy_of.blocks, lambda _: None))
         return server
 
 

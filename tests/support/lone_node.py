@@ -77,20 +77,20 @@ class LoneNode:
         self._stack = AsyncExitStack()
         store = self._stack.enter_context(self.open_store())
         self.chain = ActiveChain.open(store, self.genesis)
-        runner = ChainWriter.open(self.chain, self.now_ms, self.limits)
-        self.runner = await self._stack.enter_async_context(runner)
-        self.runner.moved.subscribe(self._on_update)
+        chain_writer = ChainWriter.open(self.chain, self.now_ms, self.limits)
+        self.chain_writer = await self._stack.enter_async_context(chain_writer)
+        self.chain_writer.moved.subscribe(self._on_update)
         self.reorgs = ReorgWatch(
             self.chain, deep_blocks=self.deep_blocks, now_ms=self.now_ms, tell=self.events.publish
         )
-        self.runner.moved.subscribe(self.reorgs.on_update)
-        self.runner.blocks_taken.subscribe(self.reorgs.look)
+        self.chain_writer.moved.subscribe(self.reorgs.on_update)
+        self.chain_writer.blocks_taken.subscribe(self.reorgs.look)
         self.equivocations = Equivocations()
         self.watch = EquivocationWatch(
             chain=self.chain, pool=self.pool, found=self.equivocations, now_ms=self.now_ms
         )
         self.watch.tell = self.events.publish
-        self.runner.moved.subscribe(self.watch.on_update)
+        self.chain_writer.moved.subscribe(self.watch.on_update)
         return self
 
     async def __aexit__(
@@ -100,7 +100,7 @@ class LoneNode:
 
     @property
     def pool(self) -> Mempool:
-        return self.runner.mempool.pool
+        return self.chain_writer.mempool.pool
 
     def now_ms(self) -> int:
         return self.clock.now_ms
@@ -123,10 +123,10 @@ class LoneNode:
         return self.clock_is_wrong
 
     def store_trouble(self) -> StoreTrouble | None:
-        trouble = self.runner.trouble
+        trouble = self.chain_writer.trouble
         if trouble is None:
             return None
-        return StoreTrouble(reason=trouble.diagnostics(), since_ms=self.runner.trouble_since_ms)
+        return StoreTrouble(reason=trouble.diagnostics(), since_ms=self.chain_writer.trouble_since_ms)
 
     def peers(self) -> Sequence[PeerInfo]:
         return self.connected
@@ -141,7 +141,7 @@ class LoneNode:
         raise AssertionError(f"a lone node has no connection to end, got {connection}")
 
     async def submit(self, statements: Sequence[Statement]) -> Sequence[Submission]:
-        answers = await self.runner.submit(statements)
+        answers = await self.chain_writer.submit(statements)
         await self.watch.on_submitted(answers)
         return answers
 
@@ -149,7 +149,7 @@ class LoneNode:
         return None
 
     async def settled(self) -> None:
-        await self.runner.call(lambda: None)
+        await self.chain_writer.call(lambda: None)
 
     def _on_update(self, update: ChainUpdate, drops: Sequence[Drop]) -> None:
         tip = update.connected[-1]
@@ -211,13 +211,13 @@ class LoneNode:
     def template(self, key: LedgerKey = PRODUCER) -> Template:
         """Build the next block from the mempool."""
         return self.chain.make_template(
-            self.runner.mempool.select(), producer=key.public, now_ms=self.now_ms()
+            self.chain_writer.mempool.select(), producer=key.public, now_ms=self.now_ms()
         )
 
     async def seal_template(self, template: Template, *, key: LedgerKey = PRODUCER) -> Block:
         """Find a nonce, seal and connect."""
         block = Block(seal_header(key, self.chain.network_id, solve(template.header)), template.body)
         self.clock.now_ms = max(self.clock.now_ms, block.header.time_ms)
-        _, refused = await self.runner.add_blocks([block], lambda _: None)
+        _, refused = await self.chain_writer.add_blocks([block], lambda _: None)
         assert not refused, refused
         return block

@@ -38,7 +38,7 @@ class RotatingThief:
             return block
 
         def template_with_rotation(key):
-            statements = [self._sign(self._rotation()), *self.node.runner.mempool.select()]
+            statements = [self._sign(self._rotation()), *self.node.chain_writer.mempool.select()]
             return self.node.chain.make_template(statements, producer=key.public, now_ms=self.node.now_ms())
 
         if unseen:
@@ -58,7 +58,7 @@ class RotatingThief:
         return self.node.sign(key, payload, sequence=sequence + len(self.node.pool.of_author(key.public)))
 
     async def _queue(self, payload):
-        await self.node.runner.submit([self._sign(payload)])
+        await self.node.chain_writer.submit([self._sign(payload)])
 
     async def _rotate(self):
         await self._queue(self._rotation())

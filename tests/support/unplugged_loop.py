@@ -20,7 +20,9 @@ class UnpluggedLoop(MessageLoop):
 
     def __init__(self, node: LoneNode):
         admission = PeerAdmission(book=make_book(), bans=BanList(), clock_ms=node.now_ms, max_inbound=2)
-        super().__init__(runner=node.runner, door=admission, clock_ms=node.now_ms, own_key=seed("own"))
+        super().__init__(
+            chain_writer=node.chain_writer, door=admission, clock_ms=node.now_ms, own_key=seed("own")
+        )
         node.clock.now_ms += HOUR_MS
         self.node = node
         self.actions = []

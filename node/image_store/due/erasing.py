@@ -16,6 +16,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
+from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.state import StateView
 from facechain.consensus.withhold_or_erase_requests import Erasure
@@ -41,9 +42,10 @@ _log = logging.getLogger(__name__)
 class Eraser:
     """A background task that deletes this node's copies of files named in erasure requests."""
 
-    def __init__(self, runner: ChainWriter, folders: ImageFolders) -> None:
+    @old_keywords(runner="chain_writer")
+    def __init__(self, chain_writer: ChainWriter, folders: ImageFolders) -> None:
         """Subscribe to changes of the tip. Nothing is deleted until `run` is called."""
-        self._chain = runner.chain
+        self._chain = chain_writer.chain
         self._folders = folders
         self._states = FileStates()
         self._groups = GroupIndex()
@@ -56,7 +58,7 @@ class Eraser:
         """
         self._by_administrators: set[Erasure] = set()
         self._wake = asyncio.Event()
-        runner.moved.subscribe(lambda _update, _drops: self._wake.set())
+        chain_writer.moved.subscribe(lambda _update, _drops: self._wake.set())
 
     async def run(self) -> None:
         """Carry out erasure requests as they are confirmed, until cancelled."""

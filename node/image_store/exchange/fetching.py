@@ -16,6 +16,7 @@ from heapq import nlargest
 from typing import Final
 
 from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.block import Block
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Retract
@@ -54,10 +55,11 @@ _log = logging.getLogger(__name__)
 class ImageFetcher:
     """Fetches the registered images that this node lacks. `run` works until it is cancelled."""
 
+    @old_keywords(runner="chain_writer")
     def __init__(
         self,
         *,
-        runner: ChainWriter,
+        chain_writer: ChainWriter,
         folders: ImageFolders,
         clocks: Mapping[PeerId, ReplyClock],
         is_behind: Callable[[], bool],
@@ -68,13 +70,13 @@ class ImageFetcher:
         `is_behind` returns whether the node is still downloading blocks, which take priority. `perform`
         carries out network actions, such as sending a request to a peer.
         """
-        self._runner = runner
+        self._chain_writer = chain_writer
         self._folders = folders
         self._is_behind = is_behind
         self._perform = perform
         self._fetch = FileFetch(clocks)
         self._agenda = ImageFetchSchedule()
-        self._missing = MissingImages(runner.chain, folders)
+        self._missing = MissingImages(chain_writer.chain, folders)
         self.on_demand = OnDemandFetcher(
             folders=folders,
             missing=self._missing,
@@ -100,7 +102,7 @@ class ImageFetcher:
         """The peers of wire version 4. A mirror gets their images through the cache."""
         self.on_cached: Callable[[], None] = lambda: None
         """Called on a mirror when the cache has new files."""
-        runner.moved.subscribe(self._on_update)
+        chain_writer.moved.subscribe(self._on_update)
 
     # Events.
 
@@ -210,7 +212,7 @@ class ImageFetcher:
         return self._fetch.has_peers and self._folders.fetched.is_wanted
 
     def _schedule_all_blocks(self) -> None:
-        chain = self._runner.chain
+        chain = self._chain_writer.chain
         self._agenda.on_blocks(max(chain.pruned_below, 1), chain.tree.tip.height)
 
     def _idle_seconds(self) -> float:
@@ -243,14 +245,14 @@ class ImageFetcher:
         """Pause fetching images for a minute after an error, and schedule all blocks to be checked again afterwards."""
         _log.warning("fetching images is paused for %g s: %s", FIT_SECONDS, error)
         self._paused_until = time.monotonic() + FIT_SECONDS
-        self._fetch.drop(range(self._runner.chain.tree.tip.height + 1))
+        self._fetch.drop(range(self._chain_writer.chain.tree.tip.height + 1))
         self._schedule_all_blocks()
 
     async def _clean(self) -> None:
         """Remove cached images that were withdrawn, were in disconnected blocks, or exceed the quota."""
         left, self._disconnected = self._disconnected, []
         if left:
-            await asyncio.to_thread(self._missing.forget, left, self._runner.mempool.pool)
+            await asyncio.to_thread(self._missing.forget, left, self._chain_writer.mempool.pool)
         withdrawn, self._withdrawn = self._withdrawn, []
         for height in await asyncio.to_thread(self._missing.withdraw, withdrawn) if withdrawn else ():
             self._fetch.drop(range(height, height + 1))
@@ -258,7 +260,7 @@ class ImageFetcher:
             self._agenda.on_searched(height, got=1, left=1, now=time.monotonic())
         decisions, self._decisions = self._decisions, []
         if decisions and (heights := await asyncio.to_thread(self._missing.reinstated, decisions)):
-            self._agenda.on_blocks(min(heights), self._runner.chain.tree.tip.height)
+            self._agenda.on_blocks(min(heights), self._chain_writer.chain.tree.tip.height)
         if time.monotonic() >= self._fit_at:
             self._fit_at = time.monotonic() + FIT_SECONDS
             await asyncio.to_thread(self._folders.fetched.fit)

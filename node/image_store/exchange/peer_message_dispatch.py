@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
+from facechain.consensus.base.renamed import old_keywords
 from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.image_store.due.contents import SetContents
 from facechain.node.image_store.due.erasing import Eraser
@@ -41,10 +42,11 @@ _SETS_VERSION = BY_TYPE[GetSetFiles].since
 class ImageExchange:
     """Serves image files to peers and fetches missing ones from them."""
 
+    @old_keywords(runner="chain_writer")
     def __init__(
         self,
         *,
-        runner: ChainWriter,
+        chain_writer: ChainWriter,
         folders: ImageFolders | None,
         clocks: Mapping[PeerId, ReplyClock],
         is_behind: Callable[[], bool],
@@ -54,21 +56,27 @@ class ImageExchange:
 
         The other arguments are passed on to `ImageFetcher`.
         """
-        self.server = ImageServer(folders, runner.chain.block)
+        self.server = ImageServer(folders, chain_writer.chain.block)
         self.fetcher: ImageFetcher | None = None
         self._eraser: Eraser | None = None
         self.upkeep: ImageUpkeep | None = None
         self.mirror: SetMirror | None = None
-        contents = None if folders is None else SetContents(runner.chain, folders)
+        contents = None if folders is None else SetContents(chain_writer.chain, folders)
         self._set_server = SetServer(contents)
         if folders is not None and contents is not None:
-            self._eraser = Eraser(runner, folders)
+            self._eraser = Eraser(chain_writer, folders)
             self.fetcher = ImageFetcher(
-                runner=runner, folders=folders, clocks=clocks, is_behind=is_behind, perform=perform
+                chain_writer=chain_writer,
+                folders=folders,
+                clocks=clocks,
+                is_behind=is_behind,
+                perform=perform,
             )
-            self.mirror = SetMirror(runner, contents, clocks=clocks, is_behind=is_behind, perform=perform)
+            self.mirror = SetMirror(
+                chain_writer, contents, clocks=clocks, is_behind=is_behind, perform=perform
+            )
             self.fetcher.on_cached = self.mirror.retry_soon
-            self.upkeep = ImageUpkeep(runner, folders, self.fetcher, self.mirror)
+            self.upkeep = ImageUpkeep(chain_writer, folders, self.fetcher, self.mirror)
 
     async def run(self) -> None:
         """Fetch missing files and delete erased ones until cancelled. Return at once if the node stores no images."""

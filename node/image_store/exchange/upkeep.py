@@ -23,6 +23,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iter
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
+from facechain.consensus.base.renamed import old_keywords
 from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.chain.tip_change_types import ChainUpdate
 from facechain.node.image_store.due.catalogue import SetCatalogue
@@ -97,17 +98,18 @@ class MissingFiles:
 class ImageUpkeep:
     """Keeps `missing_files` and `data_sets` current, and repairs the uploads. `run` works until it is cancelled."""
 
+    @old_keywords(runner="chain_writer")
     def __init__(
-        self, runner: ChainWriter, folders: ImageFolders, fetcher: ImageFetcher, mirror: SetMirror
+        self, chain_writer: ChainWriter, folders: ImageFolders, fetcher: ImageFetcher, mirror: SetMirror
     ) -> None:
         self._folders, self._fetcher, self._mirror = folders, fetcher, mirror
-        self._runner = runner
+        self._chain_writer = chain_writer
         self.may_lack_blocks: Callable[[], bool] = lambda: False
         """Returns whether the node is still catching up. The node sets this."""
         self.first_new_height: int | None = None
         """The first block whose uploads cannot have been lost in a restore. The node sets this if it was not restored."""
         self._started_ms = time.time_ns() // 1_000_000
-        self._catalogue, self._tally = SetCatalogue(runner.chain), SetTally()
+        self._catalogue, self._tally = SetCatalogue(chain_writer.chain), SetTally()
         self._reading, self._counting = asyncio.Lock(), asyncio.Lock()
         self._rounds = itertools.count()
         self._new: set[bytes] = set()
@@ -123,7 +125,7 @@ class ImageUpkeep:
         self.missing_files: MissingFiles | None = None
         """The latest count, or None until the first is complete."""
         self.data_sets: SetHoldings | None = None
-        runner.moved.subscribe(self._on_update)
+        chain_writer.moved.subscribe(self._on_update)
 
     def _on_update(self, update: ChainUpdate, _drops: Sequence[Drop]) -> None:
         blocks = list(blocks_in_memory(update.connected))
@@ -186,7 +188,7 @@ class ImageUpkeep:
         """Delete what the operator has hidden with `--delete`."""
         if not await asyncio.to_thread(self._folders.hidden.to_delete):
             return
-        mempool = await self._runner.call(lambda: list(self._runner.mempool.pool))
+        mempool = await self._chain_writer.call(lambda: list(self._chain_writer.mempool.pool))
         steps = delete_marked(self._mirror.contents, mempool=mempool, may_lack_blocks=self.may_lack_blocks())
         while await asyncio.to_thread(_advance, steps):
             pass

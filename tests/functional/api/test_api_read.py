@@ -183,9 +183,9 @@ async def test_statement_between_chain_and_mempool_is_waited_for() -> None:
 
         def come_back() -> None:
             go_on.wait(20)
-            served.node.runner.mempool.submit([statement])
+            served.node.chain_writer.mempool.submit([statement])
 
-        change = asyncio.create_task(served.node.runner.call(come_back))
+        change = asyncio.create_task(served.node.chain_writer.call(come_back))
         asked = asyncio.create_task(served.get(f"/v1/statements/{statement.id.hex()}"))
         done, _ = await asyncio.wait({asked}, timeout=0.3)
         assert not done

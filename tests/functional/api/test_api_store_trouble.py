@@ -10,11 +10,11 @@ from support.api import serve
 
 async def test_a_failing_store_is_shown_by_status_health_metrics_and_pages() -> None:
     async with serve() as api:
-        runner = api.node.runner
+        chain_writer = api.node.chain_writer
         assert (await api.get("/v1/status"))["store"] == {"state": "ok", "reason": None, "since_ms": None}
         assert (await api.get("/healthz"))["status"] == "ok"
         assert "has accepted no new data" not in await api.page("/")
-        runner.note_trouble(StoreFull("no space left on device"))
+        chain_writer.note_trouble(StoreFull("no space left on device"))
         assert (await api.get("/v1/status"))["store"] == {
             "state": "failing",
             "reason": "store-full: no space left on device",
@@ -26,7 +26,7 @@ async def test_a_failing_store_is_shown_by_status_health_metrics_and_pages() -> 
         assert "facechain_store_failing 1.0" in await api.page("/metrics")
         for path in ("/", "/network", "/block/0"):
             assert "This node has accepted no new data since" in await api.page(path)
-        await runner.retry()
+        await chain_writer.retry()
         assert (await api.get("/healthz"))["status"] == "ok"
 
 

@@ -116,7 +116,7 @@ async def test_list_follows_a_reorganisation():
         other = rival.batch(PRODUCER)
         blocks = [rival.mine([other]), *rival.mine_many(3)]
         node.clock.now_ms = blocks[-1].header.time_ms
-        await node.runner.add_blocks(blocks, lambda _: None)
+        await node.chain_writer.add_blocks(blocks, lambda _: None)
         assert await listed(served, "id") == [other.id.hex()]
         await node.seal()
         assert await listed(served, "id") == [group, other.id.hex()]

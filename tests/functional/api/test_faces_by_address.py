@@ -155,7 +155,7 @@ async def test_reorganisation_takes_a_withdrawal_and_then_the_batch_away(objects
             ([rival.mine([]) for _ in range(2)], expected()),
             ([without.mine([]) for _ in range(4)], [None] * len(TEXTS)),
         ):
-            await node.runner.add_blocks(blocks, lambda _: None)
+            await node.chain_writer.add_blocks(blocks, lambda _: None)
             assert await chosen(served, batch.id) == faces
 
 

@@ -330,7 +330,7 @@ async def test_text_stays_hidden_after_a_reorganisation_and_after_pruning():
         assert await listed(served) == [None]
         blocks = rival.mine_many(4)
         node.clock.now_ms = blocks[-1].header.time_ms
-        await node.runner.add_blocks(blocks, lambda _: None)
+        await node.chain_writer.add_blocks(blocks, lambda _: None)
         assert await listed(served) == []
         for statement in (*batch.parts, *batch.stages.values()):  # they wait in the mempool again
             assert SECRET not in await served.page(f"/statement/{statement.id.hex()}")

@@ -55,7 +55,7 @@ class Lab:
         folder = shutil.copytree(self._root / "objects", self._root / name)
         lose(folder, without)
         mirror = self._stack.enter_context(ApiThread(self.node.genesis, objects=folder))
-        mirror._call(mirror.node.runner.add_blocks(self._blocks[:blocks], lambda _: None))
+        mirror._call(mirror.node.chain_writer.add_blocks(self._blocks[:blocks], lambda _: None))
         mirror.node.clock.now_ms = self.node.node.clock.now_ms
         return mirror
 

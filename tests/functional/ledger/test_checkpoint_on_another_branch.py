@@ -15,7 +15,7 @@ ADMINISTRATORS = keys(3, start=50)
 
 
 async def add(node: LiveNode, blocks: list[Block]) -> None:
-    _, refused = await node.node.runner.add_blocks(blocks, lambda _block: None)
+    _, refused = await node.node.chain_writer.add_blocks(blocks, lambda _block: None)
     assert not refused
     assert node.tip == blocks[-1].hash
 

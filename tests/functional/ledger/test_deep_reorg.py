@@ -48,11 +48,11 @@ def mine_with(chain: LongChain, waiting: Sequence[Statement]) -> list[Block]:
     return [chain.mine([queue.pop(0)] if number % STATEMENT_EVERY == 0 else ()) for number in range(DEPTH)]
 
 
-async def add(runner: ChainWriter, blocks: Sequence[Block]) -> ChainUpdate:
+async def add(chain_writer: ChainWriter, blocks: Sequence[Block]) -> ChainUpdate:
     """Hand blocks over in groups; return the last move."""
     update = ChainUpdate()
     for start in range(0, len(blocks), GROUP):
-        update, refused = await runner.add_blocks(blocks[start : start + GROUP], nobody)
+        update, refused = await chain_writer.add_blocks(blocks[start : start + GROUP], nobody)
         assert not refused
     return update
 
@@ -78,14 +78,14 @@ async def test_two_thousand_blocks_go_off_and_their_statements_are_sealed_again(
     winning = list(winning_end.mine_many(DEPTH + 1, delay_ms=GENESIS.params.spacing_ms + 1))
     told: list[ChainUpdate] = []
     with LmdbStore.open(tmp_path) as store:
-        async with ChainWriter.open(ActiveChain.open(store, GENESIS), lambda: NOW_MS) as runner:
-            runner.moved.subscribe(lambda update, _drops: told.append(update))
-            assert all(answer.queued for answer in await runner.submit(made[:10]))
-            await add(runner, [*common, *losing])
-            assert not len(runner.mempool.pool)
-            assert not (await add(runner, winning[:-1])).changed
-            assert runner.chain.tree.tip.hash == losing[-1].hash
-            update = await add(runner, winning[-1:])
+        async with ChainWriter.open(ActiveChain.open(store, GENESIS), lambda: NOW_MS) as chain_writer:
+            chain_writer.moved.subscribe(lambda update, _drops: told.append(update))
+            assert all(answer.queued for answer in await chain_writer.submit(made[:10]))
+            await add(chain_writer, [*common, *losing])
+            assert not len(chain_writer.mempool.pool)
+            assert not (await add(chain_writer, winning[:-1])).changed
+            assert chain_writer.chain.tree.tip.hash == losing[-1].hash
+            update = await add(chain_writer, winning[-1:])
             assert told[-1] == update
             assert [block.hash for block in update.disconnected] == [block.hash for block in losing]
             assert [block.hash for block in update.connected] == [block.hash for block in winning]
@@ -97,10 +97,10 @@ async def test_two_thousand_blocks_go_off_and_their_statements_are_sealed_again(
             by_hash = {block.hash: block for block in losing}
             assert [item.body for item in left] == [by_hash[item.hash].body for item in left]
             assert any(item.body.statements for item in left)
-            block = await mine_next(runner)
+            block = await mine_next(chain_writer)
             assert block.body.statements == tuple(made), "all statements came back, in order"
-            await add(runner, [block])
-            assert not len(runner.mempool.pool)
+            await add(chain_writer, [block])
+            assert not len(chain_writer.mempool.pool)
         again = ActiveChain.open(store, GENESIS)
         assert again.tree.tip.hash == block.hash
         clean = MemoryStore.open()
@@ -108,7 +108,7 @@ async def test_two_thousand_blocks_go_off_and_their_statements_are_sealed_again(
         assert contents(store) == contents(clean)
 
 
-async def mine_next(runner: ChainWriter) -> Block:
-    template = await runner.template(PRODUCER.public, NOW_MS)
+async def mine_next(chain_writer: ChainWriter) -> Block:
+    template = await chain_writer.template(PRODUCER.public, NOW_MS)
     assert not template.dropped
     return Block(seal_header(PRODUCER, GENESIS.network_id, solve(template.header)), template.body)

@@ -47,7 +47,7 @@ async def test_the_api_shows_who_sealed_two_blocks_on_one_parent(caplog: pytest.
         with api.node.events.subscribe() as listener:
             for block in (one, two):
                 api.node.clock.now_ms = block.header.time_ms
-                await api.node.runner.add_blocks([block], lambda _: None)
+                await api.node.chain_writer.add_blocks([block], lambda _: None)
                 api.node.watch.on_block(block.hash)
             events: list[Event | None] = []
             while not listener._queue.empty():

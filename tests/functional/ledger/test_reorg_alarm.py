@@ -33,7 +33,7 @@ def branches(start: LongChain, *lengths: int) -> list[list[Block]]:
 
 async def add(api: Served, blocks: list[Block]) -> None:
     api.node.clock.now_ms = max(api.node.clock.now_ms, blocks[-1].header.time_ms)
-    _, refused = await api.node.runner.add_blocks(blocks, nobody)
+    _, refused = await api.node.chain_writer.add_blocks(blocks, nobody)
     assert not refused
 
 
@@ -135,14 +135,16 @@ async def test_a_whole_node_watches_from_its_start(tmp_path: Path, caplog: pytes
     short, long, longest = branches(LongChain(genesis), 6, 7, 12)
     async with live_node(tmp_path, genesis) as live:
         for blocks in (short, long):
-            _, refused = await live.node.runner.add_blocks(blocks, nobody)
+            _, refused = await live.node.chain_writer.add_blocks(blocks, nobody)
             assert not refused
         assert live.tip == long[-1].hash
         assert (live.node.reorgs.counts.deep, live.node.reorgs.counts.deepest) == (1, 6)
         live.node.chain.policy = ChainPolicy(max_reorg=3)
-        await live.node.runner.add_blocks(longest, nobody)
+        await live.node.chain_writer.add_blocks(longest, nobody)
         assert live.node.reorgs.counts.refused_forks == 1
-        await live.node.runner.call(lambda: live.node.chain.store.transact(live.node.chain.flush_pending))
+        await live.node.chain_writer.call(
+            lambda: live.node.chain.store.transact(live.node.chain.flush_pending)
+        )
     assert len([record for record in caplog.records if record.levelname == "CRITICAL"]) == 2
     async with live_node(tmp_path, genesis) as live:
         assert live.tip == longest[-1].hash, "the new start allows it: max_reorg is 1,000 again"
@@ -155,11 +157,11 @@ async def test_refused_checkpoint_raises_the_alarm_without_a_further_block(tmp_p
     vote = ChainBuilder(genesis).statement(ADMIN, Checkpoint(height=1, block_hash=final.hash))
     async with live_node(tmp_path, genesis, max_reorg=2) as live:
         node = live.node
-        await node.runner.add_blocks(kept, nobody)
+        await node.chain_writer.add_blocks(kept, nobody)
         for arrival in order:
             assert node.reorgs.alarm is None
             if arrival == "votes":
-                await node.runner.take_votes([vote])
+                await node.chain_writer.take_votes([vote])
             else:
                 node.chain.accept_header(final.sealed, now_ms=final.header.time_ms)
         assert (node.reorgs.alarm.reason, node.reorgs.alarm.right) == ("refused-fork", final.hash)

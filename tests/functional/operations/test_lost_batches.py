@@ -129,7 +129,7 @@ def lose_chain(served):
     blocks = [rival.mine([rival.statement(SUBMITTER, Cancel(note="rival"))])]
     blocks += [rival.mine() for _ in range(served.node.chain.tree.tip.height + 1)]
     served.node.clock.now_ms = blocks[-1].header.time_ms
-    served._call(served.node.runner.add_blocks(blocks, lambda _: None))
+    served._call(served.node.chain_writer.add_blocks(blocks, lambda _: None))
     assert served.node.chain.tree.tip.hash == blocks[-1].hash
     served.seal()
 

@@ -51,7 +51,7 @@ async def test_a_catch_up_goes_on_after_a_kill_while_blocks_are_mined(tmp_path: 
     blocks = list(LongChain(genesis).mine_many(BLOCKS))
     folder = tmp_path / "follower"
     async with live_node(tmp_path / "miner", genesis, mining=PRODUCER) as miner:
-        await miner.node.runner.add_blocks(blocks, lambda _block: None)
+        await miner.node.chain_writer.add_blocks(blocks, lambda _block: None)
         options = ("--peers", str(miner.addresses.peer))
 
         async with running(folder, file, *options) as follower:

@@ -32,7 +32,7 @@ async def test_status_metrics_and_peers_tell_of_sync_and_relay(
     blocks.append(builder.mine([statement], parent=blocks[-1]))
     work = builder.node(blocks[minimum - 1]).chainwork if minimum else 0
     async with live_node(tmp_path / "full", genesis) as full:
-        await full.node.runner.add_blocks(blocks, lambda _block: None)
+        await full.node.chain_writer.add_blocks(blocks, lambda _block: None)
         async with live_node(tmp_path / "new", genesis, peers=[full], minimum_chainwork=work) as new:
             await new.until(lambda: new.tip == blocks[-1].hash)
             status = live_status(new.node)

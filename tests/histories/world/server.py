@@ -126,7 +126,7 @@ class Server:
 
     @property
     def waiting(self):
-        return self.call(self.node.runner.call(lambda: list(self.node.pool)))
+        return self.call(self.node.chain_writer.call(lambda: list(self.node.pool)))
 
     @property
     def uploads(self):
@@ -173,7 +173,7 @@ class Server:
         return block
 
     def receive(self, blocks):
-        self.call(self.node.runner.add_blocks(blocks, lambda _: None))
+        self.call(self.node.chain_writer.add_blocks(blocks, lambda _: None))
 
     def finish_erasing(self):
         """Wait until the task that deletes erased files waits for the next block."""

@@ -18,6 +18,7 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import Final
 
+from facechain.consensus.base.renamed import old_keywords
 from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.chain.tip_change_types import ChainUpdate
 from facechain.node.image_store.due.catalogue import PublishedSet, SetCatalogue
@@ -74,9 +75,10 @@ class SetMirror:
     `run` works until it is cancelled.
     """
 
+    @old_keywords(runner="chain_writer")
     def __init__(
         self,
-        runner: ChainWriter,
+        chain_writer: ChainWriter,
         contents: SetContents,
         *,
         clocks: Mapping[PeerId, ReplyClock],
@@ -86,7 +88,7 @@ class SetMirror:
         """The keyword arguments are those of `ImageFetcher`."""
         self.contents, self._folders = contents, contents.folders
         self._clocks, self._is_behind, self._perform = clocks, is_behind, perform
-        self._catalogue = SetCatalogue(runner.chain)
+        self._catalogue = SetCatalogue(chain_writer.chain)
         self._sources: dict[PeerId, SetSource] = {}
         self._unfinished = UnfinishedFiles(contents.folders.uploaded.attached)
         self._jobs: dict[bytes, _Job] = {}
@@ -99,7 +101,7 @@ class SetMirror:
         self.changes = 0
         """A counter that increases whenever a set's `obstacle` changes."""
         if self._folders.policy.is_mirror:
-            runner.moved.subscribe(self._on_update)
+            chain_writer.moved.subscribe(self._on_update)
 
     def _on_update(self, update: ChainUpdate, _drops: Sequence[Drop]) -> None:
         empty = sum(not block.body.statements for block in blocks_in_memory(update.connected))

@@ -23,7 +23,7 @@ def file(node, data_dir):
 
 
 def add(node, blocks):
-    node._call(node.node.runner.add_blocks(blocks, lambda _: None))
+    node._call(node.node.chain_writer.add_blocks(blocks, lambda _: None))
 
 
 def reorganise(node):

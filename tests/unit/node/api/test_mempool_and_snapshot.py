@@ -50,7 +50,7 @@ async def test_next_sequence_counts_a_statement_that_a_reorganisation_is_returni
             return readmit(*arguments)
 
         monkeypatch.setattr(Mempool, "_readmit", ask_first)
-        await node.runner.add_blocks(ChainBuilder(node.genesis).mine_many(2), lambda _: None)
+        await node.chain_writer.add_blocks(ChainBuilder(node.genesis).mine_many(2), lambda _: None)
         assert (seen[0]["next_sequence"], seen[0]["next_sequence_with_mempool"]) == (0, 1)
 
 

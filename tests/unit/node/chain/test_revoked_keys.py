@@ -36,19 +36,19 @@ async def test_what_waits_when_its_author_is_revoked_never_gets_in(builder: Chai
     late = [builder.statement(SUBMITTER, Cancel(note=str(number))) for number in range(2)]
     revocation = builder.statement(ADMIN, revoke(Role.SUBMITTER, SUBMITTER, suspect_since=1))
     chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
-    async with ChainWriter.open(chain, lambda: NOW_MS) as runner:
-        assert all(answer.queued for answer in await runner.submit(late))
+    async with ChainWriter.open(chain, lambda: NOW_MS) as chain_writer:
+        assert all(answer.queued for answer in await chain_writer.submit(late))
         # Another producer seals the revocation without the statements that wait here.
-        await runner.add_blocks([builder.mine([revocation])], nobody)
-        assert not runner.mempool.select()
-        template = await runner.template(PRODUCER.public, NOW_MS)
+        await chain_writer.add_blocks([builder.mine([revocation])], nobody)
+        assert not chain_writer.mempool.select()
+        template = await chain_writer.template(PRODUCER.public, NOW_MS)
         assert not template.body.statements
-        (answer,) = await runner.submit(late[:1])
+        (answer,) = await chain_writer.submit(late[:1])
         assert isinstance(answer.refusal, RuleViolation)
         assert answer.refusal.code == "unauthorized-author"
         # Nor does it by a producer who does not care.
         forged = builder.forge(late)
-        _, refused = await runner.add_blocks([forged], nobody)
+        _, refused = await chain_writer.add_blocks([forged], nobody)
         assert [(block, error.code) for block, error in refused] == [(forged.hash, "unauthorized-author")]
         assert chain.tree.tip.height == 1
 

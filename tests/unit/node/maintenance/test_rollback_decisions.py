@@ -47,7 +47,7 @@ async def test_the_chain_goes_on_without_the_decision(payload: AnyPayload, undo:
     done = undo(store, decision.id)
     assert (done.blocks, done.statements, done.dropped) == (1, 1, (decision.id,))
     chain = ActiveChain.open(store, builder.genesis)
-    async with ChainWriter.open(chain, lambda: NOW_MS) as runner:
+    async with ChainWriter.open(chain, lambda: NOW_MS) as chain_writer:
         instead = sign_statement(
             ADMIN,
             builder.network_id,
@@ -56,11 +56,11 @@ async def test_the_chain_goes_on_without_the_decision(payload: AnyPayload, undo:
             sequence=decision.sequence,
             claimed_time_ms=0,
         )
-        assert (await runner.submit([instead]))[0].queued
+        assert (await chain_writer.submit([instead]))[0].queued
         for _ in range(2):
-            template = await runner.template(PRODUCER.public, NOW_MS)
+            template = await chain_writer.template(PRODUCER.public, NOW_MS)
             sealed = seal_header(PRODUCER, builder.network_id, solve(template.header))
-            _, refused = await runner.add_blocks([Block(sealed, template.body)], lambda _block: None)
+            _, refused = await chain_writer.add_blocks([Block(sealed, template.body)], lambda _block: None)
             assert refused == []
     assert chain.tree.tip.height == 5
     with chain.snapshot() as reader:

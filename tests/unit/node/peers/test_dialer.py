@@ -87,7 +87,7 @@ async def test_a_node_that_is_reached_by_another_name_is_not_dialed_again(
         await second.until(tries)
         await second.until(lambda: len(second.node.hub.links) == 1 and len(first.node.hub.links) == 1)
         once = tries()
-        await asyncio.wait_for(second.node.runner.call(lambda: None), 60)
+        await asyncio.wait_for(second.node.chain_writer.call(lambda: None), 60)
         ticks = asyncio.get_running_loop().time() + 3
         await second.until(lambda: asyncio.get_running_loop().time() > ticks)
         assert tries() == once

@@ -43,7 +43,9 @@ class Crowd:
     def __init__(self, node: LoneNode) -> None:
         door = PeerAdmission(book=make_book(), bans=BanList(), clock_ms=node.now_ms, max_inbound=PEERS)
         self.node = node
-        self.hub = MessageLoop(runner=node.runner, door=door, clock_ms=node.now_ms, own_key=seed("own"))
+        self.hub = MessageLoop(
+            chain_writer=node.chain_writer, door=door, clock_ms=node.now_ms, own_key=seed("own")
+        )
         self.readers = {number: Reader(number) for number in range(1, PEERS + 1)}
         self.hub.links.update(cast("dict[int, PeerLink]", self.readers))
         for number in self.readers:
@@ -128,7 +130,7 @@ async def test_what_a_block_took_is_no_news(monkeypatch: pytest.MonkeyPatch) -> 
         crowd.hub.relay.on_accepted(sealed)
         crowd.say(sealed, 3, 4, 5, 6)
         await node.seal()
-        assert sealed.leaf not in node.runner.mempool.pool
+        assert sealed.leaf not in node.chain_writer.mempool.pool
         (waiting,) = await crowd.fresh("second")
         crowd.hub.relay.on_accepted(waiting)
         crowd.say(waiting, 1)

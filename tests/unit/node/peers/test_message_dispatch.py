@@ -38,7 +38,9 @@ class Reading:
 
     def __init__(self, node: LoneNode, monkeypatch: pytest.MonkeyPatch) -> None:
         door = PeerAdmission(book=make_book(), bans=BanList(), clock_ms=node.now_ms, max_inbound=1)
-        self.hub = MessageLoop(runner=node.runner, door=door, clock_ms=node.now_ms, own_key=seed("own"))
+        self.hub = MessageLoop(
+            chain_writer=node.chain_writer, door=door, clock_ms=node.now_ms, own_key=seed("own")
+        )
         self.link = cast("PeerLink", SimpleNamespace(id=1))
         self.hub.links[1] = self.link
         self.hub.relay.on_connected(1, ())

@@ -106,7 +106,7 @@ async def test_a_fault_of_a_machine_at_a_tick_or_in_the_work_does_not_end_the_no
 
     with monkeypatch.context() as patch:
         patch.setattr(node.node.hub.relay, "on_tick", fault)
-        patch.setattr(node.node.runner, "add_blocks", fault)
+        patch.setattr(node.node.chain_writer, "add_blocks", fault)
         async with asyncio.timeout(100):
             await ticked.wait()
         ticked.clear()
@@ -251,7 +251,7 @@ async def test_a_store_that_fails_keeps_the_node_up_and_blocks_are_taken_when_it
     async with peer_of(node, genesis) as peer:
         for block in blocks:
             await peer.send(announcement(block))
-        await node.until(lambda: node.node.runner.trouble is not None)
+        await node.until(lambda: node.node.chain_writer.trouble is not None)
         await is_well(node, genesis)
         assert node.height == 0
         full = False

@@ -25,10 +25,10 @@ async def test_images_that_may_still_be_uploaded_are_asked_for_later(tmp_path, m
     old = builder.mine([builder.batch(SUBMITTER, 3, name="old")])
     young = builder.mine([builder.batch(SUBMITTER, 3, name="young")], time_ms=now_ms)
     chain, sent = ActiveChain.open(MemoryStore.open(), builder.genesis), []
-    async with ChainWriter.open(chain, clock_ms) as runner:
-        await runner.add_blocks([old, young], lambda _block: None)
+    async with ChainWriter.open(chain, clock_ms) as chain_writer:
+        await chain_writer.add_blocks([old, young], lambda _block: None)
         fetcher = ImageFetcher(
-            runner=runner,
+            chain_writer=chain_writer,
             folders=ImageFolders.at(tmp_path, fetched_bytes=1_000_000),
             clocks={PEER: ReplyClock()},
             is_behind=lambda: False,
