@@ -90,7 +90,7 @@ def trust_options(command: Command) -> Command:
         "--trust",
         exists=True,
         metavar="FILE",
-        help="Certificates, in PEM, of authorities whose signers you trust.",
+        help="PEM certificates of the authorities whose signers you trust.",
     )(command)
 
 

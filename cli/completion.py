@@ -44,7 +44,7 @@ def completion(context: click.Context, *, shell: str) -> None:
     completion_class = get_completion_class(shell)
     root = context.find_root()
     if completion_class is None:
-        raise UsageError(f"the installed version of click has no completion for {shell}")
+        raise UsageError(f"the installed version of click does not support completion for {shell}")
     name = str(root.info_name)
     script = completion_class(root.command, {}, name, f"_{name.replace('-', '_').upper()}_COMPLETE").source()
     for part, replacement in _AMENDMENTS[shell].items():

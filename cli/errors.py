@@ -99,29 +99,29 @@ EXIT_CODES_BY_CLASS: Final[dict[type, ExitCode]] = {
 ADVICE_BY_ERRNO: Final = {
     errno.ENOENT: "check the path",
     errno.ENOTDIR: "check the path",
-    errno.EISDIR: "name a file, not a folder",
-    errno.EACCES: "check the owner and mode of the file",
-    errno.EEXIST: "choose another name or remove what is there",
+    errno.EISDIR: "specify a file, not a folder",
+    errno.EACCES: "check the file's owner and permissions",
+    errno.EEXIST: "choose a different name, or remove the existing file or folder",
     errno.EADDRINUSE: "another program is using that port, so choose another one",
     errno.EADDRNOTAVAIL: "choose an address that belongs to this machine",
     errno.ECONNREFUSED: "start the node or check the address",
     errno.ENOSPC: "free some disk space",
     errno.EDQUOT: "free some disk space, or have your quota raised",
-    errno.EFBIG: "raise the limit of file sizes (ulimit -f)",
+    errno.EFBIG: "raise the file size limit (ulimit -f)",
     errno.EROFS: "choose a writable folder",
-    errno.EMFILE: "raise the limit of open files (ulimit -n)",
+    errno.EMFILE: "raise the limit on open files (ulimit -n)",
 }
 """The next step after an OSError, by errno."""
 
 _GPU_ADVICE: Final = {
     GPU_OUT_OF_MEMORY: (
         "the GPU is out of memory",
-        "lower --micro-batch or the training batch, wait until other programs have freed the GPU, or use --device cpu",
+        "lower --micro-batch or the training batch size, wait until the GPU is free, or use --device cpu",
     ),
     GPU_OUTAGE: ("the GPU failed", f"{OUTAGE_ADVICE}, or use --device cpu"),
     r"CUDA error: (no kernel image|.*driver)|CUDNN_STATUS_\w*(ARCH_MISMATCH|NOT_INITIALIZED)": (
-        "PyTorch cannot compute on the GPU",
-        "check that the GPU and its driver suit this build of PyTorch, or use --device cpu",
+        "PyTorch cannot use the GPU",
+        "check that the GPU and its driver are compatible with this build of PyTorch, or use --device cpu",
     ),
 }
 """Cause and next step for the errors of a GPU that are no bugs. PyTorch raises most as RuntimeError, so their text decides."""

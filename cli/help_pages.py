@@ -17,7 +17,7 @@ from typing import Any, Final
 
 import click
 
-USUAL: Final = "Usual options"
+USUAL: Final = "Common options"
 """The title of a command's first section."""
 OTHER: Final = "Other options"
 """The title of the last section, which has the options that no other section names, such as `--json`."""

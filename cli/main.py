@@ -48,24 +48,24 @@ _SECTIONS: Final = {
         "cli.registry.audit:audit": "Find out who registered an image, when, and from which model.",
         "cli.completion:completion": "Print a shell completion script.",
     },
-    "Make and publish a data set (making faces needs the extra 'generate')": {
+    "Make and publish a data set (generating faces needs the 'generate' extra)": {
         "cli.production.produce:produce": "Generate, filter, cluster and register a batch of faces.",
         "cli.production.generate:generate": "Generate synthetic faces as PNG files.",
-        "cli.production.cluster_faces:cluster": "Sort faces into clusters by mini-batch k-means.",
+        "cli.production.cluster_faces:cluster": "Sort faces into clusters with mini-batch k-means.",
         "cli.registry.outbox:outbox": "List and drop the batches that you submitted.",
         "cli.registry.retract:retract": "Withdraw the registration of an image, a batch or a stage.",
         "cli.registry.erase:erase": "Delete the files of registered images from all nodes.",
     },
-    "Get a data set and prove it": {
+    "Download and verify a data set": {
         "cli.registry.list_data_sets:list_command": "List a node's published data sets, newest first.",
         "cli.registry.fetch:fetch": "Download a published batch as a data set, with its labels and card.",
         "cli.registry.verify:verify": "Check a proof file or a signed result offline.",
-        "cli.registry.attest_regenerated_image:attest": "Generate an image again, and confirm the match on the chain.",
+        "cli.registry.attest_regenerated_image:attest": "Regenerate an image and confirm the match on the chain.",
         "cli.registry.download_block_headers:headers": "Download block headers to verify proofs offline.",
     },
-    "Work with other images (signing needs the extra 'c2pa')": {
+    "Work with other images (signing needs the 'c2pa' extra)": {
         "cli.registry.detect:detect": "Check whether an image is marked or registered as AI-generated.",
-        "cli.marks.read_marks_command:read": "Show the marks in an image file, without asking a node.",
+        "cli.marks.read_marks_command:read": "Show the marks in an image file, without contacting a node.",
         "cli.marks.mark:mark": "Mark images as AI-generated, with Content Credentials.",
         "cli.marks.certificate:certificate": "Create and check certificates for Content Credentials.",
         "cli.marks.compliance:compliance": "Check a batch against the EU's Code of Practice on marking.",
@@ -81,16 +81,16 @@ _SECTIONS: Final = {
     "Keys and roles": {
         "cli.access.key:key": "Create and manage signing keys.",
         "cli.access.role:role": "Grant and revoke roles.",
-        "cli.access.stolen_key:reinstate": "Propose to undo withdrawals of images, batches or stages.",
+        "cli.access.stolen_key:reinstate": "Propose undoing the withdrawal of images, batches or stages.",
         "cli.access.encrypted_image_access:view": "Share encrypted batches with viewers.",
         "cli.access.checkpoint:checkpoint": "Sign checkpoints, which make blocks final.",
     },
-    "Train and evaluate generators (training needs the extra 'producer')": {
+    "Train and evaluate generators (training needs the 'producer' extra)": {
         "cli.production.crop:crop": "Find, align and crop the faces in photographs, for training.",
         "cli.production.train:train": "Train a generator on real faces.",
         "cli.production.train_anonymizer:train_anonymizer": "Train the networks that replace faces in photographs.",
         "cli.production.evaluate:evaluate": "Measure the quality of a generator against held-out people.",
-        "cli.production.privacy_report:privacy_report": "Test whether a generator or a set reveals real people.",
+        "cli.production.privacy_report:privacy_report": "Test whether a generator or a data set reveals real people.",
         "cli.production.expression:expression": "Recognise facial expressions.",
         "cli.production.ablation:ablation": "Repeat the paper's ablation study on a small budget.",
         "cli.production.paper_report:report": "Write a page with the paper's tables and figures for a run.",
@@ -120,7 +120,7 @@ To check an image, use:
   verify  to check such a proof file, without a node
   read    to see only the marks in the file itself, without a node
 
-Every option can also be an environment variable, as in FACECHAIN_NODE_START_PEERS."""
+Any option can also be set in the environment, as in FACECHAIN_NODE_START_PEERS."""
 
 SPELLINGS: Final = {"anonymise": "anonymize"}
 """Maps alternative spellings, which the help does not list, to command names."""
@@ -169,7 +169,7 @@ class LazyGroup(click.Group):
         """
         name = SPELLINGS.get(args[0], args[0])
         if not (ctx.resilient_parsing or IS_POSIX) and name in COMMANDS and name not in ON_WINDOWS:
-            advice = f"run it in WSL; on Windows itself, these commands work: {', '.join(ON_WINDOWS)}"
+            advice = f"run it in WSL; only these commands run natively on Windows: {', '.join(ON_WINDOWS)}"
             raise UnsupportedSystemError(f"'facechain {name}'", advice=advice)
         found, command, rest = super().resolve_command(ctx, [name, *args[1:]])
         if command is not None and not ctx.resilient_parsing:
@@ -241,12 +241,12 @@ def print_version(context: click.Context, _option: click.Parameter, asked: bool)
     callback=print_version,
     help="Show the version and exit.",
 )
-@click.option("--debug", is_flag=True, show_envvar=True, help="Show the traceback of an error.")
+@click.option("--debug", is_flag=True, show_envvar=True, help="Show a traceback if an error occurs.")
 def facechain(debug: bool) -> None:  # noqa: FBT001 - click passes options by keyword
     """Make synthetic faces, register them on a shared ledger, and prove where an image came from.
 
     \b
-    New here? `facechain demo` shows a network at work in about a minute.
+    New here? `facechain demo` shows a network in action in about a minute.
     `facechain COMMAND -h` explains each command, with examples.
     """  # noqa: D301 - click reads the backspace character as "do not wrap"
 
@@ -283,7 +283,7 @@ def _fitted_step(error: BaseException, given: Sequence[str]) -> str | None:
     has_nodes = bool(IS_POSIX)  # with the constant, mypy for Windows would report dead code below
     if not has_nodes:  # Windows has no keys, nodes or test networks
         is_down = StepKind.STARTS_NODE in kind_of(advice_of(error))
-        return "name a running node of the network with --api URL" if is_down else None
+        return "use --api URL to specify a running node on the network" if is_down else None
     from .next_steps import fitted_step
 
     return fitted_step(error, given)

@@ -67,7 +67,7 @@ class _Situation:
         if isinstance(error, FinalBlocksLost):
             return Plan(*map(self._resuming_here, error.steps))
         if isinstance(error, UnreachableError) and self._lacks_first_node():
-            return Step(own_server(), "; once it runs, repeat your command in another terminal")
+            return Step(own_server(), "; once it is running, repeat your command in another terminal")
         if isinstance(error, click.MissingParameter) and self._command in {"retract", "erase"}:
             return self._add_usual_key() if error.param and error.param.name == "key" else None
         return self._get_access(error)
@@ -172,7 +172,7 @@ class _Situation:
         if self._command in {"audit", "fetch"} and not self._typed("--api"):
             for link in filter(is_web_address, self.arguments):
                 if base_url(read_link(link).node) != without_credentials(self._api):
-                    return "name another node of the batch's network with --api"
+                    return "use --api to specify another node on the batch's network"
         if not is_local_link(self._api) or self._typed("--api"):
             return None
         record, data_dir = self._test_network(), self._data_dir
@@ -184,7 +184,7 @@ class _Situation:
         if record is not None or self._command in {*_WRITERS, "list"}:
             return self._use_test_network()
         # A new test network would know none of the images.
-        step = "name a node of the network with --api URL"
+        step = "use --api URL to specify a node on the network"
         return joined("; or, ", step, own_server()) if self._api == DEFAULT_API else step
 
     def _start_own_node(self) -> str | None:
@@ -200,11 +200,14 @@ class _Situation:
 
     def _get_network(self) -> str:
         if self._typed("--genesis"):
-            return "give --genesis the file from `facechain network init`, or leave it out and name a node with --peers"
+            return (
+                "point --genesis at the file from `facechain network init`, or leave it out and specify a node "
+                "with --peers"
+            )
         record = self._test_network()
         if record is None or (peer := next(iter(record.nodes.values())).peer) is None:
             start = Command("facechain testnet up --mine --keep")
-            trial = Step("for a trial, run ", start, ", which prints how to add a node")
+            trial = Step("to try facechain out, run ", start, ", which shows how to add a node")
             return joined(
                 "; or, ", "to join a network, add --peers HOST", own_server(self._same_data_dir()), trial
             )
@@ -214,7 +217,7 @@ class _Situation:
         if "/" in (self._typed("--key") or ""):
             return "check the path of the key file"
         if names := Keystore(self._data_dir.keys).names():
-            return self._use_usual_key() or f"name one of your keys with --key: {', '.join(names)}"
+            return self._use_usual_key() or f"choose one of your keys with --key: {', '.join(names)}"
         if self._data_dir.genesis_file.exists() or not is_local_link(self._api):
             return Step("create one with ", Command(f"facechain key new author{self._same_data_dir()}"))
         return self._use_test_network()

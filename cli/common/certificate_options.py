@@ -50,21 +50,22 @@ def mark_signer_options(command: Callable[..., object]) -> Callable[..., object]
         file_option(
             "--certificate",
             exists=True,
-            help="Certificates in PEM, the signer's first.  [default: those of 'certificate new']",
+            help="PEM certificate chain, starting with the signer's certificate.  [default: the one from "
+            "'certificate new']",
         ),
-        file_option("--certificate-key", exists=True, help="Private key of the certificate, in PEM."),
+        file_option("--certificate-key", exists=True, help="The certificate's private key, in PEM format."),
         click.option(
             "--sign-command",
             metavar="COMMAND",
-            help="Program that signs instead of a key file. It reads bytes on standard input and writes their "
-            "signature.",
+            help="Sign with this program instead of a key file. It must read the data from standard input and "
+            "write the signature to standard output.",
         ),
         list_option(
             "--time-stamp",
             separator=" ",
             metavar="URL",
-            help="URL of an RFC 3161 authority that time-stamps each manifest. Repeat it for several, and "
-            "the next is asked if one fails.  [default: no time stamp]",
+            help="URL of an RFC 3161 authority that timestamps each manifest. Repeat the option to add fallbacks, "
+            "which are tried in order.  [default: no timestamp]",
         ),
     )
 
@@ -95,7 +96,7 @@ def open_marker(
         command = split_words(options.sign_command or "")
     except ValueError as error:
         raise UsageError(
-            f"--sign-command cannot be split into arguments ({error})", advice="check its quotes"
+            f"cannot split --sign-command into arguments: {error}", advice="check its quoting"
         ) from error
     with marker_from_certificate.open_marker(
         chain,
@@ -151,22 +152,25 @@ def _moved_files(options: MarkSigner, data_dir: DataDir) -> tuple[Path, Path, Ca
 def _files(options: MarkSigner, data_dir: DataDir) -> tuple[Path, Path | None]:
     """Return the paths of the certificate chain and of its key. The key is None if --sign-command is used."""
     if options.sign_command is not None and options.certificate_key is not None:
-        raise UsageError("give either --certificate-key or --sign-command, not both")
+        raise UsageError("use either --certificate-key or --sign-command, not both")
     if options.certificate is not None:
         if options.sign_command is None and options.certificate_key is None:
-            raise UsageError("--certificate needs its key", advice="pass --certificate-key or --sign-command")
+            raise UsageError(
+                "--certificate also needs a signing key", advice="pass --certificate-key or --sign-command"
+            )
         return options.certificate, options.certificate_key
     folder = data_dir.certificate
     if options.sign_command is not None or options.certificate_key is not None:
         raise UsageError(
-            "the signing key needs its certificates", advice="name their file with --certificate"
+            "a signing key cannot be used without its certificate chain",
+            advice="pass the chain with --certificate",
         )
     if not (folder / CHAIN_FILE).exists():
         raise UsageError(
             "there is no certificate to sign marks with",
             advice=(
                 Step(
-                    "pass --certificate and its key, or make one for a trial with ",
+                    "pass --certificate and its key, or create a trial certificate with ",
                     Command("facechain certificate new NAME"),
                 )
             ),

@@ -23,47 +23,47 @@ def clustering_options(command: Callable[..., object]) -> Callable[..., object]:
             "--clusters",
             type=click.IntRange(0),
             default=125,
-            help="Number of clusters. With 0, the number is chosen from the data. The default is lowered if "
-            "there are fewer images.",
+            help="Number of clusters. Use 0 to choose the number from the data. The default is reduced if there "
+            "are fewer images than clusters.",
         ),
         click.option(
             "--cluster-by",
             type=click.Choice(("pixels", "face")),
             default=None,
             help="'pixels' groups by light, background and hair; 'face' by apparent age, sex, pose and "
-            "expression. [default: face for the generator portraits, else pixels]",
+            "expression. [default: face for the portraits generator, otherwise pixels]",
         ),
         click.option(
             "--framing",
             type=click.Choice(("celeba", "fairface", "detect")),
             default=None,
-            help="Where --cluster-by face finds the faces: at the place that they have in one of these data "
-            "sets, or with the detector. [default: recognised from the images]",
+            help="How --cluster-by face locates each face: by assuming the framing of CelebA or FairFace, or by "
+            "running the detector. [default: inferred from the images]",
         ),
         file_option(
             "--detector",
             exists=True,
             default=None,
-            help="The file of the face detector YuNet, for faces that are not aligned. [default: downloaded "
+            help="Model file of the YuNet face detector, for faces that are not aligned. [default: downloaded "
             "once from huggingface.co]",
         ),
         click.option(
             "--k-min-cluster-size",
             type=click.IntRange(1),
             default=1,
-            help="Minimum number of images in a cluster. This does not give k-anonymity.",
+            help="Minimum number of images in a cluster. This does not provide k-anonymity.",
         ),
         click.option(
             "--small-clusters",
             type=click.Choice(("merge", "withhold")),
             default="merge",
-            help="Whether a cluster that is too small is merged with the nearest one, or its images are withheld.",
+            help="What to do with a cluster that is too small: merge it with the nearest one, or withhold its images.",
         ),
         click.option(
             "--cluster-backend",
             type=click.Choice(("sklearn", "faiss")),
             default="sklearn",
-            help="faiss needs the extra 'faiss'.",
+            help="Library to use for clustering. faiss needs the 'faiss' extra.",
         ),
     )
 

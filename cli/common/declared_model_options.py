@@ -29,7 +29,7 @@ def model_options(command: Callable[..., object]) -> Callable[..., object]:
             "--model-weights",
             metavar="FILE|HASH",
             type=PATH_OR_TEXT,
-            help="The model's weights: their file, or its SHA-256.",
+            help="The model's weights file, or its SHA-256 hash.",
         ),
     )
 

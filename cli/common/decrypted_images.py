@@ -29,7 +29,7 @@ class DecryptedImages(SavedImages):
         if self.removed:
             rows.append(("withdrawn or erased", len(self.removed)))
         if self.missing:
-            rows.append(("not at this node", len(self.missing)))
+            rows.append(("not on this node", len(self.missing)))
         if self.faults:
             rows.append(("damaged", len(self.faults)))
         return facts(rows)

@@ -15,6 +15,6 @@ def duration_seconds(text: str, option: str) -> int:
     if match is None:
         raise UsageError(
             f"{option} {text[:80]!r} is not a duration",
-            advice="write a number followed by s, m, h or d, such as 30m or 7d",
+            advice="use a number followed by s, m, h or d, such as 30m or 7d",
         )
     return int(match[1]) * _SECONDS[match[2]]

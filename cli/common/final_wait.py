@@ -49,12 +49,13 @@ def await_checkpoint(
     from facechain.node.client.witnessing.overdue import explain_overdue
 
     if not is_quiet:
-        say_detail("waiting for a checkpoint, which takes some minutes")
+        say_detail("waiting for a checkpoint, which can take several minutes")
 
     def note_delay(spacing_ms: int, block: int, blocks_left: int) -> None:
         say(
-            f"note: this may take long. Witnesses do not vote early for block {block}, so it becomes final with the "
-            f"next regular checkpoint, in about {duration_text(blocks_left * spacing_ms / 1_000)} ({blocks_left} blocks)."
+            f"note: this may take a while. Witnesses will not vote early for block {block}, so it will become "
+            f"final at the next regular checkpoint, in about {duration_text(blocks_left * spacing_ms / 1_000)} "
+            f"({blocks_left} blocks)."
         )
 
     async def wait(client: NodeApi) -> int:
@@ -79,4 +80,4 @@ def await_checkpoint(
 
     final = target.ask(wait)
     if not is_quiet:
-        say(f"final: proofs verify on other machines up to block {final}")
+        say(f"final: proofs up to block {final} can now be verified on other machines")

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from facechain.gan.provenance_records import StageRecord
 
 CELEBA_NOTICE: Final = (
-    "the generator celeba-32 is for non-commercial research only; --generator portraits makes larger faces that "
+    "the celeba-32 generator is for non-commercial research only; --generator portraits makes larger faces that "
     "may be used commercially"
 )
 
@@ -105,7 +105,7 @@ class GeneratorChoice:
             return self.micro_batch
         if not quiet:
             say_detail(
-                f"using --micro-batch {lowered}, because images of {width}x{height} pixels need much memory"
+                f"using --micro-batch {lowered}, because images of {width}x{height} pixels need a lot of memory"
             )
         return lowered
 
@@ -122,7 +122,9 @@ def is_given(parameter: str) -> bool:
 def named_generator(generator: str | None, checkpoint: Path | None) -> str | Path | None:
     """Return the value of `--generator` or `--checkpoint`, whichever was given."""
     if generator is not None and checkpoint is not None:
-        raise UsageError("--generator and --checkpoint both name a generator", advice="give only --generator")
+        raise UsageError(
+            "--generator and --checkpoint cannot be used together", advice="use only --generator"
+        )
     return checkpoint if generator is None else generator
 
 
@@ -133,10 +135,12 @@ def generator_name_options(default: str) -> tuple[Callable[..., object], ...]:
             "--generator",
             metavar="NAME|PATH",
             type=PATH_OR_TEXT,
-            help="The generator: portraits, celeba-32, an ONNX or safetensors file, or the folder of a training "
-            f"run. [default: {default}]",
+            help="Generator to use: portraits, celeba-32, an ONNX or safetensors file, or the folder of a "
+            f"training run. [default: {default}]",
         ),
-        path_option("--checkpoint", exists=True, default=None, help="As --generator, for a file or folder."),
+        path_option(
+            "--checkpoint", exists=True, default=None, help="Like --generator, but only for a file or folder."
+        ),
     )
 
 
@@ -144,12 +148,14 @@ def generator_choice_options(command: Callable[..., object]) -> Callable[..., ob
     """Add the options that choose a generator. The command receives them as `choice: GeneratorChoice`."""
     return add_options(
         bundle_options("choice", GeneratorChoice)(command),
-        *generator_name_options("celeba-32; portraits without PyTorch, or if you change one of its options"),
+        *generator_name_options(
+            "celeba-32, or portraits if PyTorch is missing or you change a portrait option"
+        ),
         click.option(
             "--per-person",
             type=click.IntRange(1),
             default=1,
-            help="Number of images of each person, for portraits. --count still counts images.",
+            help="Number of portraits of each person. --count is still the total number of images.",
         ),
         click.option(
             "--with",
@@ -157,15 +163,16 @@ def generator_choice_options(command: Callable[..., object]) -> Callable[..., ob
             cls=LongNameOption,
             multiple=True,
             metavar="NAME=VALUE,...",
-            help="Draw only portraits with one of these values of age, sex, skin, yaw, smile or glasses, such as "
-            "age=adult or age=20-29,30-49. Repeat it for several attributes. [default: balanced in age, sex and skin]",
+            help="Restrict portraits by age, sex, skin, yaw, smile or glasses, as in age=adult or "
+            "age=20-29,30-49. Repeat the option for several attributes. [default: balanced in age, sex and "
+            "skin]",
         ),
         click.option(
             "--variety",
             type=click.Choice(["studio", "low", "normal", "high"], case_sensitive=False),
             default="normal",
-            help="How portraits differ. studio is well lit and has the fewest flaws, for avatars and demos. low has "
-            "typical faces. high varies each person's images more, for training recognisers.",
+            help="How much portraits vary. studio is well lit and has the fewest flaws, for avatars and demos. "
+            "low keeps to typical faces. high varies each person's images more, for training recognisers.",
         ),
         micro_batch_option,
         device_option,

@@ -26,47 +26,51 @@ resnet_weights_option = file_option(
     "--resnet-weights",
     exists=True,
     default=None,
-    help="A copy of model.safetensors of timm/resnet18.a1_in1k, for when ResNet-18 is needed. [default: "
+    help="Local copy of model.safetensors from timm/resnet18.a1_in1k, used when ResNet-18 is needed. [default: "
     "downloaded from huggingface.co]",
 )
 device_option = click.option(
     "--device",
     type=click.Choice(DEVICES),
     default="auto",
-    help="Device to compute on. With auto, a GPU is used if there is one.",
+    help="Device to run on. auto uses a GPU if one is available.",
 )
 seed_option = click.option(
     "--seed",
     default=None,
-    help="Seed of the batch: 64 hex digits, or any text. [default: drawn at random]",
+    help="Seed for the batch: 64 hex digits or any text. [default: random]",
 )
 micro_batch_option = click.option(
     "--micro-batch",
     type=click.IntRange(1),
     default=64,
-    help="Images per call of the generator. It affects rounding, so it is recorded on the chain. The default is "
-    "lowered for images of more than 128 pixels a side, and by `produce` for a few portraits.",
+    help="Number of images to generate at a time. This affects rounding, so it is recorded on the chain. The "
+    "default is reduced for images over 128 pixels a side, and when `produce` makes only a few portraits.",
 )
 training_holdout_option = click.option(
     "--holdout-share",
     type=click.FloatRange(0, 0.9),
     default=0.125,
-    help="Share of the people who are held out from training.",
+    help="Fraction of people to hold out from training.",
 )
 evaluation_holdout_option = click.option(
     "--holdout-share",
     type=click.FloatRange(0, 0.9),
     default=0.125,
-    help="Share of held-out people. If the generator's run has recorded its share, that is the default and the limit.",
+    help="Fraction of people to hold out. If the training run recorded this fraction, that value is both the "
+    "default and the maximum.",
 )
 folders_are_people_option = click.option(
     "--folders-are-people",
     is_flag=True,
-    help="Declare that each folder has the images of one person, and that nobody has two folders. A labels.csv "
-    "overrides this. [default: guessed from the names]",
+    help="Treat each folder as the images of a different person. A labels.csv file overrides this. [default: "
+    "guessed from the names]",
 )
 checkpoint_images_option = click.option(
-    "--checkpoint-images", type=click.IntRange(1), default=50_000, help="Images between two checkpoints."
+    "--checkpoint-images",
+    type=click.IntRange(1),
+    default=50_000,
+    help="Number of images between checkpoints.",
 )
 
 

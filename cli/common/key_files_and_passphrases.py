@@ -61,7 +61,7 @@ class Passphrases:
         """Return the passphrase of the existing key `name` as it is given. Opening the key tries its spellings."""
         if given := self._given():
             return given
-        answer = _prompt(f"Passphrase of key {name}", self.variable, twice=False)
+        answer = _prompt(f"Passphrase for key {name}", self.variable, twice=False)
         if self.typed is not None:
             self.typed.append(answer)
         return answer
@@ -76,14 +76,14 @@ class Passphrases:
         typed = typed_form(given)
         if typed is None:
             say_warning(
-                f"the passphrase from {self.source} is not one line of UTF-8 text, so you cannot type "
-                f"it; keep an exact copy, or key {name} is lost"
+                f"the passphrase from {self.source} is not a single line of UTF-8 text, so you cannot type it; "
+                f"keep an exact copy, or you will lose access to key {name}"
             )
             return _checked(without_line_end(given), str(self.source))
         if not is_unicode(given):
             say_warning(
-                f"the passphrase from {self.source} is not UTF-8, so its encoding was guessed; keep "
-                "it until you have opened the key with the typed passphrase"
+                f"the passphrase from {self.source} is not UTF-8, so its encoding was guessed; keep the original "
+                "until you have checked that typing the passphrase unlocks the key"
             )
         return _checked(typed, str(self.source))
 
@@ -106,12 +106,12 @@ def _prompt(text: str, variable: str, *, twice: bool) -> bytes:
         option = f"--{variable.removeprefix('FACECHAIN_').lower().replace('_', '-')}-file"
         if twice and context is not None and "no_passphrase" in context.params:
             raise UsageError(
-                f"the {what} is needed, but neither {variable} nor {option} gives it, and there is no terminal",
+                f"cannot ask for the {what}: there is no terminal, and neither {variable} nor {option} is set",
                 advice=Step("for a key without a passphrase, ", changed_command({"--no-passphrase": None})),
             )
         raise UsageError(
-            f"the {what} is needed, and there is no terminal to ask for it",
-            advice=f"set {variable}, or name a file with {option}",
+            f"cannot ask for the {what}: there is no terminal",
+            advice=f"set {variable}, or pass a file with {option}",
         )
     answer: str = click.prompt(text, hide_input=True, confirmation_prompt=twice, err=True)
     return _checked(answer.encode(), "the terminal")
@@ -119,7 +119,7 @@ def _prompt(text: str, variable: str, *, twice: bool) -> bytes:
 
 def _checked(passphrase: bytes, source: str) -> bytes:
     if not 1 <= len(passphrase) <= MAX_PASSPHRASE_BYTES:
-        raise UsageError(f"the passphrase from {source} must have 1 to {MAX_PASSPHRASE_BYTES} bytes")
+        raise UsageError(f"the passphrase from {source} must be 1 to {MAX_PASSPHRASE_BYTES} bytes long")
     return passphrase
 
 
@@ -193,7 +193,8 @@ def _blame_passphrase_file(error: Exception, file: Path | None, key: str) -> Non
         raise UsageError(cause, advice=step) from error
     if is_wrong:
         raise KeyRefused(
-            f"wrong passphrase for key {key!r} in {file}", advice="name a file with that key's passphrase"
+            f"wrong passphrase for key {key!r} in {file}",
+            advice="pass a file that contains this key's passphrase",
         ) from error
 
 
@@ -207,7 +208,7 @@ def ledger_key_info(data_dir: DataDir, key: str) -> KeyInfo:
     info = inspect_key_file(_private_key_path(data_dir, key))
     if info.kind is not KeyKind.LEDGER:
         raise KeyRefused(
-            f"{info.path} is a {info.kind} key, but a ledger key is needed", advice="name another key"
+            f"{info.path} is a {info.kind} key, but a ledger key is needed", advice="use a different key"
         )
     return info
 
@@ -220,8 +221,8 @@ def default_key(data_dir: DataDir, *, other_way: str = "") -> str:
     key = usual_key(data_dir)
     if key is None:
         raise NoKeyError(
-            "a key is needed to sign the batch" + (f", unless you give {other_way}" if other_way else ""),
-            advice="name it with --key",
+            "a key is needed to sign the batch" + (f", unless you pass {other_way}" if other_way else ""),
+            advice="specify one with --key",
         )
     say_detail(f"signing with the key {key} in {data_dir.root}")
     return key
@@ -306,6 +307,6 @@ def _private_key_path(data_dir: DataDir, key: str) -> Path:
     if not _is_key_name(data_dir, key) and bare_public_key(data_dir, key) is not None:
         raise UsageError(
             f"{key.strip()} is a public key, but one of your own keys is needed",
-            advice=Step("name one that ", Command("facechain key list"), " shows"),
+            advice=Step("choose one of the keys that ", Command("facechain key list"), " shows"),
         )
     return key_path(data_dir, key)

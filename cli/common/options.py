@@ -180,8 +180,7 @@ def _data_dir_option(command: Command, *, switch: bool) -> Command:
         envvar="FACECHAIN_DATA_DIR",
         callback=_to_data_dir,
         show_envvar=True,
-        help="Data directory, which holds your keys and the node's files.  [default: the platform's folder for "
-        "user data]",
+        help="Data directory, which holds your keys and the node's files.  [default: the platform's user data folder]",
     )(cast("Command", run))
 
 
@@ -192,8 +191,7 @@ def node_settings_options(command: Command) -> Command:
         "--data-dir",
         envvar="FACECHAIN_DATA_DIR",
         show_envvar=True,
-        help="Data directory, which holds the store, keys and settings.  [default: the platform's folder for "
-        "user data]",
+        help="Data directory, which holds the store, keys and settings.  [default: the platform's user data folder]",
     )(command)
 
 
@@ -204,7 +202,8 @@ def passphrase_file_option(command: Command) -> Command:
         exists=True,
         envvar="FACECHAIN_PASSPHRASE_FILE",
         show_envvar=True,
-        help="File with the key's passphrase. Without it, FACECHAIN_PASSPHRASE is used, or you are asked.",
+        help="File containing the key's passphrase. By default, it is read from FACECHAIN_PASSPHRASE or you are "
+        "prompted.",
     )(command)
 
 
@@ -230,7 +229,7 @@ usual_key_option = click.option(
     type=PATH_OR_TEXT,
     envvar="FACECHAIN_KEY",
     show_envvar=True,
-    help="Key to sign with: its name, or the path of a key file.  [default: the only key, or the one that publishes]",
+    help="Key to sign with: its name, or the path of a key file.  [default: your publishing key, or your only key]",
 )
 
 
@@ -260,7 +259,7 @@ def api_option(command: Command) -> Command:
         envvar="FACECHAIN_API",
         show_envvar=True,
         show_default="your own node",
-        help="URL of the node to ask.",
+        help="URL of the node to use.",
     )(cast("Command", run))
 
 
@@ -310,8 +309,8 @@ def wait_options(command: Command) -> Command:
             default=0,
             is_eager=True,  # the default of --timeout depends on it
             metavar="N|final",
-            help="Wait for N confirmations, or with `final` until proofs verify on other machines. With 0, return as "
-            "soon as the node has accepted it.",
+            help="Wait for N confirmations, or use `final` to wait until proofs can be verified on other "
+            "machines. 0 returns once the node accepts the submission.",
         ),
         click.option(
             "--timeout",
@@ -319,7 +318,8 @@ def wait_options(command: Command) -> Command:
             default=DEFAULT_WAIT_SECONDS,
             callback=_timeout,
             metavar="SECONDS",
-            help=f"Give up --wait after this long. `final` allows {FINAL_WAIT_SECONDS:g} s once a vote is due.",
+            help=f"Time limit for --wait. With `final`, the default is {FINAL_WAIT_SECONDS:g} s from when a vote "
+            "is due.",
         ),
     )
 
@@ -330,7 +330,7 @@ def network_option(*names: str, **settings: Any) -> Callable[[Command], Command]
         *names,
         metavar="ID|FILE",
         type=PATH_OR_TEXT,
-        help="The network that you trust: its genesis file, its id, or a link that names it.  [default: genesis.json "
+        help="Network to trust: its genesis file, its id, or a link that contains the id.  [default: genesis.json "
         "in the data directory]",
         **settings,
     )
@@ -355,7 +355,7 @@ def verbose_option(command: Command) -> Command:
         "--verbose",
         "-v",
         is_flag=True,
-        help="Show the whole registration, every check and each image.",
+        help="Show the full registration, every check and every image.",
     )(command)
 
 

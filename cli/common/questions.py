@@ -31,7 +31,9 @@ def confirm(question: str) -> bool:
     )
 
 
-yes_option = click.option("--yes", "-y", is_flag=True, help="Ask no question, and go on after the warnings.")
+yes_option = click.option(
+    "--yes", "-y", is_flag=True, help="Continue after warnings without asking for confirmation."
+)
 
 
 def confirm_loss(question: str, *, is_waived: bool) -> None:
@@ -40,7 +42,7 @@ def confirm_loss(question: str, *, is_waived: bool) -> None:
     A command whose output goes to a file or a pipe is part of a script, and is not asked.
     """
     if not is_waived and can_ask() and not is_script() and not confirm(question):
-        raise RefusedError("nothing was changed, because you answered no")
+        raise RefusedError("not confirmed; nothing was changed")
 
 
 def confirm_signing(question: str, *, is_waived: bool) -> None:
@@ -52,4 +54,4 @@ def confirm_signing(question: str, *, is_waived: bool) -> None:
         RefusedError: the answer is no.
     """
     if not is_waived and can_ask() and not confirm(question):
-        raise RefusedError("nothing was signed, because you answered no")
+        raise RefusedError("not confirmed; nothing was signed")

@@ -34,12 +34,12 @@ def engine_options(
                 "--engine",
                 type=click.Choice(("local", "ray")),
                 default="local",
-                help=f"Compute here, or on the workers of a Ray cluster (extra 'ray').{note}",
+                help=f"Run on this machine, or on the workers of a Ray cluster (needs the 'ray' extra).{note}",
             ),
             click.option("--workers", type=click.IntRange(1), help=workers_help),
             click.option(
                 "--ray-address",
-                help="Ray cluster to join, or 'local'. [default: RAY_ADDRESS, or else a new one here]",
+                help="Ray cluster to join, or 'local'. [default: RAY_ADDRESS, or a new local cluster]",
             ),
         )
 

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from facechain.node.client.auditing.image.regenerator import RegenerationPolicy
     from facechain.node.settings.data_dir import DataDir
 
-CANNOT_REGENERATE: Final = "without it the image cannot be generated again or attested"
+CANNOT_REGENERATE: Final = "without it, the image cannot be regenerated or attested"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -61,11 +61,11 @@ def regeneration_options(command: Callable[..., object]) -> Callable[..., object
     """Add the options for regenerating an image, passed to the command as `regeneration: RegenerationOptions`."""
     return add_options(
         bundle_options("regeneration", RegenerationOptions)(command),
-        *generator_name_options("the built-in one that the registration names"),
+        *generator_name_options("the built-in generator named in the registration"),
         click.option(
             "--seed",
             default=None,
-            help="Seed of the batch. You need it for a private batch.  [default: the published one]",
+            help="The batch's seed, which is required for a private batch.  [default: the published seed]",
         ),
         device_option,
         trustmark_models_option,
@@ -79,17 +79,18 @@ def regenerate_flags(command: Callable[..., object]) -> Callable[..., object]:
         click.option(
             "--regenerate",
             is_flag=True,
-            help="Generate every image again and compare the pixels. Never exit with 0 if that cannot be done. Without it, "
-            "only public images of the built-in 'portraits' are generated: of many, a random sample.",
+            help="Regenerate every image and compare the pixels; fail if that is not possible. By default, only "
+            "public images from the built-in 'portraits' generator are checked, and large sets are sampled "
+            "at random.",
         ),
-        click.option("--no-regenerate", is_flag=True, help="Generate no image again."),
+        click.option("--no-regenerate", is_flag=True, help="Do not regenerate any images."),
     )
 
 
 def regenerate_choice(*, regenerate: bool, no_regenerate: bool) -> bool | None:
     """Return the two flags as the argument `regenerate` of the client library."""
     if regenerate and no_regenerate:
-        raise UsageError("--regenerate and --no-regenerate contradict each other", advice="leave one out")
+        raise UsageError("--regenerate and --no-regenerate cannot be used together", advice="leave one out")
     return regenerate or (False if no_regenerate else None)
 
 
@@ -169,7 +170,7 @@ class _Generators:
         except OtherModelError as error:
             cause = error.message
             if self._means.generator is None and self._means.checkpoint is None:
-                cause = "the registered model is not built in, and its file was not named"
+                cause = "the registered model is not built in, and its file was not specified"
             raise UsageError(
                 f"{cause}; {CANNOT_REGENERATE}", advice=_how_to_get(provenance, registered.model)
             ) from error
@@ -188,7 +189,7 @@ class _Generators:
             is_comparable=pixels is not None and not found.may_be_watermark,
         )
         if outcome is False and found.difference_levels is None:
-            return Reproduction(regenerated=False, text="an image of another size")
+            return Reproduction(regenerated=False, text="an image of a different size")
         return Reproduction(
             regenerated=outcome,
             error=_why_undecided(found) if outcome is None else None,
@@ -202,9 +203,9 @@ def _how_to_get(provenance: Provenance, model: bytes) -> str:
     from facechain.media.dataset.published_model import PublishedModel
 
     if (published := PublishedModel.of(provenance)) is None:
-        return f"ask its author, and pass the one with SHA-256 {model.hex()} as --generator"
+        return f"ask the author for the model file with SHA-256 {model.hex()}, and pass it as --generator"
     return Step(
-        "get it with ",
+        "download it with ",
         Command("facechain fetch LINK --include-model"),
         f", and pass that folder's {published.name} as --generator",
     )
@@ -214,11 +215,12 @@ def _why_undecided(found: Regeneration) -> CheckFailedError:
     if found.may_be_watermark:
         return CheckFailedError(
             "the pixels differ slightly, which a watermark could explain",
-            advice="try the recorded device and version, or for a TrustMark give --trustmark-models",
+            advice="try the recorded device and version, or pass --trustmark-models if the watermark is a TrustMark",
         )
     return CheckFailedError(
-        "the model gives another hash here, which proves no fraud, because machines round differently",
-        advice="audit the image's file, so that the difference can be measured",
+        "the model produces a different hash on this machine; this does not prove fraud, because rounding varies "
+        "between machines",
+        advice="audit the image file to measure the difference",
     )
 
 
@@ -230,28 +232,26 @@ def describe_regeneration(found: Regeneration) -> str:
         levels = "one level" if found.difference_levels == 1 else f"{found.difference_levels} levels"
         return f"the registered pixels except for rounding: no value differs by more than {levels} of 255"
     if found.difference_levels is None:
-        return "other pixels"
-    return f"other pixels, which differ by up to {found.difference_levels} levels of 255"
+        return "different pixels"
+    return f"pixels that differ by up to {found.difference_levels} levels of 255"
 
 
 def explain_difference(found: Regeneration, provenance: Provenance) -> str:
     """Return sentences that say where an image was generated and regenerated, and what a difference means."""
     if found.is_exact_everywhere and not found.is_within_rounding:
         return (
-            "This generator gives the same pixels on every machine, so its rounding does not explain the difference. "
-            "Only a watermark that was embedded afterwards can round differently."
+            "This generator produces the same pixels on every machine, so its rounding cannot explain the "
+            "difference. Only a watermark added afterwards can be rounded differently."
         )
     places = (
-        f"The batch was generated on {_computer(generation_details(provenance))}, and this image again on "
-        f"{_computer(found.computed_by)}. Devices and library versions round differently"
+        f"The batch was generated on {_computer(generation_details(provenance))}, and this image was regenerated "
+        f"on {_computer(found.computed_by)}. Rounding varies between devices and library versions"
     )
     if found.difference_levels is None:
-        return (
-            f"{places}, so another hash proves no fraud. Audit the registered file to measure the difference."
-        )
+        return f"{places}, so a different hash does not prove fraud. Audit the registered file to measure the difference."
     if found.is_within_rounding:
         return f"{places}."
-    return f"{places}, but seldom by this much. That is no proof of fraud, so try the recorded device and version."
+    return f"{places}, but rarely by this much. This does not prove fraud, so try the recorded device and version."
 
 
 def _computer(details: Mapping[str, str]) -> str:

@@ -33,7 +33,7 @@ def write_proof(
         with node_client(api, data_dir, trust_network) as node:
             proof = node.proof(found)
     except NoProof as error:
-        say(f"{path}: not written, {error.message}")
+        say(f"{path} was not written: {error.message}")
         return
     path.write_bytes(proof.content)
     sync_output(path)
@@ -44,6 +44,7 @@ def write_proof(
             say(f"note: {reason.text}. To cover that, {reason.remedy}.")
     if proof.awaits_checkpoint:
         say(
-            "No checkpoint covers this result yet, so other machines need headers to verify the file. Save it again after "
-            "the administrators have run `facechain checkpoint witness` or `facechain checkpoint create`."
+            "No checkpoint covers this result yet, so other machines need block headers to verify the file. Save "
+            "it again after the administrators have run `facechain checkpoint witness` or `facechain checkpoint "
+            "create`."
         )

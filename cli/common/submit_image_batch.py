@@ -164,7 +164,7 @@ def say_meant_command(mistakes: Sequence[LikelyMistake], folder: BatchFolder | N
         options |= {f"{name}={value}": None} if name == "--attach" else {name: value}  # that one is repeated
     if options:
         ask = {"--ask": None} if folder is not None and folder.file_list is not None else {}
-        say(f"If that is not what you mean, {changed_command({**ask, **options})}")
+        say(f"If that is not what you meant, {changed_command({**ask, **options})}")
 
 
 def warn_and_ask(
@@ -194,11 +194,11 @@ def warn_and_ask(
         return
     if not can_ask():
         raise RefusedError(
-            "nothing was signed, because --ask needs a terminal",
+            "--ask needs a terminal; nothing was signed",
             advice="if the list above is right, add --yes",
         )
     say_meant_command(mistakes, folder)
-    confirm_signing("Sign the batch as it is? That cannot be undone.", is_waived=False)
+    confirm_signing("Sign the batch as it is? This cannot be undone.", is_waived=False)
 
 
 def listing_rows(registered: Counted, attached: Counted) -> Iterator[tuple[str, str]]:
@@ -240,7 +240,7 @@ def open_author(target: SubmissionTarget, name: str) -> LedgerKey:
     if not name:
         raise UsageError(
             "this batch was submitted by a program, so its key is not known",
-            advice="name the key with --key",
+            advice="specify the key with --key",
         )
     return open_key(target.data_dir, name, target.passphrases)
 

@@ -16,12 +16,14 @@ title_option = click.option(
     "--title",
     metavar="TEXT",
     callback=_title,
-    help=f"Name of the batch, public for ever even if the batch is private. At most {TITLE_CHARACTERS_MAX} characters.",
+    help=f"Title of the batch, up to {TITLE_CHARACTERS_MAX} characters. It is permanently public, even if the "
+    "batch is private.",
 )
 replaces_option = click.option(
     "--replaces",
     metavar="LINK",
-    help="Link or id of your batch that this one is a newer version of. The old link keeps working, and names the new one.",
+    help="Link or id of your earlier batch that this one replaces. The old link keeps working, and mentions the "
+    "new version.",
 )
 verbose_receipt_option = click.option(
     "--verbose", "-v", is_flag=True, help="Show all details, such as the id of each stage and part."

@@ -161,7 +161,7 @@ def with_usual_key(signing: Signing, action: str, *, yes: bool) -> Signing:
             ctx=context, param=next(p for p in context.command.params if p.name == "key")
         )
     say(f"signing with the key {key} ({ledger_key_info(signing.data_dir, key).public.hex()})")
-    confirm_signing(f"{action} with this key? That cannot be undone.", is_waived=yes)
+    confirm_signing(f"{action} with this key? This cannot be undone.", is_waived=yes)
     return replace(signing, key=key)
 
 
@@ -182,7 +182,7 @@ def emit_removal(content: dict[str, Any], *, as_json: bool, lines: Iterable[str]
 force_option = click.option(
     "--force",
     is_flag=True,
-    help="Go on although the batch has a newer version, and other batches lose images.",
+    help="Continue even if the batch has a newer version or other batches would lose images.",
 )
 
 

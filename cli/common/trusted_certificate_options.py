@@ -31,14 +31,14 @@ def trust_lists_option(command: Callable[..., object]) -> Callable[..., object]:
         cls=ListOption,
         exists=True,
         metavar="FILE",
-        help="Certificates, in PEM, of authorities that you trust for time stamps only. Repeatable.  "
-        "[default: the setting c2pa_tsa_trust]",
+        help="PEM certificates of the authorities that you trust for timestamps only. Repeatable.  [default: the "
+        "c2pa_tsa_trust setting]",
     )(run)
     return file_option(
         "--trust",
         cls=ListOption,
         exists=True,
         metavar="FILE",
-        help="Certificates, in PEM, of authorities whose signers you trust. Repeatable.  "
-        "[default: the setting c2pa_trust]",
+        help="PEM certificates of the authorities whose signers you trust. Repeatable.  [default: the c2pa_trust "
+        "setting]",
     )(with_time_stamps)

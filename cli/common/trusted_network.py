@@ -29,7 +29,8 @@ def trusted_network(text: str | None, data_dir: DataDir) -> bytes | None:
 
         if (network := read_link(text).network) is None:
             raise UsageError(
-                "the link names no network", advice="copy the whole link, which ends with ?network=…"
+                "the link does not specify a network",
+                advice="copy the whole link, which ends with ?network=…",
             )
         return network
     named = None if text is None else hash_unless_file(text) or Path(text)

@@ -97,7 +97,7 @@ def trustmark_models_option(command: Command) -> Command:
         metavar="FOLDER",
         envvar="FACECHAIN_TRUSTMARK_MODELS",
         show_envvar=True,
-        help="Adobe's models for TrustMarks (extra 'trustmark').  [default: where its package keeps them]",
+        help="Folder with Adobe's TrustMark models (needs the 'trustmark' extra).  [default: the package's own folder]",
     )(command)
 
 
