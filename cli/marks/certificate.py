@@ -22,14 +22,16 @@ if TYPE_CHECKING:
 def certificate() -> None:
     """Create and check certificates for Content Credentials.
 
-    Content Credentials name the owner of the certificate. Readers trust them if they know the authority that
-    issued it.
+    Content Credentials identify the owner of the certificate that signed them. Software that reads them trusts the
+    signer only if it knows the authority that issued the certificate.
     """
 
 
 @certificate.command(epilog=examples('facechain certificate new "Example GmbH"'))
 @click.argument("name")
-@click.option("--days", type=click.IntRange(1, 3_650), default=365, help="How long the certificate is valid.")
+@click.option(
+    "--days", type=click.IntRange(1, 3_650), default=365, help="Number of days the certificate is valid for."
+)
 @data_dir_option
 @json_option
 def new(*, name: str, days: int, data_dir: DataDir, as_json: bool) -> None:
@@ -52,7 +54,7 @@ def new(*, name: str, days: int, data_dir: DataDir, as_json: bool) -> None:
     content = {"certificate": str(folder / CHAIN_FILE), "root": str(folder / ROOT_FILE)}
     emit(content, as_json=as_json, lines=facts(content.items()))
     say(
-        "readers report the signer as unknown unless they trust this root: facechain read --trust "
+        "the signer is reported as unknown unless this root certificate is trusted, as in: facechain read --trust "
         f"{folder / ROOT_FILE}"
     )
 

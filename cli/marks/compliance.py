@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     "--images",
     exists=True,
     metavar="FOLDER",
-    help="Folder or zip archive with the images.  [default: those that the node holds]",
+    help="Folder or zip archive with the images.  [default: the images stored on the node]",
 )
 @path_option(
     "--originals",
@@ -77,15 +77,15 @@ def compliance(
 ) -> int:
     """Check a batch against the EU's Code of Practice on marking.
 
-    BATCH is a batch's link or id. The command verifies its registration, examines a sample
-    of its images, and reports on each measure of the Code. A batch whose files are not published needs
-    --images. A measure that is met only with a self-made certificate or at a private address is shown as
-    "trial only", which does not change the exit code.
+    BATCH is a batch's link or id. The command verifies its registration, examines a sample of its images, and
+    reports on each measure of the Code. If the batch's files are not published, pass them with --images. A measure
+    that is met only with a self-issued certificate or at a private address is shown as "trial only", which does not
+    change the exit code.
 
     Exit codes: 0 all required measures are met, 1 there is no such batch, 2 something is missing, 4 no node
-    answers.
+    responds.
 
-    A measure that facechain cannot check is shown as "yours". The report is not legal advice.
+    A measure that facechain cannot check is shown as "yours", for you to check. The report is not legal advice.
     """
     import c2pa  # noqa: F401 - report a missing extra before contacting the node
 

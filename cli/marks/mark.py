@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     cls=WatermarkCommand,
     sections={
         USUAL: ["--out", "--watermark", "--model", "--model-version", "--remove-prompts", "--source-type"],
-        "What the manifest names": ["--author", "--network", "--model-weights", "--generator"],
+        "Manifest contents": ["--author", "--network", "--model-weights", "--generator"],
         "Watermark": [
             "--watermark-strength",
             "--watermark-optional",
@@ -68,7 +68,7 @@ if TYPE_CHECKING:
     "--network",
     metavar="ID|FILE",
     type=PATH_OR_TEXT,
-    help="The network on which they will be registered: its genesis file or its id.  [default: genesis.json "
+    help="The network that the images will be registered on: its genesis file or its id.  [default: genesis.json "
     "in the data directory]",
 )
 @model_options
@@ -76,39 +76,41 @@ if TYPE_CHECKING:
     "--generator",
     metavar="FILE|HASH",
     type=PATH_OR_TEXT,
-    help="As --model-weights, for a model without a name.",
+    help="Like --model-weights, but for a model without a name.",
 )
 @watermark_options(
-    "Also add an invisible watermark, which leads to the registration when the manifest is gone. It is facechain's own, "
-    "or Adobe's with 'trustmark'."
+    "Also add an invisible watermark, so that the registration can be found if the manifest is removed. Pass "
+    "'trustmark' to use Adobe's watermark instead of facechain's."
 )
 @click.option(
     "--watermark-strength",
     type=click.Choice([item.value for item in WatermarkStrength]),
-    help="A fainter watermark is harder to see, and a stronger one survives more edits. Not for TrustMarks.  "
-    "[default: normal]",
+    help="A fainter watermark is harder to see, and a stronger one survives more edits. Does not apply to "
+    "TrustMark.  [default: normal]",
 )
 @click.option(
     "--watermark-optional",
     is_flag=True,
-    help="Mark an image that cannot carry a watermark without one, and say so in its manifest.",
+    help="If an image cannot carry a watermark, mark it without one and note that in its manifest.",
 )
 @click.option(
     "--keep-other-watermark",
     is_flag=True,
-    help="Accept an upright, uncropped image with another provider's watermark. That watermark stays, and the "
-    "manifest names it as the source.",
+    help="Accept an upright, uncropped image with another provider's watermark. That watermark is kept, and the "
+    "manifest lists it as the source.",
 )
 @click.option(
     "--source-type",
     type=click.Choice(["generated", "composite"]),
-    help="How the images were made: by a generator, or as a composite with generated parts, such as an edited photograph. "
-    "A more exact type in a file stays.  [default: generated, and images that say otherwise are refused]",
+    help="How the images were made: by a generator, or as a composite with generated parts, such as an edited "
+    "photograph. If a file already declares a more specific type, it is kept.  [default: generated; images "
+    "that say otherwise are refused]",
 )
 @click.option(
     "--remove-prompts",
     is_flag=True,
-    help="Remove prompts, workflows, captions and unknown metadata from the copies. Labels and copyright notices stay.",
+    help="Remove prompts, workflows, captions and unknown metadata from the copies. Labels and copyright notices "
+    "are kept.",
 )
 @mark_signer_options
 @api_option
@@ -135,15 +137,16 @@ def mark(
 ) -> None:
     """Mark images as AI-generated, with Content Credentials.
 
-    Signing needs a certificate: give --certificate, or make one for trials with `facechain certificate new`.
+    Signing needs a certificate: pass --certificate, or create a trial certificate with `facechain certificate new`.
     To register the copies, run `facechain submit --batch` on their folder.
 
     The command writes a copy of each image with a signed C2PA manifest. The pixels stay the same unless you
     ask for a watermark, and existing manifests are kept. If you run it again, it continues where it stopped.
 
 
-    In an edit of one of your own images, --watermark replaces the old watermark. If the data directory does
-    not know that watermark, the node at --api is asked whether it is --author's.
+
+    If you mark an edited version of one of your own images, --watermark replaces the old watermark. If your data
+    directory has no record of that watermark, the command asks the node at --api whether it belongs to --author.
     """
     from facechain.media.marks.manifest_builder import Origin
     from facechain.media.marks.mark_folder import mark_files

@@ -47,10 +47,10 @@ def read(
     data_dir: DataDir,  # noqa: ARG001 - its settings name the trust lists
     as_json: bool,
 ) -> int:
-    """Show the marks in an image file, without asking a node.
+    """Show the marks in an image file, without contacting a node.
 
-    It shows C2PA manifests, the unsigned labels that generators write, and facechain's watermark. IMAGE may
-    also be a folder or zip archive. Links in the image are never followed.
+    The output includes C2PA manifests, the unsigned labels that generators write, and facechain's watermark. IMAGE
+    may also be a folder or zip archive. Links in the image are never followed.
 
     Exit codes: 0 the marks are valid, 1 the file has none, 2 they are invalid or the image was changed.
     """
@@ -60,10 +60,13 @@ def read(
     if others := click.get_current_context().args:
         paths = [str(image), *others]
         raise UsageError(
-            f"read takes one file or folder, and {len(paths)} were given",
+            f"read takes one file or folder, but {len(paths)} were given",
             advice=Plan(
                 Step("read them one at a time, beginning with ", _command("read", str(image))),
-                Step("or check them all at once, also in the registry, with ", _command("detect", *paths)),
+                Step(
+                    "or check them all at once, including against the registry, with ",
+                    _command("detect", *paths),
+                ),
             ),
         )
     answer = partial(_answer, trust=trust_lists, trustmarks=TrustMarkReader(trustmark_models, notes_at_end()))

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     cls=SectionedCommand,
     sections={
         USUAL: ["--key", "--wait", "--note", "--claim"],
-        "Generating the image again": [
+        "Regenerating": [
             "--generator",
             "--checkpoint",
             "--seed",
@@ -52,17 +52,19 @@ if TYPE_CHECKING:
     metavar="N",
     help="Which registration to attest, if there are several. The oldest is 0.",
 )
-@click.option("--note", default="", help="A note on how you regenerated it. It is public on the chain.")
+@click.option(
+    "--note", default="", help="A note on how you regenerated the image. It is public on the chain."
+)
 @regeneration_options
 @statement_options
 def attest(
     *, image: Path, claim: int, note: str, regeneration: RegenerationOptions, signing: Signing
 ) -> None:
-    """Generate an image again, and confirm the match on the chain.
+    """Regenerate an image and confirm the match on the chain.
 
-    The command audits IMAGE to learn its model, seed and index, and generates it from those. You need the
-    model for that, unless it is built in. Only an exact match is attested. An attestation with the key that
-    registered the batch proves nothing new, and audits say so.
+    The command audits IMAGE to find its model, seed and index, and then regenerates it. You need a copy of the
+    model unless it is built in. Only an exact match is attested. Attesting with the key that registered the batch
+    proves nothing new, and audits point that out.
     """
     from facechain.node.client.auditing.image.attest_reproduction import draft_attestation
 
@@ -73,7 +75,7 @@ def attest(
     )
     if not found.is_exact:
         raise CheckFailedError(
-            f"generating the image again did not give the registered pixels, and only an exact match is attested. "
-            f"It gave {describe_regeneration(found)}. {explain_difference(found, provenance)}"
+            "cannot attest the image: only an exact match can be attested, and regenerating it produced "
+            f"{describe_regeneration(found)}. {explain_difference(found, provenance)}"
         )
     signing.submit("attestation", Kind.ATTESTATION, payload)

@@ -97,7 +97,8 @@ if TYPE_CHECKING:
 @file_option(
     "--out",
     metavar="FILE",
-    help="Write a line for each image to a .csv or .jsonl file. An image is skipped if its bytes already have a line.",
+    help="Write one line per image to a .csv or .jsonl file. Images whose exact contents are already listed there "
+    "are skipped.",
 )
 @subset_option
 @exact_option
@@ -127,24 +128,23 @@ def audit(
 ) -> int:
     """Find out who registered an image, when, and from which model.
 
-    SUBJECT is an image file, its hash (12 digits of a pixel hash will do),
-    the link or id of a batch, or a data set: a folder, a zip or tar archive, or a Parquet
-    or Arrow file. With `-`, hashes and paths, or the lines of `sha256sum`, are read from standard input. Each
-    folder from `produce` or `fetch` is audited as a whole batch. Other images are audited one by one, with the
-    labels that their tables give them.
+    SUBJECT is an image file, its hash (12 digits of a pixel hash will do), the link or id of a batch, or a data
+    set: a folder, a zip or tar archive, or a Parquet or Arrow file. Use `-` to read hashes, paths or `sha256sum`
+    output from standard input. A folder from `produce` or `fetch` is audited as a batch. Other images are audited
+    one by one, along with any labels in their tables.
 
-    The command asks a node for evidence and verifies it here, so you need not trust the node. Your trust
-    anchor is the network's genesis file. A link or a fetched batch needs no options. If the link's node is
-    gone, its mirrors and your own node are asked.
-    A registration proves which key registered these pixels, and when. The author only claims that the image
-    is synthetic. For a public image of the built-in `portraits`, the command checks this by regenerating it.
-    A generator that is not an ONNX file needs the extra 'producer'. Only a folder that has exactly what
-    `fetch` writes is proven as a whole.
+    The command asks a node for evidence and verifies it locally, so you do not have to trust the node. Your trust
+    anchor is the network's genesis file. You can audit a link or a fetched batch without any options; if the link's
+    node is unavailable, the command tries its mirrors and your own node. A registration proves which key registered
+    these pixels, and when. It does not prove the author's claim that the image is synthetic. For a public image
+    from the built-in `portraits` generator, the command checks that claim by regenerating the image. Generators
+    other than ONNX files need the 'producer' extra. A folder is proven as a whole only if it contains exactly what
+    `fetch` writes.
 
-    Exit codes: 0 verified, 1 not found or missing, 2 altered copy or failed check, 3 wrong usage, 4 no node answers, 7
-    withdrawn or disputed, 8 inconclusive (you have no trust anchor, the node may not know all
-    registrations, or --regenerate could not check an image). With --regenerate, a private image needs --seed, and
-    gives 3 without it.
+    Exit codes: 0 verified, 1 not found or missing, 2 altered copy or failed check, 3 wrong usage, 4 no node
+    responds, 7 withdrawn or disputed, 8 inconclusive (you have no trust anchor, the node may be missing
+    registrations, or --regenerate could not check an image). Using --regenerate on a private image without --seed
+    exits with 3.
     """
     choice = regenerate_choice(regenerate=regenerate, no_regenerate=no_regenerate)
     policy = regeneration_policy(regeneration, regenerate=exact_choice(choice, exact=exact))
@@ -233,6 +233,6 @@ def _mention_fetched_batches(run: AuditRun, arguments: Sequence[str]) -> None:
     """Name the command that checks images which this network does not know, if a fetched batch has them."""
     if commands := run.verify_commands(arguments, is_node_gone=False):
         say(
-            "note: a batch that you fetched from another network has such images. Its proof knows of no withdrawal "
-            f"since, unless you fetch it again. To check them, run {commands}"
+            "note: a batch that you fetched from another network contains matching images. Its proof does not "
+            f"cover later withdrawals unless you fetch the batch again. To check the images, run {commands}"
         )

@@ -72,7 +72,7 @@ def read_subjects(run: AuditRun, arguments: Sequence[str]) -> SubjectList:
                 subjects.append(ImageSubject(source=digest))
     if not subjects:
         raise UsageError(
-            "there is nothing to audit: the list is empty", advice="give one hash or path on each line"
+            "there is nothing to audit: the list is empty", advice="put one hash or path on each line"
         )
     return SubjectList(subjects=tuple(dict.fromkeys(subjects)), listed_as=listed_as)
 
@@ -150,11 +150,11 @@ def _read_list() -> list[str]:
 
     data = sys.stdin.buffer.read(LIST_BYTES_MAX + 1)
     if len(data) > LIST_BYTES_MAX:
-        raise UsageError(f"standard input has more than {LIST_BYTES_MAX} bytes", advice="split the list")
+        raise UsageError(f"standard input is larger than {LIST_BYTES_MAX} bytes", advice="split the list")
     try:
         text = decode_text(data)
     except UnicodeDecodeError:
         text = os.fsdecode(data).replace("\r\n", "\n")  # paths need not be UTF-8
     if "\0" in text:
-        raise UsageError("standard input is not text", advice="give one hash or path on each line")
+        raise UsageError("standard input is not text", advice="put one hash or path on each line")
     return text.split("\n")

@@ -36,10 +36,10 @@ if TYPE_CHECKING:
     from .next_commands import NextCommands
 
 _ONLY_HASHES: Final = (
-    "Only the listed hashes were checked, and not the files. To check a file, give its path."
+    "Only the listed hashes were checked, not the files themselves. To check a file, pass its path."
 )
-_ONLY_A_PART: Final = "This is only a part of the result, which is given above."
-_NEW_FILE: Final = Step("to get a result for this set alone, name a new file with --out")
+_ONLY_A_PART: Final = "This is only part of the result; the overall result is shown above."
+_NEW_FILE: Final = Step("to get a result for this set alone, pass a new file to --out")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -254,8 +254,8 @@ class AuditOutput:
 
 def _earlier_line(count: int) -> str:
     which = (
-        "1 answer is from an earlier run, and does"
+        "1 result is from an earlier run and does"
         if count == 1
-        else f"{count:,} answers are from an earlier run, and do"
+        else f"{count:,} results are from an earlier run and do"
     )
-    return f"{which} not cover later withdrawals. To audit all again, name a new file with --out."
+    return f"{which} not cover later withdrawals. To audit everything again, pass a new file to --out."

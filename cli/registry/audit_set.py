@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from facechain.node.client.auditing.image.bulk_audit import Audited
 
 _HELD_IN_MEMORY_BYTES: Final = 2**24
-_ASK_AUTHORS_NODE: Final = Step("ask the author's node, with --api")
+_ASK_AUTHORS_NODE: Final = Step("use --api to ask the author's node")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -183,6 +183,6 @@ def _unknown_batch_answers(found: DataSetAudit) -> Iterator[Answer]:
     for folder, exit_code in found.unknown.items():
         yield Answer(
             result=result_with(exit_code),
-            headline=f"the node cannot show the batch that {printable_name(str(folder))} claims to be",
+            headline=f"the node cannot provide the batch that {printable_name(str(folder))} claims to be",
             step=_ASK_AUTHORS_NODE,
         )

@@ -14,20 +14,20 @@ if TYPE_CHECKING:
 subset_option = click.option(
     "--subset",
     is_flag=True,
-    help="Accept a data set that has only some images of its batch, or has them under other names.",
+    help="Accept a data set that contains only part of its batch, or whose images were renamed.",
 )
 exact_option = click.option(
     "--exact",
     is_flag=True,
-    help="Exit with 2 unless the data set is a folder with only what `fetch` writes, and no image is a photograph. "
-    "This implies --regenerate.",
+    help="Exit with 2 unless the data set is a folder containing only what `fetch` writes, and none of its images "
+    "is a photograph. Implies --regenerate.",
 )
 
 
 def exact_choice(regenerate: bool | None, *, exact: bool) -> bool | None:  # noqa: FBT001 - a value, not a switch
     """Return which images are generated again, given the choice of the flags --regenerate and --no-regenerate."""
     if exact and regenerate is False:
-        raise UsageError("--exact generates every image again", advice="leave out --no-regenerate")
+        raise UsageError("--exact has to regenerate every image", advice="leave out --no-regenerate")
     return True if exact else regenerate
 
 

@@ -55,7 +55,7 @@ if TYPE_CHECKING:
 @click.option(
     "--upload",
     is_flag=True,
-    help="Send an image to the node if it matches an unpublished one. The author's own node can then compare the two.",
+    help="Upload an image if it matches an unpublished one, so that the author's own node can compare the two.",
 )
 @regenerate_flags
 @trust_lists_option
@@ -81,14 +81,14 @@ def detect(
 ) -> int:
     """Check whether an image is marked or registered as AI-generated.
 
-    The result says who claims so, and with what confidence. Five signals are checked: Content Credentials,
-    unsigned metadata, the watermark, an exact match in a node's registry, and a visual match there. You can
-    also name a folder or zip archive. Without --upload the node receives only hashes. Links in an image are
-    never followed. A public image of the built-in `portraits` is generated again and compared.
+    The result shows who makes that claim, and gives a confidence level. Five signals are checked: Content
+    Credentials, unsigned metadata, the watermark, and exact and visual matches in a node's registry. You can also
+    pass a folder or zip archive. Without --upload, the node receives only hashes. Links in an image are never
+    followed. Public images from the built-in `portraits` generator are regenerated and compared.
 
-    Exit codes: 0 claimed to be AI-generated, 1 no mark found (which does not prove that a camera took it), 2
-    a copy of such an image, one that contains or resembles it, or one that its registered model does not give, 3 wrong usage, 4 the file has no mark and no node
-    answers, 7 withdrawn or disputed, 8 inconclusive.
+    Exit codes: 0 claimed to be AI-generated, 1 no mark found (which does not prove that a camera took it), 2 the
+    image copies, contains or resembles an AI-generated one, or its registered model does not reproduce it, 3 wrong
+    usage, 4 the file has no mark and no node responds, 7 withdrawn or disputed, 8 inconclusive.
     """
     from facechain.cli.output_formatting.answer import cut_off_lines
     from facechain.cli.output_formatting.bulk_audit_lines import RegenerationCounts

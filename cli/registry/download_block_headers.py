@@ -29,8 +29,8 @@ if TYPE_CHECKING:
 def headers() -> None:
     """Download block headers to verify proofs offline.
 
-    `facechain verify --headers` can use them as a trust anchor for a proof that no checkpoint covers. Each
-    header is checked, starting from the network's genesis, so you need not trust the node that sends them.
+    `facechain verify --headers` can use them as a trust anchor for a proof that no checkpoint covers. Each header
+    is checked, starting from the network's genesis, so you do not have to trust the node that sends them.
     """
 
 
@@ -45,13 +45,13 @@ def headers() -> None:
     cls=LongNameOption,
     required=True,
     metavar="FILE",
-    help="File of headers. An existing one is checked and extended.",
+    help="File to save the headers in. An existing file is checked and extended.",
 )
 @click.option(
     "--network",
     metavar="ID|FILE",
     type=PATH_OR_TEXT,
-    help="The network that you trust: its genesis file or its id.  [default: that of the headers file, or "
+    help="Network to trust: its genesis file or its id.  [default: the network in the headers file, or "
     "genesis.json in the data directory]",
 )
 @api_option
@@ -60,9 +60,9 @@ def headers() -> None:
 def sync(*, out: Path, network: str | None, api: str, data_dir: DataDir, as_json: bool) -> None:
     """Download block headers from a node into a new or existing file.
 
-    Each header must be signed by a producer, or the command exits with 2. Of two competing chains, the one
-    with the newest checkpoint is kept, and above that the one with more work. A node whose chain conflicts with
-    the checkpoint in your data directory gives exit code 8.
+    Each header must be signed by a producer, or the command exits with 2. If two chains compete, the command keeps
+    the one with the newest checkpoint and, beyond that checkpoint, the one with more work. It exits with 8 if the
+    node's chain conflicts with the checkpoint in your data directory.
     """
     from facechain.node.client.base.api_tokens import ask_node
 

@@ -43,24 +43,24 @@ if TYPE_CHECKING:
     "--out",
     cls=LongNameOption,
     metavar="FOLDER",
-    help="Folder for the data set.  [default: a new one, named after the title]",
+    help="Folder for the data set.  [default: a new folder named after the title]",
 )
 @click.option(
     "--count",
     type=click.IntRange(min=1),
     metavar="N",
-    help="Take only the first N images, and the remaining ones of their people.",
+    help="Fetch only the first N images, plus any other images of the same people.",
 )
 @click.option(
     "--only",
     cls=ListOption,
     metavar="PATTERN",
-    help="Take only the matching paths, such as '*.csv'. Repeatable.",
+    help="Fetch only the paths that match a pattern such as '*.csv'. Repeatable.",
 )
 @click.option(
     "--include-model",
     is_flag=True,
-    help="Also get the generator's file, if its author has published it, and check its hash. It is not run.",
+    help="Also download the generator, if its author published it, and check its hash. The generator is not run.",
 )
 @file_option(
     "--from",
@@ -68,7 +68,7 @@ if TYPE_CHECKING:
     cls=LongNameOption,
     exists=True,
     metavar="FILE",
-    help="Ask no node, and generate a public batch of portraits again from its proof file, or an archive with it.",
+    help="Regenerate a public batch of portraits offline, from its proof file or an archive that contains it.",
 )
 @click.option(
     "--verbose", "-v", is_flag=True, help="Also show the ids, the labels and where the images came from."
@@ -93,14 +93,16 @@ def fetch(
 ) -> int:
     """Download a published batch as a data set, with its labels and card.
 
-    LINK is the address of the batch's page. Its node and network are remembered for this batch alone. If that node is
-    gone or lacks files, the link's mirrors and your own node are asked. ID is at least 12 digits of a batch's or part's id.
+    LINK is the address of the batch's page. Its node and network are remembered for this batch alone. If that node
+    is unavailable or is missing files, the command tries the link's mirrors and your own node. ID is at least the
+    first 12 digits of a batch or part id.
 
-    Each file is checked against the chain, and the folder gets a proof file. Missing portraits are generated from their
-    seed. Withdrawn and erased images are left out. To continue or to update the folder, run the command again.
+    Each file is checked against the chain, and a proof file is saved in the folder. Missing portraits are
+    regenerated from their seed. Withdrawn and erased images are left out. To resume a download or update the
+    folder, run the command again.
 
-    A published folder arrives with its author's paths. If --out has those files already, only facechain.* is added.
-    None of your files is replaced or deleted.
+    A published folder keeps its author's layout. If --out already contains those files, only the facechain.* files
+    are added. Your own files are never replaced or deleted.
 
     The exit code is 1 if the batch or some of its files were not found, 2 if a check failed, 7 if the batch is withdrawn
     or disputed, and 8 if you have no trust anchor for the node's chain.
@@ -111,7 +113,9 @@ def fetch(
 
     if (include_model or only) and proof is not None:
         option = "--include-model" if include_model else "--only"
-        raise UsageError(f"{option} needs a node, and --from asks none", advice="fetch the batch by its link")
+        raise UsageError(
+            f"{option} needs a node, so it cannot be used with --from", advice="fetch the batch by its link"
+        )
     with bars() as progress:
         if batch_id is not None and proof is None:
             batch = read_link(batch_id) if is_web_address(batch_id) else batch_id
@@ -127,7 +131,7 @@ def fetch(
             )
             check = ["verify", str(fetched.path)]
         else:
-            raise UsageError("name either the link or the id of a batch, or its proof file with --from")
+            raise UsageError("specify either a batch's link or id, or its proof file with --from")
     trust = [] if trust_network is None else ["--trust-network", trust_network]
     trust += ["--data-dir", str(data_dir.root)] * (not trust and is_typed("data_dir"))
     for warning in fetched.warnings:

@@ -26,14 +26,16 @@ if TYPE_CHECKING:
     ),
 )
 @click.argument("words", nargs=-1)
-@click.option("--limit", type=click.IntRange(1, 100), default=10, metavar="N", help="Length of a page.")
+@click.option(
+    "--limit", type=click.IntRange(1, 100), default=10, metavar="N", help="Number of data sets per page."
+)
 @click.option(
     "--before",
     type=click.IntRange(1, 2**63 - 1),
     metavar="NUMBER",
-    help="Show the next page. Each page ends with the number for the next.",
+    help="Show the next page. The number to use is printed at the end of each page.",
 )
-@click.option("--verbose", "-v", is_flag=True, help="Show each data set's model, size and whole terms.")
+@click.option("--verbose", "-v", is_flag=True, help="Show each data set's model, size and full terms.")
 @api_option
 @data_dir_option
 @json_option
@@ -49,11 +51,15 @@ def list_command(
 ) -> None:
     """List a node's published data sets, newest first.
 
-    With WORDS, list only those that have every word in their title, or in the name of their model or author. Any author
-    may use any title. The list is the node's word, and `facechain fetch` checks a data set against the chain.
+    With WORDS, list only the data sets whose title, model or author contains every word. Any author can use any
+    title. The list comes from the node and is not verified; use `facechain fetch` to check a data set against the
+    chain.
     """
     if len(words) == 1 and is_web_address(words[0]) and not is_typed("api"):
-        say(f"note: this searches for the address. To list its node, run: {_list_node(words[0])}")
+        say(
+            "note: the address is being used as a search term. To list the data sets on that node, run: "
+            f"{_list_node(words[0])}"
+        )
     with node_client(api, data_dir) as node:
         page = node.data_sets(" ".join(words), before=before, limit=limit)
     trusted = trusted_network(None, data_dir)
@@ -64,12 +70,12 @@ def list_command(
     if as_json:
         return
     if page.truncated:
-        say("The node is still indexing its chain, so this list may lack data sets. Try again in a minute.")
+        say("The node is still indexing its chain, so this list may be incomplete. Try again in a minute.")
     if not page.data_sets:
-        older, matching = " older" * bool(page.total), " with these words" * bool(words)
-        say(f"The node lists no{older} published data set{matching}.")
+        older, matching = " older" * bool(page.total), " that match these words" * bool(words)
+        say(f"The node lists no{older} published data sets{matching}.")
         return
-    say("This list is the node's word, and is not checked.")
+    say("This list comes from the node and has not been verified.")
     same_node = [*_if_typed("api", without_credentials(api)), *_if_typed("data-dir", str(data_dir.root))]
     if (example := fetch_argument(page.data_sets, with_links=with_links)) is not None:
         say(f"To download and check one: {join_words(['facechain', 'fetch', example, *same_node])}")

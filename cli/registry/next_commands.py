@@ -126,7 +126,7 @@ class NextCommands:
         if fetched := self.verify(str(image), (), is_node_gone=True):
             return Step("run ", fetched)
         audit = _command("audit", _argument(image), *self._options())
-        return Step("name the proof file after the image or, to ask a node instead, run ", audit)
+        return Step("pass the proof file as the second argument or, to ask a node instead, run ", audit)
 
     def detect(self, image: str) -> Command:
         """Return the command that looks for the marks of an image's file. For a hash, it has a placeholder."""

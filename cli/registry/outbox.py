@@ -33,7 +33,7 @@ def outbox() -> None:
 @data_dir_option
 @json_option
 def list_command(*, data_dir: DataDir, as_json: bool) -> None:
-    """List the batches and their last known status, oldest first, and then the images that marking clients queued.
+    """List batches and their last known status, oldest first, followed by images queued by marking clients.
 
     `fetch`, `audit` and `retract` accept the ID of a batch that is in a block.
     """
@@ -54,7 +54,7 @@ def list_command(*, data_dir: DataDir, as_json: bool) -> None:
 @data_dir_option
 @json_option
 def receipt(*, batch: str, data_dir: DataDir, as_json: bool) -> None:
-    """Show the last known receipt of a batch. The first digits of its ID are enough."""
+    """Show the last known receipt of a batch. The first few digits of its ID are enough."""
     content = _find(data_dir, batch).receipt()
     if content is None:
         raise NotFoundError(
@@ -73,25 +73,25 @@ def receipt(*, batch: str, data_dir: DataDir, as_json: bool) -> None:
 def drop(*, batch: str, data_dir: DataDir) -> None:
     """Remove a batch, a withdrawn stage or a lost decision from the outbox.
 
-    After that, `submit --resume` no longer sends the batch. If a node already has it, it still goes onto the chain.
-    Use `facechain retract` to withdraw it.
+    Once you drop a batch, `submit --resume` no longer sends it. If a node has already received the batch, it still
+    goes onto the chain; use `facechain retract` to withdraw it.
 
-    Batches reuse the stages that you signed before, and are refused if their model or its data was withdrawn. Drop the
-    stage that the refusal names only if the reason does not apply to new images. The next batch then registers it
-    anew, and earlier images stay withdrawn.
+    New batches reuse the stages that you signed earlier, so they are refused if their model or its data was
+    withdrawn. Drop the stage named in the error only if the reason for the withdrawal does not apply to new images.
+    The next batch then registers the stage again, and earlier images stay withdrawn.
 
-    `submit --resume` and `doctor` name each withdrawal, erasure, reinstatement and role change that the chain has
-    lost. Drop its ID if it should not be repeated.
+    `submit --resume` and `doctor` report any withdrawal, erasure, reinstatement or role change that the chain has
+    lost. If you do not want to repeat one, drop its ID.
     """
     from facechain.node.client.marking.manage_queued_images import forget_stage
     from facechain.node.client.submitting.outbox.sent_decisions import dismiss_decision
     from facechain.node.client.submitting.outbox.store import Outbox
 
     if (stage := parse_hash(batch)) is not None and forget_stage(Outbox.of(data_dir), stage):
-        say(f"dropped stage {stage.hex()}; the next batch that needs it registers it anew")
+        say(f"dropped stage {stage.hex()}; the next batch that needs it will register it again")
         return
     if len(batch) >= _DIGITS_SHOWN and (decision := dismiss_decision(Outbox.of(data_dir), batch.lower())):
-        say(f"dismissed {decision.hex()}, which is no longer named if the chain lacks it")
+        say(f"dismissed {decision.hex()}; it will no longer be reported if it is missing from the chain")
         return
     group = _find(data_dir, batch)
     state = _summary(group)["state"]
@@ -174,15 +174,15 @@ def _find(data_dir: DataDir, batch: str) -> OutboxBatch:
     matches = [group for group in groups if _is_named(group, start)]
     if not matches and any(key.hex().startswith(batch.lower()) for key in keys_with_backlog(data_dir.root)):
         raise NotFoundError(
-            f"{batch} is the queue of a marking client, whose images may be with customers, and not a batch",
+            f"{batch} is not a batch but a marking client's queue, and customers may already have its images",
             advice=_RESUME,
         )
     if len(matches) != 1:
         is_shared = len({_names(group)[-1] for group in matches}) == 1
         names = ", ".join(group.path.name for group in matches)
         raise NotFoundError(
-            f"{batch} matches {len(matches)} batches in the outbox, and must match exactly one",
-            advice=f"give one of their names in the outbox: {names}"
+            f"{batch} matches {len(matches)} batches in the outbox, but must match exactly one",
+            advice=f"use one of their outbox names instead: {names}"
             if is_shared
             else Step("to see their IDs, run ", Command("facechain outbox list")),
         )

@@ -113,7 +113,8 @@ async def _lost_decisions(client: NodeApi, target: SubmissionTarget) -> list[Los
     try:
         if blocks := (await client.status()).content.get("lost_final_blocks"):
             say_warning(
-                f"the node has lost final blocks up to {blocks['height']}; `facechain doctor` there says what to do first"
+                f"the node has lost final blocks up to {blocks['height']}; run `facechain doctor` on that node to "
+                "find out what to do first"
             )
         return await find_lost_decisions(client, target.data_dir, api_options=options)
     except UnreachableError:  # the batches report that, if there are any
@@ -150,7 +151,7 @@ async def _send_marked(
             rotated = "" if newest == backlog.key else f", which was rotated to {newest.hex()}"
             raise UsageError(
                 f"cannot register {images:,} marked images without their signing key {backlog.key.hex()}{rotated}",
-                advice="name that key with --key",
+                advice="specify that key with --key",
             )
         return opened(names[newest])
 

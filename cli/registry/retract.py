@@ -40,8 +40,8 @@ if TYPE_CHECKING:
     from facechain.node.client.submitting.removals.withdrawal_targets import WithdrawalTarget
 
 _KEEP_BOTH: Final = (
-    "To keep their images, leave this batch as it is, and publish the right folder with: "
-    "facechain submit --batch FOLDER --replaces LINK"
+    "To keep their images, leave this batch as it is, and publish the corrected folder with: facechain submit "
+    "--batch FOLDER --replaces LINK"
 )
 
 
@@ -59,13 +59,15 @@ _KEEP_BOTH: Final = (
     cls=LongNameOption,
     type=click.IntRange(min=0, max=2**32 - 1),
     metavar="N",
-    help="Only record N of the batch, from 0: an audit's 'image 8' is record 7.  [default: all of it]",
+    help="Withdraw only record N of the batch. Records count from 0, so an audit's 'image 8' is record 7.  "
+    "[default: the whole batch]",
 )
 @click.option("--reason", required=True, help="Reason for the withdrawal. It is public on the chain.")
 @click.option(
     "--keep-attached",
     is_flag=True,
-    help="End only the claim that the images are AI-generated. Your versions that attach their files keep them.",
+    help="Withdraw only the claim that the images are AI-generated. Versions of your batch that include the files "
+    "as attachments keep them.",
 )
 @force_option
 @yes_option
@@ -83,22 +85,24 @@ def retract(
 ) -> None:
     """Withdraw the registration of an image, a batch or a stage.
 
-    TARGET is an image file, its hash, a batch's link, or the id of a batch or stage (a step such as training).
-    Of a batch's id, 12 digits are enough. You can also name several files, a folder, or a part of a shard, such
-    as train.parquet/mask.
+    TARGET is an image file, its hash, a batch's link, or the id of a batch or stage (a step such as training). The
+    first 12 digits of a batch id are enough. You can also pass several files, a folder, or part of a shard, such as
+    train.parquet/mask.
 
-    Only the author or an administrator can withdraw. Audits then report the withdrawal and its reason, and nodes
-    stop serving the file. To delete a file and keep its registration valid, use `facechain erase`.
+    Only the author or an administrator can withdraw a registration. Audits then report the withdrawal and its
+    reason, and nodes stop serving the file. To delete a file but keep its registration valid, use `facechain
+    erase`.
 
-    Later batches with these images lose them too. The command lists those by the same author and, at a
-    terminal, asks first. Scripts must give --key. The exit code is 5 if a named image stays valid through an older batch.
+    Later batches that contain these images lose them too. The command lists the affected batches by the same author
+    and, when run interactively, asks for confirmation. Scripts must pass --key. The exit code is 5 if one of the
+    images remains valid because an older batch also registered it.
     """
     from facechain.node.client.submitting.removals.retraction import send_retractions
 
     subject = join_names([target, *map(str, more)]) if record is None else f"record {record} of {target}"
     signing = with_usual_key(signing, f"Withdraw {subject}", yes=yes)
     guard = loss_guard(
-        "Withdraw it all the same?", instead=[_KEEP_BOTH], force=force, is_waived=yes or signing.as_json
+        "Withdraw it anyway?", instead=[_KEEP_BOTH], force=force, is_waived=yes or signing.as_json
     )
     plan = _plan(target, more, signing, guard, record=record, reason=reason, keep_attached=keep_attached)
     send = partial(send_retractions, outbox=signing.outbox, author=signing.author(), payloads=plan.payloads)
@@ -135,7 +139,7 @@ def _plan(
     outbox = signing.outbox
     if more or (parse_hash(target) is None and (Path(target).is_dir() or shard_around(Path(target)))):
         if record is not None:
-            raise UsageError("--record goes with the id of a batch, not with images")
+            raise UsageError("--record can only be used with a batch id, not with images")
         wanted, plan = None, partial(plan_image_retractions, outbox=outbox, paths=[Path(target), *more])
     else:
         wanted = _read_target(target, signing)

@@ -88,19 +88,22 @@ T = TypeVar("T")
         "facechain submit --batch our-faces/ --publish-folder --ask --register faces --terms 'CC BY 4.0'",
     ),
 )
-@path_option("--batch", help="Folder, zip archive or image, or a folder that `facechain produce` wrote.")
+@path_option(
+    "--batch", help="Folder, zip archive or image to register, such as a folder from `facechain produce`."
+)
 @title_option
 @replaces_option
 @click.option(
     "--publish-folder",
     is_flag=True,
-    help="Publish the folder as it is: also its paths, and its files that are no images. Hidden files stay out.",
+    help="Publish the folder as it is, including its paths and any files that are not images. Hidden files are "
+    "left out.",
 )
 @click.option(
     "--ask",
     is_flag=True,
     help="List what would be registered and attached, and ask before signing. Use it with --publish-folder. "
-    "Without a terminal, it signs only with --yes.",
+    "Without a terminal, you must also pass --yes to sign.",
 )
 @click.option(
     "--register",
@@ -119,32 +122,35 @@ T = TypeVar("T")
     "--terms",
     cls=LongNameOption,
     metavar="TEXT",
-    help="Terms of use of the images, in one line. They go on the chain.",
+    help="Terms of use for the images, on one line. They are recorded on the chain.",
 )
 @click.option(
     "--resume",
     is_flag=True,
-    help="Continue the batches in the outbox that are unfinished or that the node has lost, and send the images that marking clients left there.",
+    help="Send the batches in the outbox that are unfinished or that the node has lost, and any images queued by "
+    "marking clients.",
 )
 @click.option(
     "--upload-only",
     is_flag=True,
-    help="Give the node the files that it lacks of a batch that is already registered, from a fetched copy or the "
-    "author's folder. This needs no key, and signs nothing. With --no-objects, it sends only the file list.",
+    help="Upload the missing files of an already registered batch, from a fetched copy or the author's folder. "
+    "Nothing is signed, so you do not need a key. With --no-objects, only the file list is sent.",
 )
 @usual_key_option
 @click.option(
     "--unpublished",
     is_flag=True,
-    help="Keep the files off all nodes. Copies are still found by watermark and perceptual hash.",
+    help="Keep the files off all nodes. Copies can still be recognised by their watermark and perceptual hash.",
 )
 @click.option(
-    "--private", is_flag=True, help="As --unpublished, and keep seed and perceptual hashes off the chain."
+    "--private",
+    is_flag=True,
+    help="Like --unpublished, but also keep the seed and perceptual hashes off the chain.",
 )
 @click.option(
     "--encrypt",
     is_flag=True,
-    help="As --private, and upload the images encrypted, for viewers that you choose with `facechain view grant`.",
+    help="Like --private, but upload encrypted images for the viewers you choose with `facechain view grant`.",
 )
 @click.option(
     "--skip-damaged",
@@ -154,8 +160,8 @@ T = TypeVar("T")
 @click.option(
     "--no-objects",
     is_flag=True,
-    help="Upload nothing but a file list, and let anyone who has the files publish them. With --unpublished, "
-    "keep back the small copies with which your node would confirm visual matches.",
+    help="Upload only a file list, and let anyone who has the files publish them. With --unpublished, withhold "
+    "the small copies that your node would use to confirm visual matches.",
 )
 @click.option(
     "--dry-run",
@@ -191,9 +197,10 @@ def submit(
 ) -> ExitCode | None:
     """Register a batch of images on the chain.
 
-    Give --batch, and --key if you have several. The key needs the role submitter or producer. The images
-    become public, with their metadata, unless you choose one of the privacy options. They are registered as
-    AI-generated, which cannot be undone, so at a terminal you are asked before a likely mistake.
+    Pass the images with --batch. If you have several keys, use --key to pick one with the submitter or producer
+    role. The images become public, with their metadata, unless you choose one of the privacy options. Registering
+    them as AI-generated cannot be undone, so when run interactively, the command asks for confirmation if something
+    looks like a mistake.
 
     The batch is saved in the outbox of the data directory before it is sent. If the node is down or the
     command is interrupted, continue with --resume. Submitting the same images again returns the existing
@@ -237,7 +244,7 @@ def _refuse_arguments(*, has_batch: bool) -> None:
         return
     path, advice = (
         context.args[0],
-        "put the images into one folder or zip archive, and name that with --batch",
+        "put the images into one folder or zip archive, and pass that with --batch",
     )
     if not has_batch and len(context.args) == 1:
         options = (option for option in context.command.params if isinstance(option, click.Option))
@@ -245,7 +252,9 @@ def _refuse_arguments(*, has_batch: bool) -> None:
         given = context.meta.get(ARGUMENTS, ())
         others = (word for before, word in pairwise(given) if word != path or before in with_value)
         advice = changed_command({"--batch": path}, [*given[:1], *others])
-    raise UsageError(f"submit takes one path, and only with --batch, so it cannot use {path}", advice=advice)
+    raise UsageError(
+        f"unexpected argument {path}: submit takes a single path, which must follow --batch", advice=advice
+    )
 
 
 def _check_upload_only(batch: Path | None, request: SubmitRequest, *, resume: bool) -> Path:
@@ -278,10 +287,11 @@ def _check_mode(
     check_folder_is_public(publish_folder=request.publish_folder, is_withheld=is_withheld)
     if resume and (request.publish_folder or request.attach or request.register):
         raise UsageError(
-            "--publish-folder, --register and --attach cannot be used with --resume: a batch keeps its file list"
+            "--publish-folder, --register and --attach cannot be used with --resume: a batch's file list cannot "
+            "be changed"
         )
     if resume == (batch is not None):
-        raise UsageError(f"give either --batch PATH or --resume{', not both' if resume else ''}")
+        raise UsageError(f"pass either --batch PATH or --resume{', not both' if resume else ''}")
     if resume and (dry_run or is_typed("ask")):
         raise UsageError(
             f"{'--ask' if is_typed('ask') else '--dry-run'} cannot be used with --resume",

@@ -43,12 +43,15 @@ def upload_files(
             say_warning(warning)
     for other in result.others:
         if other.lacking or other.refused:
-            say_warning(f"another batch with these images still lacks files on this node: {other.link}")
+            say_warning(
+                f"this node is still missing files from another batch with these images: {other.link}"
+            )
         elif other.uploaded:
             say(
-                f"note: another batch with these images {'would get' if dry_run else 'got'} files too: {other.link}"
+                f"note: another batch with these images {'would receive' if dry_run else 'received'} files too: "
+                f"{other.link}"
             )
-    what = "the whole batch" if request.upload else "the file list"
+    what = "the complete batch" if request.upload else "the file list"
     lines = [line for batch in result.batches for line in ("", *_lines(batch, path, what, dry_run=dry_run))]
     emit(result.to_json() | {"dry_run": dry_run}, as_json=as_json, lines=lines[1:])
     return result.exit_code
@@ -58,7 +61,7 @@ def _lines(batch: UploadedBatch, path: Path, what: str, *, dry_run: bool) -> Ite
     if batch.exit_code is ExitCode.WITHDRAWN:
         yield "NOT UPLOADED: every file of this batch was erased or withdrawn"
     elif batch.exit_code is not ExitCode.OK:
-        yield f"INCOMPLETE: the node {'would still lack' if dry_run else 'still lacks'} files of this batch"
+        yield f"INCOMPLETE: the node {'would still be' if dry_run else 'is still'} missing files from this batch"
     elif dry_run:
         yield f"DRY RUN: the node would have {what}"
     else:
@@ -69,13 +72,13 @@ def _lines(batch: UploadedBatch, path: Path, what: str, *, dry_run: bool) -> Ite
     if batch.refused is not None:
         rows.append(("refused", batch.refused))
     if batch.lacking:
-        rows.append(("lacking", f"{join_names(batch.lacking)}, which {path} does not have as signed"))
+        rows.append(
+            ("missing", f"{join_names(batch.lacking)}, which {path} does not contain in the signed form")
+        )
         if OWN_LIST in batch.lacking:
             advice = "upload a fetched copy, or the folder exactly as it was published, with the same --register and --attach"
         else:
-            advice = (
-                "upload another copy that has these files; `fetch` gets a model only with --include-model"
-            )
+            advice = "upload another copy that has these files; `fetch` downloads a model only with --include-model"
         rows.append(("next", advice))
     yield from facts([*rows, ("link", batch.link)])
 

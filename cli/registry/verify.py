@@ -50,7 +50,7 @@ if TYPE_CHECKING:
 
     from .audit_output import AuditOutput
 
-_HEIGHT_OF_ROLES: Final = "--height applies only to a role proof, and this is the proof of an image"
+_HEIGHT_OF_ROLES: Final = "--height applies only to role proofs, but this is an image proof"
 
 
 def _path_or_hash(context: click.Context, argument: click.Parameter, path: Path | None) -> Path | None:
@@ -94,26 +94,26 @@ def _path_or_hash(context: click.Context, argument: click.Parameter, path: Path 
     "--height",
     type=click.IntRange(min=0),
     metavar="HEIGHT",
-    help="For a role proof: the height to check.  [default: that of the proof]",
+    help="For a role proof: the height to check.  [default: the proof's height]",
 )
 @click.option(
     "--signer",
     multiple=True,
     metavar="KEY",
-    help="For a detection result: a node key that you trust, in hex. Repeat it for several.",
+    help="For a detection result: a node key that you trust, in hex. Repeatable.",
 )
 @file_option(
     "--trust",
     cls=ListOption,
     exists=True,
     metavar="FILE",
-    help="For a detection result: certificates, in PEM, of authorities whose signers you trust. Repeatable.",
+    help="For a detection result: PEM certificates of the authorities whose signers you trust. Repeatable.",
 )
 @click.option(
     "--batch",
     metavar="LINK",
-    help="For a data set: fail unless it is this link's batch, and no other one or other version. "
-    "The link's network is trusted, unless you name one.",
+    help="For a data set: fail unless it is exactly the batch and version that this link points to. The link's "
+    "network is trusted unless you specify another.",
 )
 @subset_option
 @exact_option
@@ -145,24 +145,30 @@ def verify(
 ) -> int:
     """Check a proof file or a signed result offline.
 
-    PROOF is a file from `facechain audit --proof`, which proves that IMAGE is registered or that it is not. If
-    you audited a HASH, give that in place of the image. A proof of absence covers only pixel hashes, so check it with the file. A DATA_SET is checked against its batches' proofs, as in `audit`. Images are regenerated only for a
-    DATA_SET. A folder from `fetch` holds its proof already, which also works for copies of its images.
-    ROLE_PROOF is a file from `facechain role prove`. You need a trust anchor: the network's genesis file, and
-    either a checkpoint in the proof or headers of your own.
+    PROOF is a file from `facechain audit --proof`, which proves that IMAGE is registered or that it is not. If you
+    audited a HASH, pass that instead of the image. A proof of absence covers only pixel hashes, so check it against
+    the image file.
+
+    A DATA_SET is checked against its batches' proofs, as in `audit`. Images are regenerated only for a DATA_SET. A
+    folder from `fetch` already contains its proof, which also works for copies of its images.
+
+    ROLE_PROOF is a file from `facechain role prove`.
+
+    To check a proof, you need a trust anchor: the network's genesis file, and either a checkpoint in the proof or
+    headers of your own.
 
     Exit codes: 0 verified (or: the key had the role), 1 proven not to be registered (or: the key did not have
     the role), 2 the proof is invalid or for another batch, 3 wrong usage, 7 withdrawn or disputed, 8 you have no trust anchor, or
     --regenerate could not check an image.
 
-    PROOF may also be a signed result from a node's page /detect or from POST /v1/detect; IMAGE is then
-    optional. The exit code is about the signature, whatever the answer says: 0 valid and from a signer that
-    you trust, 2 invalid or about another file, 8 valid, but you have not named the signer as trusted.
+    PROOF may also be a signed result from a node's /detect page or from POST /v1/detect; IMAGE is then optional.
+    The exit code then describes the signature, whatever the result says: 0 valid and from a signer that you trust,
+    2 invalid or about another file, 8 valid, but not from a signer that you have specified as trusted.
     """
     choice = exact_choice(regenerate_choice(regenerate=regenerate, no_regenerate=no_regenerate), exact=exact)
     digest = hash_unless_file(str(image))
     if digest is not None and proof is None:
-        raise UsageError("the proof file is missing", advice="name it after the hash")
+        raise UsageError("the proof file is missing", advice="pass it after the hash")
     is_data_set = _is_data_set(image, proof)
     if not (digest or is_data_set or choice or more or batch) and (files := _result_and_image(image, proof)):
         return _verify_result(*files, signer, trust, as_json=as_json)
@@ -221,18 +227,20 @@ def _check_single_proof(*, regenerate: bool, exact: bool, has_more: bool, batch:
     if batch is not None:
         raise UsageError("--batch needs a data set and the proof of its batch", advice=advice)
     if has_more:
-        raise UsageError("several proofs need a data set with the proof of its batch", advice=advice)
+        raise UsageError(
+            "several proofs can only be used to check a data set against its batches", advice=advice
+        )
 
 
 def _refuse_near_miss(first: Path, second: Path | None, commands: NextCommands) -> None:
     """Raise UsageError for an image without its proof file, and for an image that is named after it."""
     if second is None and _is_image(first):
         raise UsageError(
-            f"{first} is an image, and its proof file is missing", advice=commands.find_proof(first)
+            f"{first} is an image, but its proof file is missing", advice=commands.find_proof(first)
         )
     if second is not None and first.suffix == PROOF_SUFFIX and _is_image(second):
         raise UsageError(
-            "the image must be named before its proof file", advice=commands.verify_with(second, first)
+            "the image must come before its proof file", advice=commands.verify_with(second, first)
         )
 
 
