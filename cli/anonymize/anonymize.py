@@ -49,7 +49,7 @@ class _PathOrUrl(PathType):
         USUAL: ["--out", "--review", "--decisions", "--cover", "--no-replace", "--sensitivity"],
         "Detector": ["--detector", "--also-detector"],
         "New faces": ["--no-steering", "--stand-ins", "--weights"],
-        "Files of the results": ["--max-size", "--format", "--quality", "--keep-credit"],
+        "Output files": ["--max-size", "--format", "--quality", "--keep-credit"],
         "Data sets of face crops": ["--aligned", "--k", "--folders-are-people"],
         "Signing": ["--mark", "--certificate", "--certificate-key", "--sign-command", "--time-stamp"],
         "Workers": ["--workers", "--engine", "--ray-address"],
@@ -77,37 +77,38 @@ class _PathOrUrl(PathType):
 @click.option(
     "--no-steering",
     is_flag=True,
-    help="Take nothing from a real face but its place: no pose, skin tone or expression.",
+    help="Use only the position of each real face, not its pose, skin tone or expression.",
 )
 @click.option(
     "--k",
     type=click.IntRange(min=2),
     metavar="N",
-    help="With --aligned: write one synthetic face for each group of at least N different people, and nothing else of them.",
+    help="With --aligned: write one synthetic face for each group of at least N different people, instead of "
+    "their own images.",
 )
 @folders_are_people_option
 @click.option(
     "--weights",
     type=PathType(exists=True, file_okay=False),
-    help="Folder of a painting model that you trained.  [default: the one that comes with facechain]",
+    help="Folder of a face-painting model that you trained.  [default: the built-in model]",
 )
 @click.option(
     "--stand-ins",
     type=PathType(exists=True),
     metavar="FOLDER|ZIP",
-    help="20 to 1,000 generated portraits; each large face is taken from a random one that fits. "
-    "You declare that they show no real person.",
+    help="A set of 20 to 1,000 generated portraits. Each large face is replaced with a suitable one, chosen at "
+    "random. By using them, you declare that none shows a real person.",
 )
 @click.option(
     "--keep-credit",
     is_flag=True,
-    help="Keep author, credit, copyright and resolution. Place and date still go.",
+    help="Keep the author, credit, copyright and resolution metadata. The location and date are still removed.",
 )
 @output_options
 @review_options
-@click.option("--mark", is_flag=True, help="Sign each result with a C2PA manifest (needs the extra 'c2pa').")
+@click.option("--mark", is_flag=True, help="Sign each result with a C2PA manifest (needs the 'c2pa' extra).")
 @mark_signer_options
-@engine_options("Worker processes. [default: one per processor, as far as the memory allows]")
+@engine_options("Number of worker processes. [default: one per processor, if memory allows]")
 @data_dir_option
 @json_option
 def anonymize(
@@ -132,11 +133,12 @@ def anonymize(
 ) -> None:
     """Write copies of photographs with synthetic faces in place of the real ones, and without metadata.
 
-    A face that cannot be replaced convincingly is covered, and the output says why. Faces can be missed: check
-    and correct the results with --review before you publish. Hair, body, clothes and the place stay recognisable.
+    A face that cannot be replaced convincingly is covered, and the output says why. Faces can be missed: check and
+    correct the results with --review before you publish. Hair, bodies, clothes and surroundings remain
+    recognisable.
 
-    `facechain submit --batch` registers the folder of results privately. The command is also spelled `anonymise`.
-    Photographs and results may also be in S3 (extra 's3').
+    `facechain submit --batch` registers the output folder privately. This command can also be spelled `anonymise`.
+    Photographs and results may also be in S3 (with the 's3' extra).
     """
     from facechain.media.anonymization.anonymize_review_and_mark import Anonymizer
     from facechain.media.anonymization.painter import FacePainter
@@ -179,14 +181,14 @@ def _check_stand_ins(stand_ins: Path | None, faces: FaceOptions) -> None:
 
 def _check_signer(signer: MarkSigner, *, mark: bool) -> None:
     if not mark and (signer.certificate or signer.sign_command or signer.time_stamp):
-        raise UsageError("a certificate or a time stamp is used only for marks", advice="add --mark")
+        raise UsageError("certificates and timestamps are used only for marking", advice="add --mark")
 
 
 def _check_k(k: int | None, *, fits_k: bool, folders_are_people: bool) -> None:
     if k is not None and not fits_k:
         raise UsageError(
-            "--k needs --aligned and one folder or zip archive, and cannot go with --no-steering, --no-replace, "
-            "--keep-credit, --max-size, --format, --quality, --review, --decisions, Ray or S3"
+            "--k needs --aligned and one folder or zip archive, and cannot be used with --no-steering, "
+            "--no-replace, --keep-credit, --max-size, --format, --quality, --review, --decisions, Ray or S3"
         )
     if folders_are_people and k is None:
         raise UsageError("--folders-are-people is used only with --k")

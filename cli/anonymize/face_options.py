@@ -60,29 +60,31 @@ def face_options(command: Callable[..., object]) -> Callable[..., object]:
         click.option(
             "--detector",
             type=PathType(exists=True, dir_okay=False),
-            help="The file of the face detector YuNet.  [default: downloaded once from huggingface.co]",
+            help="Model file of the YuNet face detector.  [default: downloaded once from huggingface.co]",
         ),
         file_option(
             "--also-detector",
             exists=True,
-            help="Also search with CenterFace: the file centerface.onnx of the package deface.",
+            help="Also look for faces with CenterFace, using centerface.onnx from the deface package.",
         ),
         click.option(
             "--sensitivity",
             type=click.Choice(("normal", "high")),
             default="normal",
-            help="'high' misses fewer faces, but is slower and covers more things that are no faces.",
+            help="'high' misses fewer faces, but is slower and covers more things that are not faces.",
         ),
         click.option(
             "--aligned",
             is_flag=True,
-            help="Each image is one face crop in CelebA's framing. No detector runs, so a face elsewhere stays as it is.",
+            help="Treat each image as a single face crop with CelebA's framing. The detector is not run, so any "
+            "other face is left unchanged.",
         ),
         click.option(
             "--cover",
             type=click.Choice(("blur", "mosaic", "fill")),
             default="fill",
-            help="What hides a face that is not replaced. A fill is a grey oval, which takes nothing from the face.",
+            help="How to hide a face that is not replaced. 'fill' draws a grey oval, which reveals nothing of the "
+            "face.",
         ),
         click.option("--no-replace", is_flag=True, help="Cover every face instead of painting a new one."),
     )

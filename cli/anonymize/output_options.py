@@ -18,12 +18,14 @@ def output_options(command: Callable[..., object]) -> Callable[..., object]:
             "--max-size",
             type=click.IntRange(min=64),
             metavar="PIXELS",
-            help="Reduce results to this length of their longer side. Faces are searched at the full size.",
+            help="Scale results down so that their longer side is at most this long. Faces are still detected at "
+            "full size.",
         ),
         click.option(
             "--format",
             type=click.Choice(("jpeg", "png", "webp", "avif"), case_sensitive=False),
-            help="Write results in this format, with its suffix.  [default: that of each photograph]",
+            help="Write results in this format, with the matching file extension.  [default: each photograph's "
+            "own format]",
         ),
         click.option(
             "--quality", type=click.IntRange(1, 100), help="Quality of lossy formats.  [default: 92]"

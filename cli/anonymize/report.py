@@ -56,8 +56,9 @@ def print_report(report: AnonymizationReport, out: Path | str, *, as_json: bool)
     _warn_of_other_options(report)
     if rewritten := sum(file.is_rewritten for file in report.files):
         say(
-            f"note: {counted(rewritten, 'earlier result')} changed. Replace any copy that you have published. If "
-            "you had registered one with other pixels, submit it again and retract the earlier registration."
+            f"note: {counted(rewritten, 'earlier result')} changed. Replace any copies that you have published. If "
+            "you registered an image whose pixels have now changed, submit it again and retract the earlier "
+            "registration."
         )
     _say_folder(report, location_of(out))
     raise_failures((item.source, item.error) for item in report.failed)
@@ -91,9 +92,9 @@ def _warn_of_other_options(report: AnonymizationReport) -> None:
     for name, option in OPTIONS.items():
         if files := [file for file in report.files if name in file.other_options]:
             say_warning(
-                f"another choice of {option} stays in {counted(len(files), 'earlier result')}, such as "
-                f"{files[0].result}. To apply the new choice, choose another --out, or delete the results and run "
-                "the command again."
+                f"a different {option} setting still applies to {counted(len(files), 'earlier result')}, such as "
+                f"{files[0].result}. To apply the new setting, use a different --out, or delete the results and "
+                "run the command again."
             )
 
 
@@ -137,7 +138,7 @@ def _outcome(file: AnonymizedFile, undecided: int) -> str:
         phrases.append(f"{counted(len(file.boxes), 'rectangle')} covered")
     outcome = ", ".join(phrases + _visible(len(file.kept), len(file.dropped), undecided)) or "no face found"
     if file.suggestions and not file.is_checked:
-        outcome += f"; {counted(file.suggestions, 'doubtful detection')} left visible (see --review)"
+        outcome += f"; {counted(file.suggestions, 'uncertain detection')} left visible (see --review)"
     return outcome
 
 

@@ -35,14 +35,14 @@ def review_options(command: Command) -> Command:
     command = file_option(
         "--decisions",
         callback=_existing_unless_reviewed,
-        help="JSON file that keeps, drops, redraws or covers single faces, and covers boxes such as number plates. "
-        "Results are rewritten to match it. With --review, it is created if it does not exist.",
+        help="JSON file of decisions to keep, drop, redraw or cover individual faces, or to cover areas such as "
+        "number plates. Results are rewritten to match it. With --review, it is created if it does not exist.",
     )(command)
     return click.option(
         "--review",
         is_flag=True,
         is_eager=True,
-        help="Then open a page on this computer on which you check and correct each result.",
+        help="Afterwards, open a local web page where you can check and correct each result.",
     )(command)
 
 
@@ -131,8 +131,8 @@ async def _serve(session: ReviewSession) -> None:
     call_on_signals(INTERRUPTS, server.finished.set)
     async with server.listening(), AsyncExitStack() as stack:
         say(f"Review the results at {server.url}")
-        say("Anyone who has this address can see the originals. Ctrl-C ends the review.")
-        say(f"Each decision is saved at once, in {session.folder.path}")
+        say("Anyone who has this address can see the originals. Press Ctrl-C to end the review.")
+        say(f"Each decision is saved immediately in {session.folder.path}")
         has_desktop = HAS_BUILT_IN_DESKTOP or {"DISPLAY", "WAYLAND_DISPLAY"} & os.environ.keys()
         if has_desktop and sys.stderr.isatty():
             with suppress(OSError):  # the printed address works without it

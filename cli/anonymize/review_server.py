@@ -97,12 +97,10 @@ class ReviewServer:
     async def _guard(self, request: web.Request, handler: Handler) -> web.StreamResponse:
         host = request.headers.get("Host", "")
         if host.partition(":")[0] not in HOST_NAMES:
-            raise web.HTTPForbidden(text=f"The review page answers only at {HOST} or localhost.")
+            raise web.HTTPForbidden(text=f"The review page is available only at {HOST} or localhost.")
         token = request.raw_path.split("/")[1] if request.raw_path.startswith("/") else ""
         if not _is_same(token, self._token):
-            raise web.HTTPForbidden(
-                text="Open the whole address that `facechain anonymize --review` printed."
-            )
+            raise web.HTTPForbidden(text="Open the full address that `facechain anonymize --review` printed.")
         site = request.headers.get("Sec-Fetch-Site", "none")
         is_foreign = site not in {"none", "same-origin"} or request.headers.get("Origin") not in {
             None,

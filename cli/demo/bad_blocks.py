@@ -69,5 +69,7 @@ async def _refusal(peer: Endpoint, network_id: bytes, block: SealedHeader) -> st
         ) from None
     except ConnectionClosed as closed:
         if closed.reason != DisconnectReason.MISBEHAVIOUR:
-            raise CheckFailedError(f"the node at {peer} disconnected for another reason: {closed}") from None
+            raise CheckFailedError(
+                f"the node at {peer} disconnected for an unexpected reason: {closed}"
+            ) from None
         return closed.message

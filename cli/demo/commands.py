@@ -29,8 +29,10 @@ def demo(*, sheet: Path, keep: bool) -> None:
     """Run a network, register synthetic faces and audit them, in one go.
 
     The demo starts three validators and a miner. It generates and registers 1,000 faces, and audits four images.
-    It sends a validator two invalid blocks, kills another and lets it catch up. Then it stops the miner, fetches the
-    batch from a mirror, and proves every image by generating it again. It takes about a minute. The last line of its output is a JSON summary.
+    Next, it sends two invalid blocks to one validator, and kills and restarts another to show it catching up.
+    Finally, it stops the miner, fetches the batch from a mirror, and verifies every image by regenerating it.
+
+    The demo takes about a minute, and the last line of its output is a JSON summary.
     """
     from .steps import Demonstration
 

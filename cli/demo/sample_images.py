@@ -115,7 +115,7 @@ def write_sheet(target: Path, registered: DemoBatch, files: Mapping[bytes, Path]
         )
     title = (
         f"{len(registered.records)} synthetic faces in {registered.clusters} clusters, registered in block "
-        f"{registered.height} {registered.block_hash.hex()}; one face of each cluster"
+        f"{registered.height} {registered.block_hash.hex()}; one face from each cluster"
     )
     target.parent.mkdir(parents=True, exist_ok=True)
     target.write_bytes(contact_sheet(faces, columns=SHEET_COLUMNS, title=title))

@@ -136,7 +136,7 @@ class Demonstration:
         self._send_bad_blocks()
         self._kill_and_restart()
         faces = write_sheet(self.sheet, registered, files)
-        self.say(f"7/8 contact sheet of {faces} faces with block and hash: {self.sheet}")
+        self.say(f"7/8 contact sheet of {faces} faces, labelled with block and hash: {self.sheet}")
         self._stop_producer(registered)
         self._fetch_and_prove()
 
@@ -153,7 +153,7 @@ class Demonstration:
                 )
                 if not self.network.runs(producer := self.network.nodes[0].name):
                     say(
-                        f"for new blocks, start the producer again: facechain testnet restart {producer} --dir "
+                        f"to mine new blocks, restart the producer: facechain testnet restart {producer} --dir "
                         f"{self.network.record.root}"
                     )
                 say(f"the demo's files are in {self.root}")
@@ -173,11 +173,11 @@ class Demonstration:
         self.network.start_all()
         views = self.network.wait_connected()
         self.outcome.nodes = sum(view.status is not None for view in views)
-        self.say(f"    all connected; explorer while this runs: {views[MIRROR].node.url}/")
+        self.say(f"    all connected; while the demo runs, the explorer is at {views[MIRROR].node.url}/")
 
     def _produce(self) -> None:
         miner, *_ = self.network.nodes
-        self.say(f"2/8 producing {IMAGES:,} faces in {CLUSTERS} clusters with the generator {GENERATOR}")
+        self.say(f"2/8 producing {IMAGES:,} faces in {CLUSTERS} clusters with the {GENERATOR} generator")
         done = self._command(
             *("produce", "--generator", GENERATOR, "--count", str(IMAGES), "--clusters", str(CLUSTERS)),
             *("--variety", "studio", "--out", str(self._batch)),
@@ -205,7 +205,7 @@ class Demonstration:
         self.outcome.images, self.outcome.clusters = len(registered.records), registered.clusters
         self.say(
             f"    {len(registered.records):,} images in {registered.clusters} clusters are in block "
-            f"{registered.height} {registered.block_hash.hex()[:HASH_DIGITS]}… of all {len(batches)} nodes"
+            f"{registered.height} {registered.block_hash.hex()[:HASH_DIGITS]}… on all {len(batches)} nodes"
         )
         return registered
 
@@ -249,11 +249,15 @@ class Demonstration:
         try:
             content: dict[str, Any] = json.loads(done.stdout)
         except ValueError:
-            raise CheckFailedError(f"facechain audit {what} printed no JSON: {done.stderr.strip()}") from None
+            raise CheckFailedError(
+                f"facechain audit {what} did not print JSON: {done.stderr.strip()}"
+            ) from None
         result, match = str(content["result"]), content["match"]
         name = Path(what).name if "/" in what else f"{what[:HASH_DIGITS]}…"
         self.say(f"    {name} at {node.name}: {result} (exit code {done.returncode})")
-        self.say(f"        {content['headline']}")
+        # The JSON headline of a verified image keeps its released wording, which `audit` no longer shows to people.
+        headline = "registered as AI-generated" if result == "verified" else content["headline"]
+        self.say(f"        {headline}")
         if EXIT_CODES.get(result) != done.returncode:
             return f"{result} with exit code {done.returncode}"
         if original is not None and (match is None or match["pixel_hash"] != original.hex()):
@@ -281,7 +285,7 @@ class Demonstration:
             seconds=MINE_SECONDS,
             what=f"height {target_height} without {victim.name}",
         )
-        self.say(f"    the others are at height {_height(views[0])}; starting it again")
+        self.say(f"    the others are at height {_height(views[0])}; restarting {victim.name}")
         self.network.start([victim.name])
         views = self._wait_for_one_tip(target_height)
         restarted = views[-1]
@@ -301,21 +305,23 @@ class Demonstration:
         The mirror needs the batch's files, and a checkpoint that covers the batch.
         """
         producer, mirror = self.network.nodes[0], self.network.nodes[MIRROR]
-        self.say(f"8/8 stopping the producer's {producer.name} for good; {mirror.name} is its mirror")
+        self.say(
+            f"8/8 permanently stopping the producer's node, {producer.name}; {mirror.name} is its mirror"
+        )
         self.network.wait(
             lambda views: _can_stand_in(views[MIRROR], registered.height),
             seconds=CATCH_UP_SECONDS,
-            what=f"{mirror.name} to have the whole batch and a checkpoint",
+            what=f"{mirror.name} to have the complete batch and a checkpoint",
         )
         self.network.kill(producer.name)
 
     def _fetch_and_prove(self) -> None:
         """Act as a stranger who has only the batch's id and the genesis file."""
         node = self.network.nodes[MIRROR]
-        self.say(f"    fetching the batch from {node.name}, and generating every image again")
+        self.say(f"    fetching the batch from {node.name} and regenerating every image")
         registration = read_registration(self._batch)
         if registration is None:
-            raise CheckFailedError("the batch's folder does not name its registration")
+            raise CheckFailedError("the batch's folder has no record of its registration")
         genesis = str(self.network.record.wallet.genesis_file)
         stranger = ("--api", str(node.url), "--data-dir", "stranger", "--trust-network", genesis)
         fetched = self._answer("fetch", registration.batch.hex(), "--out", "fetched", *stranger)
@@ -329,8 +335,8 @@ class Demonstration:
         ]
         self.outcome.batch_proven = batch["proven"]
         self.say(
-            f"    {'proven' if batch['proven'] else 'NOT proven'}: the registered seed gave the same pixels for "
-            f"{batch['reproduced']:,} of {batch['registered']:,} images"
+            f"    {'proven' if batch['proven'] else 'NOT proven'}: the registered seed produced the same pixels "
+            f"for {batch['reproduced']:,} of {batch['registered']:,} images"
         )
 
     def _answer(self, *arguments: str) -> Any:

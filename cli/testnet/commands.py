@@ -49,7 +49,7 @@ dir_option = folder_option(
     envvar="FACECHAIN_TESTNET_DIR",
     show_envvar=True,
     callback=_root,
-    help=f"Folder of the network.  [default: {FOLDER} beside the platform's folder for user data]",
+    help=f"The test network's folder.  [default: {FOLDER}, next to the platform's user data folder]",
 )
 
 
@@ -57,8 +57,8 @@ dir_option = folder_option(
 def testnet() -> None:
     """Run a test network of several nodes on this machine.
 
-    The nodes are real processes with throw-away keys, and blocks come about once a second. They listen on
-    loopback. As root, you can give each its own network namespace with `up --namespaces`.
+    The nodes are real processes with throwaway keys, and a block is mined about once a second. The nodes listen on
+    loopback addresses. As root, you can give each one its own network namespace with `up --namespaces`.
     """
 
 
@@ -73,12 +73,12 @@ def testnet() -> None:
 @click.option(
     "--nodes", type=click.IntRange(1, MAX_NODES), default=4, show_default=True, help="Number of nodes."
 )
-@click.option("--mine", is_flag=True, help="Let the first node mine. The same as --miners 1.")
+@click.option("--mine", is_flag=True, help="Make the first node mine. Same as --miners 1.")
 @click.option(
     "--produce",
     is_flag=True,
-    help=f"Register {face_producer.COUNT} new portraits every {face_producer.EVERY_SECONDS} seconds, and stop after "
-    f"{face_producer.BATCHES} batches. Implies --mine, and needs the extra 'generate'.",
+    help=f"Register {face_producer.COUNT} new portraits every {face_producer.EVERY_SECONDS} seconds, and stop "
+    f"after {face_producer.BATCHES} batches. Implies --mine, and needs the 'generate' extra.",
 )
 @click.option(
     "--miners",
@@ -105,15 +105,13 @@ def testnet() -> None:
 @click.option(
     "--namespaces",
     is_flag=True,
-    help="Give each node a host of its own: a network namespace on a bridge. Needs root, iproute2 and iptables.",
+    help="Run each node in its own network namespace, connected by a bridge. Needs root, iproute2 and iptables.",
 )
 @file_option(
     "--scenario",
     help="TOML file with faults to apply, step by step, once all nodes are running.",
 )
-@click.option(
-    "--keep", is_flag=True, help="Return and leave the nodes running. Stop them with `testnet down`."
-)
+@click.option("--keep", is_flag=True, help="Exit and leave the nodes running. Stop them with `testnet down`.")
 @dir_option
 @json_option
 def up(
@@ -136,9 +134,9 @@ def up(
     When the command ends, for whatever reason, the nodes stop and their files are removed. Use --keep to
     leave them running.
 
-    A scenario is a list of [[step]] tables. Each has `do`, and may wait `after` some seconds. `do` is
-    "partition" (with `groups`, lists of nodes), "heal", "kill", "restart", "freeze" or "thaw" (the last four
-    with `nodes`), or "one-tip", which waits until the nodes agree (`within` some seconds).
+    A scenario is a list of [[step]] tables. Each has an action, `do`, and an optional delay in seconds, `after`.
+    The action is "partition" (with `groups`, lists of nodes), "heal", "kill", "restart", "freeze" or "thaw" (the
+    last four with `nodes`), or "one-tip", which waits until the nodes agree (for up to `within` seconds).
     """
     if miners > nodes:
         raise UsageError(f"--miners {miners} is more than --nodes {nodes}")
@@ -243,7 +241,7 @@ def _run_step(network: TrialNetwork, step: ScenarioStep) -> None:
 def partition(*, groups: Sequence[str], root: Path) -> None:
     """Split the network into groups that cannot reach each other.
 
-    Each argument is one group, and the nodes that you do not name form another. This replaces any earlier
+    Each argument is one group, and any nodes that you do not list form another. This replaces any earlier
     partition. On loopback, the nodes ban each other. With --namespaces, their packets are dropped and the
     connections time out.
     """
@@ -258,9 +256,9 @@ def partition(*, groups: Sequence[str], root: Path) -> None:
 @testnet.command(epilog=examples("facechain testnet heal"))
 @dir_option
 def heal(*, root: Path) -> None:
-    """End a partition: all nodes talk to each other again."""
+    """End a partition, so that all nodes can reach each other again."""
     TrialNetwork.open(root).heal()
-    say("healed; the nodes reconnect within seconds")
+    say("healed; the nodes will reconnect within seconds")
 
 
 @testnet.command(epilog=examples("facechain testnet kill node-2"))
@@ -278,7 +276,7 @@ def kill(*, names: Sequence[str], root: Path) -> None:
 @click.argument("names", nargs=-1, required=True, metavar="NAME…")
 @dir_option
 def restart(*, names: Sequence[str], root: Path) -> None:
-    """Start nodes again at the same addresses. Running ones are shut down first."""
+    """Restart nodes at the same addresses. Running nodes are shut down first."""
     network = _open_with_nodes(root, names)
     with uninterrupted():
         network.restart(names)
@@ -296,13 +294,13 @@ def _open_with_nodes(root: Path, names: Sequence[str]) -> TrialNetwork:
 @dir_option
 @json_option
 def status(*, root: Path, as_json: bool) -> None:
-    """Print the nodes and their tips. The exit code is 2 if one is not running."""
+    """Print the nodes and their tips. The exit code is 2 if any node is not running."""
     network = TrialNetwork.open(root)
     views = _show(network, as_json=as_json)
     silent = [view.node.name for view in views if view.status is None]
     if silent:
         raise CheckFailedError(
-            f"test network: no answer from {', '.join(silent)}",
+            f"test network: no response from {', '.join(silent)}",
             advice=f"see {network.record.output_file(silent[0])}",
         )
 
@@ -315,7 +313,7 @@ def down(*, root: Path) -> None:
         network = TrialNetwork.open(root)
     except NotFoundError:
         if is_exported(root):
-            say(f"this shell still names an earlier test network; run: {UNSET}")
+            say(f"this shell still points to an earlier test network; run: {UNSET}")
         raise
     _take_down(network)
 
@@ -328,7 +326,7 @@ def _take_down(network: TrialNetwork) -> None:
         return
     killed, is_gone = done
     if killed:
-        say(f"killed, because they did not stop on SIGTERM: {', '.join(killed)}")
+        say(f"killed the nodes that did not stop on SIGTERM: {', '.join(killed)}")
     if is_gone:
         say(f"stopped {_nodes(network)} and removed {network.record.root}")
     else:
@@ -365,7 +363,7 @@ def _watch(network: TrialNetwork, refresh: Callable[[], None], report: Callable[
         refresh()
         now = {node.name for node in network.nodes if network.runs(node.name)}
         for name in sorted(running - now):
-            report(f"{name} ended: {network.last_words(name)}")
+            report(f"{name} exited: {network.last_words(name)}")
         for name in sorted(now - running):
             report(f"{name} is running again")
         if running and not now:
@@ -431,8 +429,8 @@ def _print_usage(network: TrialNetwork, *, keep: bool) -> None:
     """Print instructions for using and stopping the test network."""
     record, folder = network.record, f" --dir {shlex.quote(str(network.record.root))}"
     if not any(node.mines for node in network.nodes):
-        say("no node mines, so the height stays 0; add --mine to make the first node mine")
-    say("point a terminal's commands at it with:")
+        say("no node is mining, so the height will stay at 0; add --mine to make the first node mine")
+    say("to use this network from a terminal, run:")
     say(f"  {record.export_line}")
     if (peer := network.nodes[0].peer) is not None:
         say("add a node of your own with:")

@@ -283,7 +283,9 @@ class TrialNetwork:
             waited = time.monotonic() - began
             if waited > seconds:
                 states = ", ".join(f"{view.node.name} {_describe_node(view)}" for view in views)
-                raise CheckFailedError(f"test network: waited {seconds:g} s in vain for {what}: {states}")
+                raise CheckFailedError(
+                    f"test network: timed out after {seconds:g} s waiting for {what}: {states}"
+                )
             await asyncio.sleep(min(POLL_SECONDS_MAX, max(POLL_SECONDS, waited / 10)))
 
     def wait_connected(self) -> tuple[NodeSnapshot, ...]:
@@ -297,7 +299,7 @@ class TrialNetwork:
             return (is_single_node or all(view.peers for view in views)) and await agreement.reached(views)
 
         return self.wait(
-            are_connected, seconds=CONNECT_SECONDS, what="nodes with peers that agree on a block"
+            are_connected, seconds=CONNECT_SECONDS, what="the nodes to connect and agree on a block"
         )
 
     def wait_agreed(self, *, seconds: float) -> tuple[NodeSnapshot, ...]:
@@ -307,7 +309,7 @@ class TrialNetwork:
         async def agree(views: Sequence[NodeSnapshot]) -> bool:
             return await agreement.reached([view for view in views if view.is_running])
 
-        return self.wait(agree, seconds=seconds, what="running nodes that agree on a block")
+        return self.wait(agree, seconds=seconds, what="the running nodes to agree on a block")
 
     def kill(self, name: str) -> None:
         """Kill a node with SIGKILL, to simulate a crash. Its addresses stay recorded for a restart."""

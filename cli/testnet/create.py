@@ -122,14 +122,14 @@ def _occupied(root: Path) -> RefusedError:
 
     if not (root / RECORD_FILE).exists():
         got = f"other files ({join_names(sorted(path.name for path in root.iterdir()))})"
-        advice = "move them away, or choose another --dir"
+        advice = "move them elsewhere, or choose another --dir"
         if is_exported(root):
             advice = Step(
                 "FACECHAIN_DATA_DIR still points into it, so run ", Command(UNSET), ", and then ", advice
             )
     elif (owner := NetworkRecord.load(root).owner) is not None and owner.is_running():
-        got = f"a test network that process {owner.pid} runs in the foreground"
-        advice = "stop it with Ctrl-C there, or choose another --dir"
+        got = f"a test network that process {owner.pid} is running in the foreground"
+        advice = "stop it with Ctrl-C in its terminal, or choose another --dir"
     else:
         got, advice = (
             "a test network",

@@ -98,7 +98,8 @@ def read_scenario(path: Path, known: Sequence[str]) -> tuple[ScenarioStep, ...]:
     steps = content.get("step")
     if set(content) != {"step"} or not isinstance(steps, list) or not 0 < len(steps) <= MAX_STEPS:
         raise UsageError(
-            f"{path} must have only 1 to {MAX_STEPS} [[step]] tables, but has {', '.join(content) or 'nothing'}"
+            f"{path} must contain 1 to {MAX_STEPS} [[step]] tables and nothing else, but has "
+            f"{', '.join(content) or 'nothing'}"
         )
     return tuple(_step(f"{path}: step {number}", item, known) for number, item in enumerate(steps, 1))
 
@@ -110,13 +111,13 @@ def _step(where: str, item: object, known: Sequence[str]) -> ScenarioStep:
         deed = ScenarioAction(item.get("do", ""))
     except ValueError:
         raise UsageError(
-            f"{where}: do must be one of {', '.join(ScenarioAction)}, not {item.get('do')!r:.80}"
+            f"{where}: `do` must be one of {', '.join(ScenarioAction)}, not {item.get('do')!r:.80}"
         ) from None
     given, allowed = set(item) - {"do", "after"}, _FIELDS[deed]
     if given - allowed or allowed - given - {"within"}:
         wanted = ", ".join(sorted(allowed)) or "no fields"
         raise UsageError(
-            f"{where}: {deed} takes {wanted} besides after, but has {', '.join(sorted(given)) or 'none'}"
+            f"{where}: {deed} takes {wanted} besides `after`, but has {', '.join(sorted(given)) or 'none'}"
         )
     return ScenarioStep(
         deed=deed,
@@ -152,7 +153,7 @@ def check_groups(
     twice = sorted({name for name in named if named.count(name) > 1})
     if twice:
         raise UsageError(
-            f"{where}: {', '.join(twice)} is named twice", advice="put each node in one group only"
+            f"{where}: {', '.join(twice)} is listed twice", advice="put each node in one group only"
         )
     rest = tuple(name for name in known if name not in named)
     complete = tuple(map(tuple, groups)) + ((rest,) if rest else ())

@@ -288,12 +288,12 @@ def _process(pid: object, started_ticks: object) -> ProcessId | None:
 def _no_network(root: Path) -> NotFoundError:
     return NotFoundError(
         f"no test network in {root}",
-        advice=Step("start one with ", Command("facechain testnet up"), ", or name its folder with --dir"),
+        advice=Step("start one with ", Command("facechain testnet up"), ", or specify its folder with --dir"),
     )
 
 
 def _invalid_record(path: Path, problem: str) -> UsageError:
     return UsageError(
-        f"{path} is not a record of format {FORMAT}: {problem}",
+        f"{path} is not a valid {FORMAT} file: {problem}",
         advice="stop its nodes by hand and remove the folder",
     )

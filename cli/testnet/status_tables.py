@@ -61,7 +61,7 @@ def _name(place: int) -> str:
 def summary(branches: Sequence[Branch]) -> str:
     """Return one line that says how many forks there are, and how many nodes are behind."""
     if not branches:
-        return "no node answers"
+        return "no node is responding"
     behind = [count for branch in branches for count in branch.nodes.values() if count]
     parts = ["all nodes agree" if len(branches) == 1 and not behind else f"{len(branches) - 1} forks"]
     parts[0] = {"0 forks": "no fork", "1 forks": "1 fork"}.get(parts[0], parts[0])
