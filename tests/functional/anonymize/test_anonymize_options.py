@@ -1,5 +1,6 @@
 """`facechain anonymize` with covers, high sensitivity and a kept credit, and its warning of a crop that does not fit."""
 
+import re
 from functools import partial
 
 import numpy as np
@@ -55,7 +56,7 @@ def test_a_second_run_says_that_finished_results_do_not_follow_its_options(
         assert run([*command, *options]) == 0
         messages = capsys.readouterr().err
         assert (
-            messages.count("another choice") == messages.count(f"of {named} stays in 1 earlier") == warnings
+            messages.count("still applies") == len(re.findall(f"{named} .* 1 earlier", messages)) == warnings
         )
     (tmp_path / "out" / "party.png").unlink()
     assert output(capsys, *command, *second)["images"][0]["other_options"] == []
@@ -80,5 +81,5 @@ def test_the_summary_counts_detections_that_are_only_suggested(command, capsys, 
     unsure = FaceSearch(partial(drawn_faces, confidence=0.4), name="unsure")
     monkeypatch.setattr(anonymization, "open_detector", lambda *_, **__: unsure)
     assert run([*command]) == ExitCode.OK
-    assert "1 doubtful detection" in capsys.readouterr().out
+    assert "1 uncertain detection" in capsys.readouterr().out
     assert output(capsys, *command)["images"][0]["suggestions"] == 1

@@ -247,7 +247,7 @@ def test_command_pages_marks_withdrawals_and_escapes_the_nodes_text(capsys, tmp_
             True
         ] * 8  # the author's key has a line of its own
         assert "?network=" in out
-        assert "the node's word" in err
+        assert "not been verified" in err
         (older,) = output(capsys, *shlex.split(err.partition("Next page: facechain")[2]))["data_sets"]
         assert (
             older["link"] == f"{node.url}/statement/{older['id']}?network={node.node.chain.network_id.hex()}"

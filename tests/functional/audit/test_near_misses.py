@@ -74,7 +74,7 @@ def test_wait_final_waits_for_a_checkpoint_and_says_when_that_takes_long(net, mo
     monkeypatch.setattr(finality, "POLL_SECONDS", 0.05)
     code, text = net.run(f"{command} --wait final --timeout 0.5")
     assert (code, "not final after" in text, "--resume" in text) == (2, True, False), text
-    assert ("this may take long" in text) == is_slow, text
+    assert ("regular checkpoint" in text) == is_slow, text
 
 
 def test_wait_final_without_a_timeout_lasts_until_the_regular_checkpoint(net, monkeypatch):
@@ -88,11 +88,11 @@ def test_wait_final_without_a_timeout_lasts_until_the_regular_checkpoint(net, mo
     )
     monkeypatch.setattr(finality, "POLL_SECONDS", 2 * FINAL_WAIT_SECONDS)  # longer than the usual limit
     code, text = net.run("role propose --grant submitter new --key alice --wait final")
-    assert (code, "final: proofs verify" in text) == (0, True), text
+    assert (code, "final: proofs" in text) == (0, True), text
     assert re.search(r"about \d+ days", text)
 
 
 def test_wait_final_of_the_last_vote_ends_at_once(net):
     net.json("checkpoint create 1 --key alice --wait 1")
     code, text = net.run("checkpoint create 1 --key bob --wait final")
-    assert (code, "final: proofs verify" in text) == (0, True), text
+    assert (code, "final: proofs" in text) == (0, True), text

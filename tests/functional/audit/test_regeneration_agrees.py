@@ -101,7 +101,7 @@ def test_hash_without_pixels_cannot_be_checked_and_a_mismatch_outranks_that(
         next(tmp_path.glob(f"objects/*/{found['claims'][0]['story']['file_hash']}")).unlink()
         assert answer("audit", link, *OWN) == expected
     code, said = failure(capsys, "audit", honest["hash"], *OWN)
-    assert (code, "audit the image's file" in said) == (8, True)
+    assert (code, "audit the image file" in said) == (8, True)
 
 
 def test_small_difference_that_a_trustmark_could_cause_is_not_called_a_forgery(produce, answer):

@@ -106,11 +106,11 @@ def test_prompt_makes_and_opens_a_key_and_echoes_nothing(tmp_path: Path) -> None
         "--out",
         str(genesis),
     )
-    code, screen = at_terminal(command, (("Passphrase of key alice", "wrong"),), environment(data_dir))
+    code, screen = at_terminal(command, (("Passphrase for key alice", "wrong"),), environment(data_dir))
     assert code == 5
     assert "wrong passphrase for key" in screen
     assert not genesis.exists()
-    code, screen = at_terminal(command, (("Passphrase of key alice", PASSPHRASE),), environment(data_dir))
+    code, screen = at_terminal(command, (("Passphrase for key alice", PASSPHRASE),), environment(data_dir))
     assert code == 0, screen
     assert facechain(data_dir, "network", "show", str(genesis)).returncode == 0
 

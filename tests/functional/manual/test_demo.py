@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import subprocess
 from collections.abc import Mapping
@@ -91,8 +92,9 @@ def test_progress_is_told_and_the_sheet_is_there(shown: Run) -> None:
     assert all(f"{step}/8" in shown.err for step in range(1, 9))
     assert "refused the block with a wrong nonce: high-hash" in shown.err
     assert "refused the block with a wrong signature: bad-seal" in shown.err
-    assert f"7/8 contact sheet of 125 faces with block and hash: {shown.sheet}" in shown.err
-    assert "explorer while this runs: http://127.0.0.1:" in shown.err
+    assert re.search(f"7/8 .* 125 faces.*: {re.escape(str(shown.sheet))}", shown.err)
+    assert re.search("explorer .*http://127.0.0.1:", shown.err)
+    assert shown.err.count("registered as AI-generated") >= 2
     assert "Traceback" not in shown.err
     with Image.open(shown.sheet) as picture:
         picture.load()

@@ -175,7 +175,7 @@ def test_what_nobody_could_clear_is_cleared_by_the_next_one(root: Path) -> None:
         first = set(processes_of(root))
         second = run_testnet("up", "--nodes", "1", root=root)
         assert second.returncode == 5
-        assert f"a test network that process {process.pid} runs in the foreground" in error_line(second)
+        assert f"process {process.pid} is running" in error_line(second)
         for pid in first - {node.process.pid for node in network.nodes if node.process is not None}:
             os.kill(pid, signal.SIGKILL)
     again = run_testnet("up", "--nodes", "1", "--keep", root=root)
@@ -189,7 +189,7 @@ def test_what_another_command_restarted_ends_with_the_foreground(root: Path) -> 
     with start_up(root, "--nodes", "2", "--mine") as process:
         assert process.stderr is not None
         assert run_testnet("kill", "node-2", root=root).returncode == 0
-        assert process.stderr.readline().startswith("node-2 ended: ")
+        assert process.stderr.readline().startswith("node-2 exited: ")
         assert run_testnet("restart", "node-2", root=root).returncode == 0
         assert process.stderr.readline() == "node-2 is running again\n"
         process.send_signal(signal.SIGINT)
@@ -329,7 +329,7 @@ def test_partition_kill_restart_heal(root: Path, tmp_path: Path) -> None:
 
     for arguments, problem in (
         (("partition", "node-1,node-2,node-3"), "at least two groups"),
-        (("partition", "node-1", "node-1"), "node-1 is named twice"),
+        (("partition", "node-1", "node-1"), "node-1 is listed twice"),
         (("kill", "node-7"), "choose from node-1, node-2, node-3"),
     ):
         wrong = run_testnet(*arguments, root=root)

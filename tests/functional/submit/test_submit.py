@@ -174,7 +174,7 @@ def test_what_a_program_left_is_resumed_by_the_command(
     code, err = failure(capsys, "submit", "--resume")
     assert (
         code,
-        "its key is not known; the batch is kept in the outbox; name the key with --key" in err,
+        "its key is not known; the batch is kept in the outbox; specify the key with --key" in err,
     ) == (3, True)
     (receipt,) = output(capsys, "submit", "--resume", "--key", "sam", code=2)["receipts"]
     assert (receipt["complete"], receipt["images"]) == (True, 1)
@@ -343,7 +343,7 @@ def test_bad_input_is_one_clear_line(data_dir: Path, tmp_path: Path, capsys: Cap
         (["submit", "--batch", str(tmp_path), "--resume"], "--batch PATH or --resume"),
         (
             ["submit", "--batch", str(tmp_path)],
-            "a key is needed to sign the batch; name one of your keys with --key",
+            "a key is needed to sign the batch; choose one of your keys with --key",
         ),
     ):
         code, err = failure(capsys, *arguments)

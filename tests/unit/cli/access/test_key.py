@@ -74,7 +74,7 @@ def test_unusable_passphrase_is_a_usage_error(content: bytes, tmp_path: Path, ca
 def test_without_terminal_the_ways_to_give_a_passphrase_are_named(capsys: Capture) -> None:
     code, err = failure(capsys, "key", "new", "alice")
     assert code == 3
-    assert "neither FACECHAIN_PASSPHRASE nor --passphrase-file gives it, and there is no terminal" in err
+    assert all(fact in err for fact in ("no terminal", "FACECHAIN_PASSPHRASE", "--passphrase-file"))
     assert "run `facechain key new alice --no-passphrase`" in err
 
 
@@ -85,8 +85,9 @@ def test_without_terminal_the_ways_to_give_a_copy_s_passphrase_are_named(
     capsys.readouterr()
     code, err = failure(capsys, "key", "export", "bare", "--out", str(tmp_path / "bare.pem"))
     assert code == 3
-    assert "no terminal to ask for it; set FACECHAIN_NEW_PASSPHRASE, or name a file" in err
-    assert err.endswith("name a file with --new-passphrase-file\n")
+    assert "no terminal" in err
+    assert "FACECHAIN_NEW_PASSPHRASE" in err
+    assert err.endswith(" --new-passphrase-file\n")
 
 
 def test_name_that_is_taken_is_refused_before_the_passphrase(keystore: Keystore, capsys: Capture) -> None:

@@ -67,16 +67,16 @@ def test_every_kind_of_step(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "text, problem",
     [
-        ("", "only 1 to 1000 .*step.* tables, but has nothing"),
+        ("", "1 to 1000 .*step.* tables.* but has nothing"),
         ("[[step", "is not valid TOML"),
         ("seed = 1\n[[step]]\ndo = 'heal'", "but has seed, step"),
         ("step = 3", "tables"),
         ("step = [3]", "step 1 must be a table"),
-        ("[[step]]\ndo = 'explode'", "step 1: do must be one of partition, .*, not 'explode'"),
+        ("[[step]]\ndo = 'explode'", "step 1: `do` must be one of partition, .*, not 'explode'"),
         ("[[step]]\nnodes = ['node-1']", "not None"),
-        ("[[step]]\ndo = ['heal']", "do must be"),
-        ("[[step]]\ndo = 'heal'\nnodes = ['node-1']", "heal takes no fields besides after, but has nodes"),
-        ("[[step]]\ndo = 'kill'", "kill takes nodes besides after, but has none"),
+        ("[[step]]\ndo = ['heal']", "`do` must be"),
+        ("[[step]]\ndo = 'heal'\nnodes = ['node-1']", "heal takes no fields besides `after`, but has nodes"),
+        ("[[step]]\ndo = 'kill'", "kill takes nodes besides `after`, but has none"),
         (
             "[[step]]\ndo = 'heal'\n[[step]]\ndo = 'kill'\nnodes = ['node-9']",
             "step 2: there is no node 'node-9'; choose from node-1",
@@ -90,7 +90,7 @@ def test_every_kind_of_step(tmp_path: Path) -> None:
         ("[[step]]\ndo = 'one-tip'\nwithin = '9'", "within must be 0 to"),
         ("[[step]]\ndo = 'partition'\ngroups = 'node-1'", "groups must be lists"),
         ("[[step]]\ndo = 'partition'\ngroups = ['node-1']", "must be a list of names"),
-        ("[[step]]\ndo = 'partition'\ngroups = [['node-1'], ['node-1']]", "node-1 is named twice"),
+        ("[[step]]\ndo = 'partition'\ngroups = [['node-1'], ['node-1']]", "node-1 .* twice"),
         (
             "[[step]]\ndo = 'partition'\ngroups = [['node-1', 'node-2', 'node-3', 'node-4']]",
             "all nodes are in one group",

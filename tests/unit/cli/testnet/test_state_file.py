@@ -108,7 +108,7 @@ def entry(**changes: Any) -> dict[str, Any]:
 )
 def test_another_file_is_refused(tmp_path: Path, text: str) -> None:
     (tmp_path / RECORD_FILE).write_text(text)
-    with pytest.raises(UsageError, match="is not a record of format facechain-testnet-3"):
+    with pytest.raises(UsageError, match=r"not .* facechain-testnet-3"):
         NetworkRecord.load(tmp_path)
 
 

@@ -136,7 +136,7 @@ def test_shortened_table_still_shows_lagging_forked_and_stopped_nodes() -> None:
 @pytest.mark.parametrize(
     "branches, words",
     [
-        ([], "no node answers"),
+        ([], "no node is responding"),
         ([branch({"node-1": 0, "node-2": 0})], "all nodes agree"),
         ([branch({"node-1": 0, "node-2": 3})], "no fork, 1 node behind by at most 3"),
         ([branch({"node-1": 0}), branch({"node-2": 0}, tip=SIDE)], "1 fork"),
