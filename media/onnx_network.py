@@ -36,7 +36,7 @@ Floats = NDArray[np.float32]
 PROBE_FILE: Final = "probe.onnx"
 PAINTER_FILE: Final = "painter.onnx"
 MAX_FILE_BYTES: Final = 64 * 2**20
-MODEL_ADVICE: Final = "name a folder that `facechain train-anonymizer` has finished"
+MODEL_ADVICE: Final = "specify the output folder of a completed `facechain train-anonymizer` run"
 _FATAL_ONLY: Final = 4
 _CPU: Final = "CPUExecutionProvider"
 _CUDA: Final = "CUDAExecutionProvider"
@@ -116,7 +116,7 @@ class OnnxNetwork:
         if _CUDA not in runtime.get_available_providers():
             reason = "this build has no CUDA support"
             if ONNX_RUNTIME_GPU in installed_onnx_runtimes():
-                reason = f"the package onnxruntime has overwritten {ONNX_RUNTIME_GPU}"
+                reason = f"the onnxruntime package has overwritten {ONNX_RUNTIME_GPU}"
             raise CudaUnavailableError(reason, advice=onnx_runtime_repair_advice(for_gpu=True))
         runtime.set_default_logger_severity(_FATAL_ONLY)  # the provider ignores the session's level
         with redirect_stdout(io.StringIO()) as printed:  # it prints its failures to standard output
@@ -158,8 +158,8 @@ def _unloaded_provider_error(printed: str) -> CudaUnavailableError:
     missing = re.findall(r"Failed to load (\S+):", printed)
     if not missing and not has_cuda_driver():
         return CudaUnavailableError(
-            "NVIDIA's driver was not found",
-            advice="install the driver, and start a container with --gpus all",
+            "the NVIDIA driver was not found",
+            advice="install the driver and, if you use a container, start it with --gpus all",
             may_pass=True,
         )
     return CudaUnavailableError(
@@ -187,12 +187,12 @@ def _runtime_without_telemetry() -> ModuleType:
         # Uninstalling one of its two packages deletes the files that they share, and may leave an empty module.
         listed = next(iter(installed_onnx_runtimes()), None)
         raise MissingPackageError(
-            f"ONNX Runtime is not installed{' completely' if listed else ''} ({error}), and anonymising "
-            "and ONNX generators need it",
+            f"ONNX Runtime is not installed{' completely' if listed else ''} ({error}); it is required for "
+            "anonymising and for ONNX generators",
             advice=Step(f"install the package {listed} again; ", onnx_runtime_repair_advice())
             if listed
-            else "install the package onnxruntime; that may need Python 3.14 or older (3.13 on an Intel Mac), and on "
-            "systems without its wheels, a build of your own",
+            else "install the package onnxruntime; you may need Python 3.14 or older (3.13 on an Intel Mac), or to "
+            "build it yourself if there is no wheel for your system",
         ) from error
     return runtime
 

@@ -49,7 +49,7 @@ def load_portraits(*, optimize: bool = False) -> OnnxNetwork:
         raise CannotRegenerate("ONNX Runtime is not installed", advice=advice_of(error) or "") from error
     except (ImportError, OSError, ValueError) as error:
         raise CannotRegenerate(
-            f"the built-in generator cannot be loaded: {error!s:.200}", advice="install facechain again"
+            f"cannot load the built-in generator: {error!s:.200}", advice="reinstall facechain"
         ) from error
 
 

@@ -143,8 +143,8 @@ class ResultEntry:
     def all_warnings(self) -> tuple[str, ...]:
         """The `warnings`, and those that name the boxes in `uncovered` and `undecided`."""
         reasons = {
-            "A decisions file removed what an earlier decision had hidden": self.uncovered,
-            "What was dropped or missed under an earlier release may be a real face": self.undecided,
+            "A decisions file uncovered an area that an earlier decision had hidden": self.uncovered,
+            "An earlier release dropped or missed what may be a real face": self.undecided,
         }
         return self.warnings + tuple(
             f"{reason} at {', '.join(str(list(box)) for box in boxes)}. Check the image again."
@@ -293,7 +293,7 @@ class AnonymizationRecord:
             sets = [tuple(map(_digest, files)) for files in content.get("stand_in_sets", ())]
         except _INVALID as problem:
             raise error(
-                f"{what} is damaged, or from a newer facechain ({type(problem).__name__}: {problem})",
+                f"{what} is damaged or was written by a newer version of facechain ({type(problem).__name__}: {problem})",
                 advice="anonymise the photographs again, into a new folder",
             ).with_values(
                 expected=f"the record that facechain anonymize writes ({FORMAT})",
@@ -377,5 +377,5 @@ def _hiding(action: str) -> str:
 def _digest(text: str) -> bytes:
     digest = bytes.fromhex(text)
     if len(digest) != HASH_BYTES:
-        raise ValueError(f"a hash of {len(digest)} bytes")
+        raise ValueError(f"a hash has the wrong length: {len(digest)} bytes")
     return digest

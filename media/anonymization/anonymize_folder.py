@@ -240,7 +240,7 @@ class FolderRun:
         for twin in self.real_faces.twins():
             has_own_photograph = {twin.name, twin.twin} <= written
             if twin.is_against_decision and not has_own_photograph:
-                advice = "delete it, or cover the same there"
+                advice = "delete it, or cover the same areas in it"
                 errors.setdefault(twin.name, RealFacesError(f"it {twin.problem}", advice=advice))
             else:
                 warnings.append(f"{location / twin.name} {twin.problem}")
@@ -358,8 +358,8 @@ class FolderRun:
         if self.review is not None:
             for name in sorted(self.review.given.keys() - {image.output_name for image in self.images}):
                 error = ConfigError(
-                    f"{self.review.given_file} has decisions about it, but it is not among the photographs",
-                    advice="use the name that its result has within the output folder",
+                    f"{self.review.given_file} contains decisions for this file, but it is not among the photographs",
+                    advice="refer to each photograph by the name of its result in the output folder",
                 )
                 yield RefusedFile(source=name, error=error)
 
@@ -369,9 +369,9 @@ def _explained(cause: MemoryError | WorkerDiedError) -> ExplainedError:
     if isinstance(cause, WorkerDiedError) and cause.crash_signal:
         return OutOfMemoryError(  # native code also crashes when it cannot allocate memory
             f"the worker process crashed on this image ({cause.crash_signal})",
-            advice="run the command again as `facechain --debug ...` to see its message",
+            advice="run the command again as `facechain --debug ...` to see the worker's error message",
         )
-    died = "the worker process ended on this image, probably for lack of memory"
+    died = "the worker process died on this image, probably because it ran out of memory"
     return OutOfMemoryError(
         "there is not enough memory for this image" if isinstance(cause, MemoryError) else died,
         advice="shrink the image or free some memory, and run the command again",

@@ -28,7 +28,7 @@ from .strip_metadata import BareImage, read_bare
 if TYPE_CHECKING:
     from .stand_ins.portraits import StandIns
 
-CREDIT_LOST: Final = "A GIF cannot keep a credit."
+CREDIT_LOST: Final = "The credit cannot be kept in a GIF."
 SEEDS: Final = 2**53
 """The seed of a new face is below this number, so that JSON and JavaScript represent it exactly."""
 
@@ -96,7 +96,7 @@ def anonymize_image(
     """
     if stand_ins is not None and sha256(data) in stand_ins.file_hashes:
         raise ConfigError(
-            "this photograph is also one of the stand-ins, so it could get its own face back",
+            "this photograph is also one of the stand-ins, so its face could be replaced with itself",
             advice="use only generated portraits as stand-ins",
         )
     full, rng = read_bare(data), rng or np.random.default_rng()

@@ -65,19 +65,18 @@ if TYPE_CHECKING:
 
     from .stand_ins.portraits import StandIns
 
-OTHER_ORIGINAL: Final = (
-    "The decisions were made for another file of this name. Their covers were applied, but no face was kept."
-)
+OTHER_ORIGINAL: Final = "The decisions were made for a different file with the same name. Their covers were applied, but no face was kept."
 HIDDEN_AGAIN: Final = (
-    "Faces that were kept or dropped in an earlier result are hidden again. Decide about them anew."
+    "Faces that were kept or dropped in an earlier result are now hidden again. Review them again."
 )
 OTHER_FORMAT: Final = (
-    "A reviewed result has the same name with another suffix. Any covers from that review were applied."
+    "A reviewed result has the same name but a different extension. Any covers from that review were applied."
 )
-METADATA_SIGNED: Final = (
-    "It was signed with the metadata that another program has added. Check that it names nobody."
+METADATA_SIGNED: Final = "It was signed along with metadata that another program added. Check that this metadata does not identify anyone."
+EDITS_KEPT: Final = (
+    "Another program had edited it. Anything that those edits covered stays covered, "
+    "even a face that is listed as visible."
 )
-EDITS_KEPT: Final = "Another program had changed it. Whatever that covered stays covered, even a face that is listed as visible."
 MARK_LOST: Final = "The correction removed its C2PA manifest. Run the command again with --mark."
 
 
@@ -236,8 +235,8 @@ def mark_photograph(
     if obstacle:
         raise TargetExistsError(
             f"its result cannot be signed, because another program has {obstacle}",
-            advice="delete the result to make it again, or check it with --review and without --mark, which keeps "
-            "changed pixels and removes added metadata",
+            advice="delete the result so that it is recreated, or check it using --review without --mark, which keeps "
+            "the changed pixels and removes the added metadata",
         )
     if entry.replaced:
         marked = marker.for_replaced_faces(entry.method.model, entry.method.stand_ins).mark(data)
@@ -260,7 +259,7 @@ def _obstacle_to_signing(result: bytes, entry: ResultEntry) -> str | None:
     if has_position(result):
         return "added a GPS position"
     if entry.pixel_hash is None:
-        return "changed the file, and the release that wrote it recorded no hash of its pixels"
+        return "changed the file, and the release that wrote it did not record a pixel hash"
     return None if has_recorded_pixels(result, entry) else "changed its pixels"
 
 
@@ -449,8 +448,8 @@ def _earlier_state(
     lacks_mark = job.needs_mark and entry.has_faces and not is_marked
     if lacks_mark and not job.may_rewrite:
         raise TargetExistsError(
-            "its result already exists, and is not signed",
-            advice="give a `review_folder` to sign earlier results, or delete the result",
+            "its result already exists but is not signed",
+            advice="pass a `review_folder` to sign earlier results, or delete the result",
         )
     if state is not None:
         return replace(state, entry=entry_with(entry, state.areas), photograph_hash=photograph_hash)

@@ -49,9 +49,9 @@ figcaption { font-size: 0.8rem; overflow-wrap: anywhere; }
 </style>
 <h1>Contact sheet</h1>
 """
-_INSTRUCTIONS: Final = """<p><b>Look for faces without a frame: they were missed, and are real.</b> A green frame shows a new face, a dashed orange
-one a cover, a dotted violet one a real face that was kept on purpose, and a grey one a detection that was left visible. Click an image to enlarge it, and again for its full
-size. To correct a result, run the command again with <code>--review</code>. Most browsers cannot show TIFF and HEIC: open those in an image viewer.</p>
+_INSTRUCTIONS: Final = """<p><b>Look for faces without a frame: these are real faces that were missed.</b> A green frame marks a new face, a dashed orange
+one a cover, a dotted violet one a real face that was kept on purpose, and a grey one a detection that was left visible. Click an image to enlarge it, and click again to see it at full
+size. To correct a result, run the command again with <code>--review</code>. Most browsers cannot display TIFF or HEIC files, so open those in an image viewer.</p>
 """
 
 
@@ -81,7 +81,7 @@ def contact_sheet(
     """
     check = check or FolderCheck()
     sections = {
-        "Changed after they were anonymised, so real faces may be back": [
+        "Changed after they were anonymised, so real faces may be visible again": [
             figure(name, None) for name in check.changed
         ],
         "Not in the record, so possibly not anonymised": [figure(name, None) for name in unrecorded],
@@ -92,7 +92,10 @@ def contact_sheet(
         applies = (entry.has_no_face, entry.kept, entry.dropped, entry.replaced, True)
         sections[next(compress(_TITLES, applies))].append(figure(name, entry))
     others = ", ".join(map(escape, sorted(set(check.other_files) - set(unrecorded))))
-    warning = others and f"<p><b>Warning: these files in the folder are no results: {others}</b></p>\n"
+    warning = (
+        others
+        and f"<p><b>Warning: the folder also contains files that are not anonymised results: {others}</b></p>\n"
+    )
     return sheet_page(f"{warning}{_INSTRUCTIONS}<p>{LIMITS}</p>\n", sections)
 
 

@@ -25,7 +25,7 @@ class FillReason(StrEnum):
 _EXPLANATIONS: Final[dict[str, str]] = {
     FillReason.UNCERTAIN: "the detector could not confirm or align the face",
     FillReason.PROFILE: "this model cannot paint a face in profile",
-    FillReason.CUT_OFF: "the edge of the image cuts the face off",
+    FillReason.CUT_OFF: "the face is cut off by the edge of the image",
     FillReason.TOO_LARGE: "a new face of this size would look blurred; try --stand-ins or a smaller image",
     FillReason.SKIN_COLOUR: "the new face had an unnatural skin colour",
     FillReason.MALFORMED: "the new face did not look like an upright face in the right place",
@@ -38,9 +38,9 @@ _EXPLANATIONS: Final[dict[str, str]] = {
 def explain_fill(reason: str | None) -> str:
     """Turn the code for why a face was covered, such as `too-large`, into plain words.
 
-    A missing or unknown code, as other releases may have saved, gives "no reason is known".
+    A missing or unknown code, as other releases may have saved, gives "reason unknown".
     """
-    return _EXPLANATIONS.get(reason or "", "no reason is known")
+    return _EXPLANATIONS.get(reason or "", "reason unknown")
 
 
 def explain_fills(reasons: Iterable[str | None]) -> list[str]:

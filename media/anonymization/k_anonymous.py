@@ -160,8 +160,8 @@ def _check_arguments(images: Array, people: Sequence[str], k: int) -> None:
         )
     if unknown := sum(not name for name in people):
         raise ConfigError(
-            f"it is unknown who is in {unknown:,} of {len(people):,} images, so groups of different people cannot be formed",
-            advice="add a labels.csv with the columns file and identity that names every image",
+            f"cannot form groups of different people: the identity is unknown for {unknown:,} of {len(people):,} images",
+            advice="add a labels.csv that lists every image, with the columns `file` and `identity`",
         )
     if not 2 <= k <= len(set(people)):
         raise ConfigError(

@@ -69,7 +69,7 @@ class ModelV2:
 
     def __init__(self, probe: bytes, painter: bytes, about: bytes) -> None:
         if (found := json.loads(about)["format"]) != FORMAT:
-            raise ValueError(f"its format is {found!r}, and this version reads {FORMAT!r}")
+            raise ValueError(f"its format is {found!r}, but this version reads {FORMAT!r}")
         self._probe, self._painter = OnnxNetwork(probe), OnnxNetwork(painter)
 
     def describe(self, crop: Crops, *, blind: bool) -> Floats:

@@ -142,7 +142,9 @@ class RecordedFolder(ResultFolder):
         except ImageRejected as error:
             if error.code == "image-damaged" or not path.stat().st_size:
                 path.unlink()
-                self.warnings.append(f"{path} was cut short, and is made again if its photograph is given")
+                self.warnings.append(
+                    f"{path} was truncated; it will be recreated if its photograph is among the inputs"
+                )
 
     def update(self, image: FoundImage, data: bytes | None, entry: ResultEntry) -> None:
         """Overwrite an anonymised image's file with `data` (unless None), and replace its entry in memory.
@@ -173,9 +175,9 @@ class RecordedFolder(ResultFolder):
         earlier = record.method
         if (earlier.detector, earlier.is_steered) != (self.method.detector, self.method.is_steered):
             raise TargetExistsError(
-                f"{self.location} contains results that were made with other options "
+                f"{self.location} contains results that were made with different options "
                 f"(detector: {earlier.detector}; steering: {'on' if earlier.is_steered else 'off'})",
-                advice="to anonymise the photographs again with the new options, choose another --out; to continue "
+                advice="to anonymise the photographs again with the new options, choose another --out; to add to "
                 "this folder, or to cover a missed face in it with --review, use the earlier options",
             )
         self.entries, self.deleted = dict(record.images), dict(record.deleted)

@@ -87,7 +87,7 @@ class FacePainter:
             self.model: PaintingModel = kind(*files)
             """The loaded networks. They are internal, and may change without notice."""
         except (zipfile.BadZipFile, EOFError, KeyError, TypeError, ValueError) as error:
-            message = f"the anonymizer model in {folder} is damaged, or was made by a newer version"
+            message = f"the anonymiser model in {folder} is damaged or was made by a newer version"
             raise ConfigError(message, advice=MODEL_ADVICE) from error
 
     def replace(self, crops: Crops, *, blind: bool = False, rng: np.random.Generator | None = None) -> Crops:

@@ -34,13 +34,13 @@ from .review.review_folder import ReviewFolder
 from .review.twin_results import MissingCovers, missing_covers
 from .strip_metadata import BareImage, read_bare
 
-FACES_BACK: Final = "it was changed, and shows real faces or boxes that were hidden"
+FACES_BACK: Final = "it was changed and now shows real faces or areas that had been hidden"
 FACES_UNKNOWN: Final = (
-    "it was changed and could not be compared with its photograph, so real faces may be back"
+    "it was changed and could not be compared with its photograph, so real faces may be visible again"
 )
 THUMBNAIL: Final = "its metadata has a thumbnail or preview that may show the real faces"
 ORIGINAL: Final = "it is an original photograph with real faces"
-MAKE_AGAIN: Final = "delete it, and run the command with its photograph to make it again with its covers"
+MAKE_AGAIN: Final = "delete it, then run the command on its photograph to recreate it with its covers"
 MOVE_OUT: Final = "move it out of the folder"
 DRAFT_SIZE: Final = (256, 256)
 """For its miniature, a JPEG is decoded at no less than this size, which is much faster than in full."""
@@ -156,12 +156,12 @@ class RealFaceSearch:
             subject = "a thumbnail or preview in it" if number else "it"
             if copy is _Copy.ORIGINAL:
                 errors[name] = RealFacesError(
-                    f"{subject} shows real faces or boxes that {result} hides", advice=MOVE_OUT
+                    f"{subject} shows real faces or areas that {result} hides", advice=MOVE_OUT
                 )
             elif copy is _Copy.DOUBTFUL:
                 errors[name] = RealFacesError(
                     f"{subject} looks like {result} except in the hidden areas, so it may be the original with real faces",
-                    advice=f"{MOVE_OUT}, or run the command with that photograph to compare the two",
+                    advice=f"{MOVE_OUT}, or run the command on that photograph to compare the two",
                 )
         return errors
 

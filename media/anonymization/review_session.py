@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 EDITED: Final = (
     "Another program has changed this result, so its frames may be wrong and it cannot be registered. "
-    "Your next decision draws all its faces again, and keeps the other changes."
+    "Your next decision will redraw all its faces and keep the other changes."
 )
 SHOWN_QUALITY: Final = 92
 
@@ -128,7 +128,7 @@ class ReviewSession:
             if job.earlier is None:
                 raise FileRejected(
                     f"{run.folder.location / name} was deleted",
-                    advice="run the command again to make it anew",
+                    advice="run the command again to recreate it",
                 )
             file_hash, entry = sha256(job.earlier[0]).hex(), job.earlier[1]
             if decisions is not None:
@@ -169,7 +169,7 @@ class ReviewSession:
         if name not in self._images:
             raise FileRejected(
                 f"the original of {name} is not among the photographs",
-                advice="run the command again with the folder or file that has it",
+                advice="run the command again with that file, or the folder that contains it",
             )
         return self._images[name]
 
@@ -255,7 +255,7 @@ def _version(file_hash: str, decisions: PhotographDecisions | None, photograph: 
 
 
 def _outdated(name: str) -> OutdatedViewError:
-    return OutdatedViewError(f"{name} has changed since it was shown", advice="look at it again")
+    return OutdatedViewError(f"{name} has changed since it was shown", advice="review it again")
 
 
 def _for_browser(data: bytes, size: Size | None = None) -> tuple[bytes, str]:

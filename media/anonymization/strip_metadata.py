@@ -29,10 +29,10 @@ from .credit_and_panorama_metadata import Credit, Projection, read_kept_metadata
 
 QUALITY: Final = 92
 GREY_MODES: Final = ("1", "L", "LA")
-REDUCED: Final = "Its 16 bits a sample were reduced to 8."
+REDUCED: Final = "Its bit depth was reduced from 16 bits to 8."
 PROFILE_UNUSABLE: Final = "Its colour profile could not be applied, so colours may have changed."
 HDR_REDUCED: Final = "Its HDR colours were converted to sRGB, which dims its highlights."
-CODES_UNKNOWN: Final = "Its colour space is not known, so colours may have changed."
+CODES_UNKNOWN: Final = "Its colour space is unknown, so colours may have changed."
 
 _OPTIONS: Final[dict[Format, dict[str, Any]]] = {
     JPEG: {"quality": QUALITY},

@@ -34,8 +34,10 @@ from .secret_files import START_BYTES, SecretSearch
 UNPACKED_BYTES_MAX: Final = 4 * ATTACHMENT_BYTES_MAX
 """Most bytes that are unpacked from one attachment."""
 
-_KEY: Final = "it holds a private key; move it out of the folder"
-_IMAGES: Final = "it holds images, which would not be registered; unpack them, or move it out of the folder"
+_KEY: Final = "it contains a private key; move it out of the folder"
+_IMAGES: Final = (
+    "it contains images, which would not be registered; unpack them, or move the file out of the folder"
+)
 _CLOSED: Final = "it is an archive that cannot be checked for images; unpack it, or move it out of the folder"
 
 _OVERLAP_BYTES: Final = 512

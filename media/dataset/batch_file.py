@@ -59,7 +59,7 @@ def parse_batch_file(
         ) from cause
     found = content.get("format") if isinstance(content, dict) else None
     if format_name is not None and found != format_name:
-        raise error(f"{name} has the format {found!s:.80}, but must have {format_name}").with_values(
+        raise error(f"{name} has the format {found!s:.80} instead of {format_name}").with_values(
             expected=f"format {format_name}", got=f"{found!s:.80}"
         )
     if not isinstance(content, dict):

@@ -24,10 +24,10 @@ PORTRAITS: Final = replace(
         ("Fréchet distance to real faces in DINOv2, at normal variety (other real faces: 97)", "353"),
         ("Images whose nearest neighbour shows the same person, among 250 people of normal variety", "97.0%"),
         (
-            "Pairs of strangers that a recogniser takes for one person, at normal variety (real faces: 0.1%)",
+            "Pairs of different people that a recogniser mistakes for the same person, at normal variety (real faces: 0.1%)",
             "0.53%",
         ),
-        ("Accuracy on LFW of a recogniser that learned from 16,000 portraits of high variety", "87.6%"),
+        ("Accuracy on LFW of a recogniser trained on 16,000 portraits of high variety", "87.6%"),
         ("Images of all varieties that closely match one of the 19,316 real faces behind it", "1 of 8,000"),
         (
             "AUC of three membership attacks on its last training run, which is no better than guessing",

@@ -154,7 +154,7 @@ def check_card(
         problems = tuple(dict.fromkeys(found))
     except (TypeError, ValueError, LookupError, AttributeError, RecursionError) as error:
         return CardCheck(
-            problems=(f"the card's header cannot be read, so it may lead anywhere ({error!s:.200})",)
+            problems=(f"the card's header cannot be read, so it could point to any file ({error!s:.200})",)
         )
     problems += tuple(files.check_croissant())
     is_guided = bool(configs) and all(
@@ -237,7 +237,7 @@ class _Files:
     def check_patterns(self, patterns: Sequence[str], *, has_features: bool) -> Iterator[str]:
         """Yield what is wrong with the patterns of one split."""
         if outside := list(filter(_leads_out, patterns)):
-            yield f"the card leads `datasets` out of the data set, to {join_names(outside)}"
+            yield f"the card points `datasets` to files outside the data set: {join_names(outside)}"
             return
         found = {name for pattern in patterns for name in self._matches(pattern)}
         listing, others = self._listing, found - self._checked
@@ -250,11 +250,11 @@ class _Files:
         if len(texts) < min(images, _TEXTS_PASSED_OVER):  # the image loader is chosen, and passes over these
             others -= texts | listing.own
         elif found and listing.images and (has_features or self._has_features):
-            yield "the card lets `datasets` take images from the cells of a table"
+            yield "the card lets `datasets` load images from the cells of a table"
         elif images:
             others -= listing.own
         if others:
-            yield f"the card leads `datasets` to files that were not checked: {join_names(sorted(others))}"
+            yield f"the card points `datasets` to files that were not checked: {join_names(sorted(others))}"
 
     def check_croissant(self) -> Iterator[str]:
         """Yield what is wrong with the Croissant file, if there is one."""
@@ -264,12 +264,12 @@ class _Files:
         try:
             sources = read_sources(self._contents.read_text(name, FILE_BYTES_MAX) or "")
         except (ValueError, RecursionError) as error:
-            yield f"{name} cannot be read, so it may lead anywhere ({error!s:.200})"
+            yield f"{name} cannot be read, so it could point to any file ({error!s:.200})"
             return
         if sources.has_own_records:
-            yield f"{name} has records of its own, which were not checked"
+            yield f"{name} contains its own records, which were not checked"
         if outside := list(filter(_leads_out, sources.patterns)):
-            yield f"{name} leads a loader out of the data set, to {join_names(outside)}"
+            yield f"{name} points loaders to files outside the data set: {join_names(outside)}"
         patterns = [posixpath.normpath(item) for item in sources.patterns]
         found = {
             file
@@ -277,7 +277,7 @@ class _Files:
             for file in (*fnmatch.filter(self._listing.names, pattern), *self._matches(pattern))
         }
         if others := found - self._checked:
-            yield f"{name} leads a loader to files that were not checked: {join_names(sorted(others))}"
+            yield f"{name} points loaders to files that were not checked: {join_names(sorted(others))}"
 
     def _matches(self, pattern: str) -> Iterator[str]:
         parts = posixpath.normpath(pattern).split("/")
@@ -344,5 +344,5 @@ def _changed_terms(header: Mapping[Any, Any], terms: Collection[str | None]) -> 
         {"other"} if len(set(terms)) > 1 else set()
     ):
         return None
-    registered = "; ".join(dict.fromkeys(item or "none are stated" for item in terms))
+    registered = "; ".join(dict.fromkeys(item or "none stated" for item in terms))
     return f"the card states the licence {', '.join(names):.200}, but the registered terms are: {registered}"

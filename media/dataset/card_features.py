@@ -22,9 +22,9 @@ def check_features(
     for column, kind in features.items():
         if (names := _class_names(kind)) is not None:
             if any(list(map(str, file.classes.get(column, names))) != names for file in columnar):
-                yield f"the classes of {column!s:.80} are declared with other names than its table has"
+                yield f"the class names declared for {column!s:.80} do not match those in its table"
         elif column in label_columns and _OPENS_FILES.search(repr(kind)):
-            yield f"the column {column:.80} is declared to hold images, so `datasets` would open what it names"
+            yield f"the column {column:.80} is declared as an image column, so `datasets` would open the files that it refers to"
 
 
 def _class_names(kind: Any) -> list[str] | None:

@@ -112,7 +112,7 @@ def _reading(what: str) -> Iterator[None]:
         import pyarrow as pa
     except ImportError as error:
         raise MissingPackageError(
-            f"{what} cannot be read without the package pyarrow", advice=install_advice("parquet")
+            f"{what} cannot be read without the pyarrow package", advice=install_advice("parquet")
         ) from error
     try:
         yield
@@ -132,7 +132,7 @@ def _open_parquet(file: IO[bytes], as_dictionaries: list[str] | None = None) -> 
         return None
     file.seek(-len(PARQUET_START), os.SEEK_END)
     if file.read() != PARQUET_START:
-        raise ValueError("it was cut short, since it lacks the end of a Parquet file")
+        raise ValueError("it is truncated: the Parquet footer is missing")
     return parquet.ParquetFile(
         file, buffer_size=_BUFFER_BYTES, pre_buffer=False, read_dictionary=as_dictionaries
     )
@@ -214,7 +214,7 @@ def _check_growth(size_bytes: int, what: str, file_bytes: int) -> None:
     if size_bytes > (limit := _unpacked_bytes_max(file_bytes)):
         raise FileRejected(
             f"{what} unpacks to more than {limit:,} bytes, which is the safety limit for a file of its size",
-            advice="if you trust it, save it without compression and dictionaries",
+            advice="if you trust it, save it without compression or dictionary encoding",
         )
 
 

@@ -187,9 +187,9 @@ def in_record_order(images: Iterable[tuple[bytes, Place]], file_hashes: Iterable
     try:
         places = [first.pop(digest) if digest in first else further[digest].pop() for digest in file_hashes]
     except LookupError:
-        raise FileRejected("the file list leaves out an image of the batch") from None
+        raise FileRejected("the file list is missing one of the batch's images") from None
     if first or any(further.values()):
-        raise FileRejected("the file list has an image that the batch does not register")
+        raise FileRejected("the file list includes an image that is not registered in the batch")
     return places
 
 
@@ -237,7 +237,7 @@ def _parse(pattern: re.Pattern[str], line: bytes, number: int) -> ListedFile:
     if (reason := why_unsafe(path)) is not None:
         raise FileRejected(f"the path {path!a:.80} in the file list {reason}")
     if kind != "shard" and int(size) > ATTACHMENT_BYTES_MAX:
-        raise FileRejected(f"{path!a:.80} in the file list has more than {ATTACHMENT_BYTES_MAX:,} bytes")
+        raise FileRejected(f"{path!a:.80} in the file list is larger than {ATTACHMENT_BYTES_MAX:,} bytes")
     return ListedFile.of_line(kind, digest, size, path)
 
 
@@ -258,7 +258,7 @@ def _check_place(file: ListedFile, earlier: list[ListedFile]) -> None:
     around = [other for other in earlier if path[len(other.path)] == "/"] if earlier else earlier
     for other in around:
         if not (file.is_packed and other.is_shard):
-            raise FileRejected(f"the file list has {other.path!a:.80} both as a file and as a folder")
+            raise FileRejected(f"{other.path!a:.80} appears in the file list both as a file and as a folder")
     if file.is_packed and not around:
         raise FileRejected(f"the file list has no shard for the image {path!a:.80}")
     earlier.append(file)

@@ -28,9 +28,7 @@ from .layout import (
 )
 
 UNREADABLE: Final = (OSError, FileRejected, KeyError, TypeError, ValueError)
-REPAIR_ADVICE: Final = (
-    "repeat the `facechain produce` command that made the folder, which repairs it unless it had --mark"
-)
+REPAIR_ADVICE: Final = "to repair the folder, rerun the `facechain produce` command that made it; a folder made with --mark cannot be repaired"
 
 _REQUIRED: Final = (BATCH_FILE, MANIFEST_FILE, RECORDS_FILE)
 _ENDING_BYTES: Final = 4

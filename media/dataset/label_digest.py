@@ -57,7 +57,7 @@ class LabelHashes:
                 return found
         except (ValueError, KeyError, TypeError, RecursionError) as error:
             raise FileRejected(f"{HASHES_FILE} is damaged") from error
-        raise FileRejected(f"{HASHES_FILE} is not the registered one")
+        raise FileRejected(f"{HASHES_FILE} does not match the registered file")
 
     def encode(self) -> bytes:
         """Return the file, whose SHA-256 is the digest."""

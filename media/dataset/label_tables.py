@@ -241,7 +241,7 @@ def _decoded(name: str, data: bytes) -> str:
     try:
         return data.decode(detect_encoding(data))
     except UnicodeDecodeError as error:
-        raise FileRejected(f"{name} has the unreadable {unreadable_byte(error)}") from error
+        raise FileRejected(f"{name} contains an unreadable character: {unreadable_byte(error)}") from error
 
 
 def _json_rows(name: str, data: bytes) -> Iterator[tuple[Mapping[str, object] | None, str]]:
@@ -253,7 +253,7 @@ def _json_rows(name: str, data: bytes) -> Iterator[tuple[Mapping[str, object] | 
 def _csv_rows(data: bytes) -> Iterator[tuple[Mapping[str, object], None]]:
     dialect = detect_dialect(data, lambda cells: not set(FILE_COLUMNS).isdisjoint(map(_column, cells)))
     if dialect is None:
-        raise FileRejected(f"it has no column {FILE_NAME}")
+        raise FileRejected(f"it has no {FILE_NAME} column")
     try:
         text = data.decode(dialect.encoding)
     except UnicodeDecodeError:
@@ -262,7 +262,7 @@ def _csv_rows(data: bytes) -> Iterator[tuple[Mapping[str, object], None]]:
         rows = iter(CsvRows(io.StringIO(text, newline=None), dialect, strict=False))
         names = list(map(_column, next(rows, [])))
         if names.count(FILE_NAME) > 1:
-            raise FileRejected(f"it has more than one column {FILE_NAME}")
+            raise FileRejected(f"it has more than one {FILE_NAME} column")
         # A second column of the same name must not hide the first.
         names = [f"{name}_{at}" if name in names[:at] and name else name for at, name in enumerate(names)]
         for cells in rows:

@@ -95,13 +95,13 @@ def parse_link(text: str) -> BatchLink:
     parts = urlsplit(address)
     page = _PAGE.fullmatch(parts.path)
     if page is None or not is_web_address(text):
-        raise ValueError("it does not lead to /statement/ and an id of 64 hex digits")
+        raise ValueError("it does not point to /statement/ followed by an id of 64 hex digits")
     networks = {
         value.lower()
         for value in parse_qs(f"{parts.query}&{later_query}", keep_blank_values=True).get("network", ())
     }
     if len(networks) > 1 or not all(re.fullmatch(_ID, value) for value in networks):
-        raise ValueError("its network is not one id of 64 hex digits")
+        raise ValueError("its network parameter is not a single id of 64 hex digits")
     return BatchLink(
         node=f"{parts.scheme}://{parts.netloc}{page['prefix']}",
         batch=bytes.fromhex(page["batch"]),

@@ -70,5 +70,5 @@ def _read_unsigned(file: IO[bytes]) -> int:
 
 def _read_byte(file: IO[bytes]) -> int:
     if not (data := file.read(1)):
-        raise ValueError("the header of a page is cut short")
+        raise ValueError("the header of a page is truncated")
     return data[0]

@@ -54,14 +54,14 @@ class PublishedLabels:
     def parse(cls, data: bytes, recorded: RecordedFile) -> Self:
         """Parse the file. Raises FileRejected unless it is the `recorded` one, and is safe to use."""
         if (original := recorded.original(data)) is None:
-            raise FileRejected(f"{PUBLISHED_LABELS_FILE} is not the registered one")
+            raise FileRejected(f"{PUBLISHED_LABELS_FILE} does not match the registered file")
         try:
             content = json.loads(original)
         except (ValueError, RecursionError):
             content = None
         match content:
             case {"format": str(version)} if version != FORMAT:
-                raise FileRejected(f"{PUBLISHED_LABELS_FILE} has the unknown format {version!r:.80}")
+                raise FileRejected(f"{PUBLISHED_LABELS_FILE} has an unknown format, {version!r:.80}")
             case {"format": str(), "salt": str(salt), "columns": list(columns), "rows": dict(rows)} if (
                 _is_table(columns, rows.values())
             ):
@@ -93,14 +93,15 @@ class PublishedLabels:
             ("the published labels", file_bytes, FILE_BYTES_MAX),
             ("the names of the published columns", heading_bytes, HEADING_BYTES_MAX),
             (
-                "the published columns' names in all rows",
+                "the published column names, repeated in every row,",
                 heading_bytes * len(self.rows),
                 TABLE_BYTES_MAX // 2,
             ),
         ):
             if size > limit:
                 raise FileRejected(
-                    f"{what} take {size:,} bytes, and the limit is {limit:,}; `facechain submit --publish-folder --ask` publishes larger tables"
+                    f"{what} take up {size:,} bytes, but the limit is {limit:,}; "
+                    "to publish a larger table, use `facechain submit --publish-folder --ask`"
                 )
 
 

@@ -396,7 +396,7 @@ class Contents:
         except MissingPackageError:
             if not self.images:
                 raise
-            self.not_checked[name] = "reading it needs the extra 'parquet'"
+            self.not_checked[name] = "reading it requires the 'parquet' extra"
         except FileRejected as error:
             self.damaged[name] = error
 
@@ -477,11 +477,11 @@ class Contents:
 
     def _entries_of_row(self, name: str, table: LabelTable, row: Row) -> Iterator[Entry]:
         if holds_image(repr(row.labels).encode(errors="replace")):
-            self.not_checked[table.name] = "it has images that are written as text"
+            self.not_checked[table.name] = "it contains images encoded as text"
         for number, (path, data) in enumerate(row.files, 1):
             if data is None:
                 self.not_checked[table.name] = (
-                    "it has only the paths of images; `save_to_disk` and `push_to_hub` include the files"
+                    "it contains only the paths of the images; use `save_to_disk` or `push_to_hub` to include the files"
                 )
                 continue
             kind = kind_of("", io.BytesIO(data))
@@ -497,7 +497,7 @@ class Contents:
                     is_other_format=kind is FileKind.OTHER_IMAGE,
                 )
             elif kind is not FileKind.TEXT:
-                self.not_checked[table.name] = f"its {path:.80} is no image"
+                self.not_checked[table.name] = f"it contains {path:.80}, which is not an image"
 
 
 class DataSet:

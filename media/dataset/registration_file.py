@@ -89,7 +89,9 @@ def parse_registration(text: str, name: str) -> FolderRegistration | None:
     try:
         content = json.loads(text)
         if content["format"] not in {FORMAT, FORMAT_WITH_SHARDS}:
-            raise FileRejected(f"{name} has the format {content['format']!s:.80}", advice="update facechain")
+            raise FileRejected(
+                f"{name} has an unknown format, {content['format']!s:.80}", advice="update facechain"
+            )
         first, *others = map(_read_id, content["parts"])
         return FolderRegistration(
             network_id=_read_id(content["network_id"]),

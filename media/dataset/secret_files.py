@@ -39,10 +39,10 @@ _SEED: Final = "the seed of a private batch"
 _TOKEN: Final = "an API token"  # noqa: S105
 _NAMES: Final = "the table of names that a private batch omits"
 _SHEET: Final = "a sheet of real faces"
-_STATE: Final = "the state of a training run without privacy, which can reveal who was trained on"
+_STATE: Final = "the state of a training run without privacy, which can reveal who was in the training data"
 _PLAIN_DIGEST: Final = (
-    "an older record of a private run's evaluation, with which a guess of a training image can be confirmed, "
-    "as it can with that run's evaluation.json"
+    "an older record of a private run's evaluation, which, like that run's evaluation.json, "
+    "lets someone confirm that an image was used for training"
 )
 
 _JSON: Final = rb"(?:\xef\xbb\xbf)?\s*+\{"
@@ -56,22 +56,22 @@ _FORMATS: Final = (
     (rb"facechain-training-images-\d+\n", "the list of a run's training images"),
     (
         rb"\x93NUMPY.{,200}" + "facechain-portrait-labels-".encode("utf-32-le"),
-        "a table of real faces' names and labels",
+        "a table of the names and labels of real faces",
     ),
     (_PICKLE + _NO_PRIVACY + rb'(?=.*"preset": )(?=.*"latent_dimension": )', _STATE),
     (_PICKLE + rb"config.*\0step.{,20}\0inherited_images", _STATE),
     (_PICKLE + rb"plan(?=.*\0probe_steps)(?=.*\0data_digest)", _STATE),
     (
         _JSON + rb'(?=.*"digest": ?"[0-9a-f]{64}")(?=.*"heldout_share":)(?=.*"resizer":)',
-        "a run's record of its training data, with which a guess of an image can be confirmed",
+        "a run's record of its training data, which lets someone confirm that an image was used for training",
     ),
     (_BATCH + rb'(?=[^{]*"public": ?false)', "the batch.json of a private batch"),
     *(
         (_JSON + rb'[^{]*"format": ?"facechain-%b-\d+"' % name, what)
         for name, what in (
-            (b"(?:decisions|review-state)", "part of a review, and describes the original photographs"),
+            (b"(?:decisions|review-state)", "part of a review, which describes the original photographs"),
             (b"token", _TOKEN),
-            (b"signer", "the file of a signing key"),
+            (b"signer", "a signing key file"),
             (b"backup", "part of a node's backup, all of which is secret"),
         )
     ),
@@ -164,13 +164,13 @@ class SecretSearch:
             if record.match(start) and (folder, held) not in self._records:
                 self._records.add((folder, held))
                 if suspect := self._suspects.get((folder, held)):
-                    return f"it shows that {suspect} is {held}; move that out of the folder"
+                    return f"it shows that {suspect} is {held}; move that file out of the folder"
         return None
 
 
 def refusal(what: str, *, is_packed: bool = False) -> str:
     """Return the reason for refusing a file that is `what`, with the next step."""
-    return f"it {'holds' if is_packed else 'is'} {what}; move it out of the folder"
+    return f"it {'contains' if is_packed else 'is'} {what}; move it out of the folder"
 
 
 def may_be_sheet(name: str, width: int, height: int) -> bool:

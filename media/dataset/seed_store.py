@@ -100,7 +100,7 @@ class SeedStore:
                 raise
             raise ConfigError(
                 f"cannot keep the seed of this private batch in {self.folder}: {error.strerror}",
-                advice="choose another --data-dir, or give a random --seed that you keep yourself",
+                advice="choose another --data-dir, or pass a random --seed that you keep yourself",
             ) from error
 
     def private_seed(self, commitment: bytes) -> bytes | None:
@@ -167,7 +167,7 @@ class SeedStore:
         for use in revealed:
             if use != UNKNOWN_USE:
                 self.note_use(seed, use)
-        return f". To publish the seed on purpose, first remove {self.seed_file(seed)}"
+        return f". If you do want to publish the seed, first remove {self.seed_file(seed)}"
 
     def label_secret(self) -> bytes:
         """Return the author's secret for salting labels. A folder has its own salt, so losing this breaks no audit."""

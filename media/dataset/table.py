@@ -66,8 +66,8 @@ def read_text(path: Path, max_bytes: int) -> str | None:
     if not path.is_file():
         return None
     if path.stat().st_size > max_bytes:
-        raise FileRejected(f"{path} has more than {max_bytes:,} bytes")
+        raise FileRejected(f"{path} is larger than {max_bytes:,} bytes")
     try:
         return decode_text(read_file(str(path), max_bytes))
     except UnicodeDecodeError as error:
-        raise FileRejected(f"{path} has the unreadable {unreadable_byte(error)}") from error
+        raise FileRejected(f"{path} contains an unreadable character: {unreadable_byte(error)}") from error

@@ -55,9 +55,11 @@ def checked_title(text: str) -> str:
     """Return an author's title without spare spaces. Raises ValueError if it would not be shown as it is."""
     title = " ".join(text.split())
     if len(title) > TITLE_CHARACTERS_MAX:
-        raise ValueError(f"a title has at most {TITLE_CHARACTERS_MAX} characters, not {len(title)}")
+        raise ValueError(
+            f"a title can have at most {TITLE_CHARACTERS_MAX} characters, but this one has {len(title)}"
+        )
     if hidden := [letter for letter in title if not _is_shown(letter)]:
-        raise ValueError(f"a title cannot have the control character U+{ord(hidden[0]):04X}")
+        raise ValueError(f"a title cannot contain the control character U+{ord(hidden[0]):04X}")
     if safe_title(title) is None:
         raise ValueError("a title cannot be empty")
     return title

@@ -183,7 +183,7 @@ class FolderSource:
     def _refuse_link(self, name: str) -> FileRejected:
         if self._follow_links:
             return self._error(
-                f"{self.describe(name)} is a symbolic link that does not lead to a file"
+                f"{self.describe(name)} is a symbolic link that does not point to a file"
             ).with_values(expected="a plain file", got="a broken symbolic link")
         return link_error(self.describe(name), self._error)
 
@@ -288,7 +288,7 @@ class ZipSource:
     def _check(self, member: zipfile.ZipInfo, name: str) -> None:
         problem = advice = None
         if LEADS_OUT.search(name):
-            problem = "has a path that leads out of the archive"
+            problem = "has a path that points outside the archive"
         elif name in self._members:
             problem = "has a duplicate name"
         elif member.flag_bits & _ENCRYPTED:
@@ -297,8 +297,8 @@ class ZipSource:
             # Reading would allocate the size that the member claims.
             problem = "claims a size larger than the archive"
         elif member.compress_type not in METHODS:
-            problem = "is compressed by another method than deflate"
-            advice = "unpack the archive and name the folder"
+            problem = "uses a compression method other than deflate"
+            advice = "unpack the archive and use the folder instead"
         if problem is not None:
             raise self._error(
                 f"{self.describe(name)} cannot be read, because it {problem}", advice=advice
@@ -340,7 +340,7 @@ class ZipSource:
                 yield file
         except ArchiveUnreadable as error:
             if self._members[name].flag_bits & _ENCRYPTED:
-                message, advice = "the zip archive needs a password", "unpack it and name the folder"
+                message, advice = "the zip archive needs a password", "unpack it and use the folder instead"
             else:
                 message, advice = error.message, "pack the archive again"
             raise self._error(f"{self.describe(name)}: {message}", advice=advice).with_values(
@@ -407,7 +407,7 @@ def check_count(path: Path, count: int, error: type[FileRejected]) -> None:
 
 
 LINK: Final = "a link"
-COPY_WITHOUT_LINKS: Final = "`cp -RL FOLDER NEW_FOLDER` copies a folder with files in place of its links"
+COPY_WITHOUT_LINKS: Final = "`cp -RL FOLDER NEW_FOLDER` copies a folder and replaces its links with files"
 
 
 def link_error(what: str, error: type[FileRejected]) -> FileRejected:
@@ -417,7 +417,7 @@ def link_error(what: str, error: type[FileRejected]) -> FileRejected:
     """
     return error(
         f"{what} is a symbolic link, which is not followed",
-        advice=f"put a copy in its place, or name it by itself. {COPY_WITHOUT_LINKS}",
+        advice=f"replace it with a copy of the file, or specify its path directly. {COPY_WITHOUT_LINKS}",
     ).with_values(expected="a plain file", got=LINK)
 
 

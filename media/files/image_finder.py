@@ -176,7 +176,7 @@ def split_images(
     others.sort()
     if not images:
         raise error(
-            f"{path} contains no image" + (f", only {join_names(others)}" if others else "")
+            f"{path} contains no images" + (f", only {join_names(others)}" if others else "")
         ).with_values(
             expected="at least one image", got=f"none, only {join_names(others)}" if others else "none"
         )

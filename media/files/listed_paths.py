@@ -46,18 +46,20 @@ def why_unsafe(path: str) -> str | None:
     try:
         stored = path.encode()
     except UnicodeEncodeError:
-        return "is not in UTF-8"
+        return "is not valid UTF-8"
     if len(stored) > NAME_BYTES_MAX and _is_too_long(stored):
-        return f"has more than {PATH_BYTES_MAX:,} bytes, or a name of more than {NAME_BYTES_MAX}"
+        return (
+            f"is longer than {PATH_BYTES_MAX:,} bytes, or contains a name longer than {NAME_BYTES_MAX} bytes"
+        )
     if _CONTROL.search(path):
-        return "has a control character"
+        return "contains a control character"
     if "\\" in path or _DRIVE.match(path) or ("~" in path and _SHORT_NAME.search(f"/{path}/")):
-        return "has a backslash, a drive letter or a short name with ~, which could lead elsewhere on Windows"
+        return "contains a backslash, a drive letter or a short name with ~, so it could point elsewhere on Windows"
     plain = path if path.isascii() else _IGNORED_BY_MACOS.sub("", path)
     if _DOT_OR_BLANK.search(f"/{plain}/") or is_system_file(plain):
-        return "is hidden, or leads out of the folder"
+        return "is hidden or points outside the folder"
     is_reserved = plain.casefold().startswith(OWN_PREFIX)
-    return f"starts with {OWN_PREFIX!r}, like facechain's own files" if is_reserved else None
+    return f"starts with {OWN_PREFIX!r}, which is reserved for facechain's own files" if is_reserved else None
 
 
 def _is_too_long(path: bytes) -> bool:

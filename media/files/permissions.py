@@ -58,7 +58,7 @@ def how_to_close(paths: Sequence[Path]) -> str:
     """Return advice, usually a `chmod` command, on how to stop other users from accessing these files and folders."""
     if _ignores_modes(paths[0].parent):
         return (
-            "this file system ignores permissions, like many network shares, so keep keys and the data "
+            "like many network shares, this file system ignores permissions, so keep keys and the data "
             "directory on a local disk"
         )
     by_mode: dict[int, list[str]] = {}

@@ -50,7 +50,8 @@ class ResultFolder:
             held = acquire(self.path, FOLDER_FLAGS, wait=wait)
         except BlockingIOError:
             raise TargetExistsError(
-                f"another process is writing to {self.path}", advice="wait for it, or choose another --out"
+                f"another process is writing to {self.path}",
+                advice="wait for it to finish, or choose another --out",
             ) from None
         with held:
             yield
@@ -71,7 +72,7 @@ class ResultFolder:
             make_folders(target.parent)
         except (FileExistsError, NotADirectoryError) as error:
             raise TargetExistsError(
-                f"{target} cannot be written, because a file has the name of its folder",
+                f"cannot write {target}: a file has the same name as its folder",
                 advice="choose another --out",
             ) from error
         write_file(target, data, durability=durability)
@@ -121,12 +122,12 @@ class ResultFolder:
             )
         if _is_same_file(self.path / name, image.given / image.inside):
             return TargetExistsError(
-                "--out is where the originals are, and a result never replaces its original",
-                advice="name another folder with --out",
+                "--out is the folder that contains the originals, which are never overwritten",
+                advice="choose another folder with --out",
             )
         # The file may be another input, or somebody's only original, so the advice never is to delete it.
         return TargetExistsError(
-            f"{target} already exists, and is not the result of this image with these options",
+            f"{target} already exists and was not made from this image with these options",
             advice="choose another --out, or move that file out of the way",
         )
 

@@ -59,7 +59,9 @@ def location_of(given: Path | S3Path | str) -> Path | S3Path:
         return Path(given)
     bucket, _, key = given.removeprefix(SCHEME).partition("/")
     if not bucket:
-        raise ConfigError(f"{given} names no bucket", advice="write s3://BUCKET or s3://BUCKET/PREFIX")
+        raise ConfigError(
+            f"{given} does not specify a bucket", advice="use the form s3://BUCKET or s3://BUCKET/PREFIX"
+        )
     return S3Path(bucket=bucket, key=key.rstrip("/"))
 
 
@@ -76,7 +78,7 @@ class S3Client:
             import s3fs
         except ImportError as error:
             raise MissingPackageError(
-                f"the package for S3 is not installed ({error})", advice=install_advice("s3")
+                f"the package needed for S3 is not installed ({error})", advice=install_advice("s3")
             ) from error
         self._files: Any = s3fs.S3FileSystem(
             config_kwargs=dict(options), use_listings_cache=False, skip_instance_cache=True

@@ -43,7 +43,7 @@ class _Header(tarfile.TarInfo):
     # The source of `tarfile` names this hook for subclasses. Newer Pythons no longer call `frombuf`.
     def _proc_member(self, archive: tarfile.TarFile) -> Self:
         if self.type in _EXTENSIONS and not 0 <= self.size <= _PIECE_BYTES:
-            raise tarfile.ReadError(f"a header has more than {_PIECE_BYTES:,} bytes")
+            raise tarfile.ReadError(f"a header is larger than {_PIECE_BYTES:,} bytes")
         return cast("Self", super()._proc_member(archive))  # type: ignore[misc]
 
 
@@ -97,13 +97,13 @@ class TarSource:
             return
         name, problem = posixpath.normpath(member.name), None
         if LEADS_OUT.search(member.name):
-            problem = "has a path that leads out of the archive"
+            problem = "has a path that points outside the archive"
         elif name in self._spans:
             problem = "has a duplicate name"
         elif member.issparse():
             problem = "is a sparse file"
         elif member.size < 0 or member.offset_data + member.size > archive_bytes:
-            problem = "is cut short"
+            problem = "is truncated"
         if problem is not None:
             raise self._error(
                 f"{self.describe(name)} cannot be read, because it {problem}",

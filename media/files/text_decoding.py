@@ -25,7 +25,7 @@ _LOOK_ALIKE: Final = re.compile("[\u00a0\u2000-\u200b\u202f\u3000\u2018-\u201f]"
 def unreadable_byte(error: UnicodeDecodeError) -> str:
     """Describe a decoding error for the user: the offending byte, its line, and what to do."""
     line = error.object.count(b"\n", 0, error.start) + 1
-    return f"byte 0x{error.object[error.start]:02x} in line {line}; save it as UTF-8"
+    return f"byte 0x{error.object[error.start]:02x} on line {line}; save it as UTF-8"
 
 
 def decode_text(data: bytes) -> str:
@@ -41,7 +41,7 @@ def look_alike_advice(text: str, line: int = 1) -> str:
     """Return advice to append to a syntax error, if `text` has a curly quote or a special space in or after `line`."""
     for number, content in enumerate(text.split("\n")[line - 1 :], line):
         if odd := _LOOK_ALIKE.search(content):
-            return f"; replace the {unicodedata.name(odd[0])} in line {number} with a plain character"
+            return f"; replace the {unicodedata.name(odd[0])} on line {number} with a plain character"
     return ""
 
 
@@ -49,7 +49,7 @@ def json_advice(error: json.JSONDecodeError) -> str:
     """Return advice to append to a syntax error in hand-written JSON, or "" if it has none of the usual causes."""
     before, rest = error.doc[: error.pos].rstrip(), error.doc[error.pos :]
     if "escape" in error.msg:
-        return "; write a path with / in place of backslashes"
+        return "; use / instead of backslashes in paths"
     if "trailing comma" in error.msg or (before.endswith(",") and rest.startswith(("]", "}"))):
         return "; remove the comma after the last item"
     if rest.startswith("'"):
@@ -57,5 +57,5 @@ def json_advice(error: json.JSONDecodeError) -> str:
     if rest.startswith(("True", "False")):
         return "; write true or false, in lower case"
     if rest.startswith(("//", "/*", "#")):
-        return "; JSON has no comments"
+        return "; JSON does not allow comments"
     return look_alike_advice(error.doc, error.lineno)

@@ -9,10 +9,10 @@ POINTER: Final = (
     "it is a Git LFS pointer, so the file itself was not downloaded; install Git LFS and run `git lfs pull`"
 )
 SPLIT_ZIP: Final = (
-    "it is one part of a split zip archive, which cannot be read in parts; unpack the archive with the program that "
-    "made it, or pack the files into zip archives that each open alone"
+    "it is one part of a split zip archive, which is not supported; unpack the archive with the program that "
+    "made it, or pack the files into separate, self-contained zip archives"
 )
-CUT_ZIP: Final = "the zip archive is cut short; download or copy it again"
+CUT_ZIP: Final = "the zip archive is truncated; download or copy it again"
 _SPLIT_ZIP_START: Final = b"PK\x07\x08PK\x03\x04"
 _POINTER_START: Final = b"version https://git-lfs.github.com/spec/"
 _ARCHIVES: Final = {
@@ -34,5 +34,5 @@ def why_unreadable(head: bytes) -> str | None:
         return SPLIT_ZIP
     for name, start in _ARCHIVES.items():
         if re.match(start, head):
-            return f"it is an archive or a compressed file in the format of {name}; unpack it first"
+            return f"it is an archive or a compressed file in {name} format; unpack it first"
     return None

@@ -39,7 +39,7 @@ This comes on top of the fixed allowance `INNER_FILES`.
 FILES_PER_ARCHIVE: Final = 8
 """Each nested archive counts as this many files towards the file limit, because opening it costs about as much."""
 
-ADVICE: Final = "if you trust it, unpack it and name the folder"
+ADVICE: Final = "if you trust it, unpack it and use the folder instead"
 
 
 class NestingBudget:

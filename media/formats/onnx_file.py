@@ -88,7 +88,7 @@ def check_onnx(content: bytes) -> None:
         if domain not in STANDARD_DOMAINS:
             raise OnnxRefused(
                 f"uses the operator {name!r:.80} of {domain!r:.80}, which is not in the ONNX standard; export it "
-                "without optimisations for one runtime"
+                "without runtime-specific optimisations"
             )
     dropouts.check()
     _check_inlined_size(calls)
@@ -117,7 +117,7 @@ def _check_inlined_size(calls: Mapping[tuple[str, str] | None, Mapping[tuple[str
             break
         if sizes == before:
             return
-    raise OnnxRefused(f"is too complex: the limit is {MAX_NODES:,} operators, with its functions inlined")
+    raise OnnxRefused(f"is too complex: the limit is {MAX_NODES:,} operators once its functions are inlined")
 
 
 def _check_node(fields: _Fields) -> None:
@@ -126,7 +126,7 @@ def _check_node(fields: _Fields) -> None:
         raise _random(name)
     if name in LOOP_OPERATORS:
         raise OnnxRefused(
-            f"uses the operator {name}, which might never end; export it with its loops unrolled"
+            f"uses the operator {name}, which might never terminate; export it with its loops unrolled"
         )
 
 
@@ -180,7 +180,7 @@ def _is_false(kind: str, fields: _Fields) -> bool:
 
 def _random(operator: str) -> OnnxRefused:
     return OnnxRefused(
-        f"uses the random operator {operator}, so nobody could generate its images again; export it in "
+        f"uses the random operator {operator}, so its images could not be regenerated; export it in "
         "evaluation mode and with constant noise"
     )
 

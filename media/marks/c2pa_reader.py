@@ -131,7 +131,7 @@ def read_store(data: bytes, context: Any) -> C2paStore | None:
     if result not in READABLE:
         raise MarkError(
             f"the file is {describe_bytes(data) if result is None else result.name}, "
-            f"but manifests are read only from {', '.join(item.name for item in READABLE)}"
+            f"but manifests can only be read from {', '.join(item.name for item in READABLE)}"
         ).with_values(
             expected=f"one of {', '.join(item.name for item in READABLE)}",
             got=describe_bytes(data) if result is None else result.name,

@@ -51,7 +51,7 @@ ANY_PURPOSE: Final = ObjectIdentifier("2.5.29.37.0")
 
 RENEWAL_DAYS: Final = 30
 """How many days before a signing certificate expires facechain starts to warn of it."""
-RENEW_ADVICE: Final = "replace its files with renewed ones, which are used without a restart"
+RENEW_ADVICE: Final = "renew the certificate and replace its files; no restart is needed"
 
 _BAD_EXTENSIONS: Final = (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType)
 
@@ -116,8 +116,8 @@ class Certificates:
         if self.own.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME):
             return ()
         text = (
-            f"the certificate of {self.name} names no organisation (O=) in its subject, so C2PA readers in wide use "
-            "will call its signatures invalid; ask its issuer for a certificate that names one"
+            f"the certificate of {self.name} has no organisation (O=) in its subject, so widely used C2PA readers "
+            "will report its signatures as invalid; ask the issuer for a certificate that includes one"
         )
         return (text,)
 
@@ -164,18 +164,18 @@ def read_certificates(pem: bytes, source: str) -> Certificates:
         ) from error
     if len(missing) == 1 and _has_expired(chain[0]):
         raise CertificateExpiredError(
-            f"{source}: {_validity(chain[0])}, so it lacks {missing[0]}", advice=RENEW_ADVICE
+            f"{source}: {_validity(chain[0])}, so it does not have {missing[0]}", advice=RENEW_ADVICE
         ).with_values(expected=missing[0], got="one without")
     if len(missing) == 1 and (start := chain[0].not_valid_before_utc) > (now := dt.datetime.now(dt.UTC)):
         raise CertificateNotYetValidError(
-            f"{source}: the certificate of {name_of(chain[0])} is not valid until {time_text(start)}, and this "
+            f"{source}: the certificate of {name_of(chain[0])} is not valid until {time_text(start)}, but this "
             f"machine's clock shows {time_text(now)}",
-            advice="correct the clock if it is wrong, or else wait until then",
+            advice="correct the clock if it is wrong, or wait until the certificate becomes valid",
         ).with_values(expected=missing[0], got="one without")
     if missing:
         raise CertificateError(
-            f"{source}: the certificate of {name_of(chain[0])} cannot sign marks, because it lacks {' and '.join(missing)}",
-            advice="ask its issuer for a certificate that signs C2PA claims",
+            f"{source}: the certificate of {name_of(chain[0])} cannot sign marks, because it does not have {' and '.join(missing)}",
+            advice="ask the issuer for a certificate that can sign C2PA claims",
         ).with_values(expected=", ".join(missing), got="one without")
     _check_order(chain, source)
     return Certificates(chain=chain, algorithm=algorithm_of(chain[0]) or "")
@@ -214,7 +214,7 @@ def read_key(pem: bytes, certificates: Certificates, source: str) -> bytes:
             expected="a private key in PEM", got=str(error)
         ) from error
     if key.public_key() != certificates.own.public_key():
-        raise CertificateError(f"{source} is not the key of {certificates.name}'s certificate")
+        raise CertificateError(f"{source} is not the private key for {certificates.name}'s certificate")
     return private_pem_of(key)
 
 
@@ -287,7 +287,7 @@ def signing_parameters(certificate: x509.Certificate) -> tuple[Any, ...]:
     """
     match algorithm_of(certificate):
         case None:
-            raise ValueError("the certificate has an unsupported type of key")
+            raise ValueError("the certificate has an unsupported key type")
         case "ed25519":
             return ()
         case "ps256":
@@ -332,18 +332,18 @@ def _is_current(certificate: x509.Certificate) -> bool:
 
 _RULES: Final[Sequence[tuple[str, Callable[[x509.Certificate], bool]]]] = (
     ("a validity period that covers today", _is_current),
-    ("the Basic Constraints of a signer, not of an authority", _is_end_entity),
+    ("the Basic Constraints of a signer rather than a certificate authority", _is_end_entity),
     (
-        "the extension Authority Key Identifier",
+        "the Authority Key Identifier extension",
         lambda own: bool(_extensions(own, x509.AuthorityKeyIdentifier)),
     ),
-    ("the extension Key Usage with digitalSignature and without keyCertSign", _may_sign),
+    ("the Key Usage extension with digitalSignature and without keyCertSign", _may_sign),
     (
-        "the extension Extended Key Usage with emailProtection, documentSigning or C2PA claim signing",
+        "the Extended Key Usage extension with emailProtection, documentSigning or C2PA claim signing",
         _has_purpose,
     ),
     (
-        f"a key of P-256, P-384, P-521, Ed25519, or RSA from {RSA_BITS_MIN} bits",
+        f"a supported key (P-256, P-384, P-521, Ed25519, or RSA with at least {RSA_BITS_MIN} bits)",
         lambda own: algorithm_of(own) is not None,
     ),
 )

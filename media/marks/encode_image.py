@@ -48,11 +48,14 @@ class Encoding:
                 f"the format {name!a} is not supported", advice="choose png, jpeg or webp"
             ).with_values(expected="png, jpeg or webp", got=ascii(name))
         if quality is not None and image_format is PNG:
-            raise MarkError("a PNG has no quality", advice="leave it out, or choose jpeg or webp")
-        if quality is not None and quality not in QUALITIES:
-            raise MarkError(f"the quality {quality} is out of range", advice="choose 1 to 100").with_values(
-                expected="1 to 100", got=str(quality)
+            raise MarkError(
+                "PNG is lossless, so it has no quality setting",
+                advice="leave out the quality, or choose jpeg or webp",
             )
+        if quality is not None and quality not in QUALITIES:
+            raise MarkError(
+                f"the quality {quality} is out of range", advice="choose a value from 1 to 100"
+            ).with_values(expected="1 to 100", got=str(quality))
         return cls(format=image_format, quality=quality or DEFAULT_QUALITIES.get(image_format))
 
     def encode(self, image: Image.Image) -> bytes:
@@ -61,11 +64,13 @@ class Encoding:
         if self.format is PNG:
             return encode_png(image, icc_profile=profile)
         if self.format is JPEG and image.mode == "RGBA":
-            raise MarkError("a JPEG cannot hold the image's transparency", advice="choose png or webp")
+            raise MarkError(
+                "the image has transparency, which JPEG does not support", advice="choose png or webp"
+            )
         try:
             return encoded(image, self.format.decoder, quality=self.quality, icc_profile=profile)
         except (OSError, ValueError) as error:  # such as a side that is too long for the format
-            raise MarkError(f"the image cannot be written as {self.format.name}: {error}").with_values(
+            raise MarkError(f"cannot write the image as {self.format.name}: {error}").with_values(
                 got=str(error)
             ) from error
 
@@ -89,9 +94,7 @@ def plain_image(given: object) -> Image.Image:
     try:
         plain = image.convert("RGBA" if image.has_transparency_data else "RGB")
     except (OSError, ValueError) as error:  # Pillow decodes an opened file lazily, so it can fail here
-        raise MarkError(f"the image cannot be converted to RGB: {error}").with_values(
-            got=str(error)
-        ) from error
+        raise MarkError(f"cannot convert the image to RGB: {error}").with_values(got=str(error)) from error
     if plain.mode == "RGBA" and plain.getchannel("A").getextrema() == (255, 255):
         plain = plain.convert("RGB")
     plain.info = {
@@ -134,4 +137,4 @@ def write_new_file(
             if not higher:
                 raise
         encoding = replace(encoding, quality=higher.pop(0))
-        notes = (f"It was encoded at quality {encoding.quality}, which the watermark needs.",)
+        notes = (f"It was encoded at quality {encoding.quality} to preserve the watermark.",)

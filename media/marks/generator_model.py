@@ -57,7 +57,7 @@ class Model:
             _check_text("version", self.version, VERSION_BYTES_MAX)
         if self.weights is not None and len(self.weights) != HASH_BYTES:
             raise MarkError(
-                f"the hash of the model's weights has {len(self.weights)} bytes, but a SHA-256 has {HASH_BYTES}"
+                f"the hash of the model's weights is {len(self.weights)} bytes long, but a SHA-256 hash is {HASH_BYTES}"
             ).with_values(expected=f"a SHA-256 of {HASH_BYTES} bytes", got=f"{len(self.weights)} bytes")
 
     @classmethod

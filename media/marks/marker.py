@@ -166,7 +166,9 @@ class Marker:
         parent = None if earlier is None else data
         marked = self._sign(definition, image_format, written.data, parent=parent, sources=sources)
         if decode_image(marked) != pixels:  # some releases of the C2PA library damaged TIFF files
-            raise MarkError("signing changed the image's pixels", advice="convert it to PNG and mark that")
+            raise MarkError(
+                "signing changed the image's pixels", advice="convert it to PNG and mark the PNG instead"
+            )
         if removal is not None:
             removal.check_gone(marked)
         return self._finish(
@@ -421,7 +423,8 @@ class Marker:
                 return marked
             indexed = with_index_of(data, aligned)
         raise MarkError(
-            "the index of its gain map or further images cannot be kept valid", advice="save it without them"
+            "marking it would break the index of its gain map or other embedded images",
+            advice="save it without the embedded images",
         )
 
     def _describe(
@@ -482,7 +485,7 @@ def _markable_format(data: bytes, *, has_watermark: bool) -> Format:
     image_format = format_of(data)
     if image_format is GIF and has_watermark:
         raise MarkError(
-            "a watermark cannot be set in a GIF, which has only 256 colours",
+            "cannot add a watermark to a GIF, which has only 256 colours",
             advice="mark it without a watermark, or convert it to PNG or WebP",
         )
     if image_format is None or image_format not in (*MARKABLE, GIF):

@@ -39,7 +39,7 @@ class MarkOptions:
     def __post_init__(self) -> None:
         if self.watermark_strength not in (None, *WatermarkStrength):
             raise MarkError(
-                f"the watermark strength {self.watermark_strength!a} is not known",
+                f"unknown watermark strength {self.watermark_strength!a}",
                 advice=f"choose one of {', '.join(WatermarkStrength)}",
             )
 

@@ -82,11 +82,11 @@ class PromptRemoval:
             names = [name[:40] for name in islice(self._unknown, NAMES_SHOWN_MAX)]
             more = ", and more" * (len(self._unknown) > len(names))
             written = written.noting(
-                f"Metadata that may hold a prompt was removed: {', '.join(names)}{more}."
+                f"Metadata that may contain a prompt was removed: {', '.join(names)}{more}."
             )
         if not hidden:
             return written
-        note = "A prompt was hidden in the lowest bits of its pixels, which were changed."
+        note = "A prompt was hidden in the lowest bits of its pixels, so those bits were changed."
         return written.then(lambda file: reencode(file, _WithoutHiddenText())).noting(note)
 
     def is_in_manifests(self, store: C2paStore) -> bool:
@@ -142,7 +142,7 @@ class PromptRemoval:
             )
         known = without_unknown_parts(data)
         if known != data:
-            self._note_unknown("data outside of EXIF and XMP")
+            self._note_unknown("data outside EXIF and XMP")
         return known
 
     def _from_text(self, block: MetadataBlock) -> bytes:

@@ -69,7 +69,7 @@ class Signer:
         try:
             builder.sign(native, media_type, io.BytesIO(data), draft)
         except c2pa.C2paError as error:
-            raise SigningError(f"the manifest was not signed: {error}").with_values(got=str(error)) from error
+            raise SigningError(f"cannot sign the manifest: {error}").with_values(got=str(error)) from error
         if self._authority is not None:
             return self._authority.with_valid_stamp(partial(self._stamped, draft.getvalue(), sign))
         signed = finish_manifest(draft.getvalue(), sign, None)
@@ -110,7 +110,7 @@ class Signer:
             store, faults = None, (error.message,)
         if store is None or faults:
             raise SigningError(
-                f"the new manifest is not valid when it is read back: {', '.join(faults)}",
+                f"the new manifest failed validation when it was read back: {', '.join(faults)}",
                 advice=Step(
                     "check the certificate with ",
                     Command("facechain certificate check"),
@@ -190,7 +190,7 @@ class CommandKey:
         if signature is None:
             raise CertificateError(
                 f"the signing command {self.command[0]} wrote {len(output)} bytes that are not a signature "
-                f"by the key of {self._certificates.name}'s certificate"
+                f"made with the key of {self._certificates.name}'s certificate"
             ).with_values(
                 expected=f"a signature by the key of {self._certificates.name}'s certificate",
                 got=f"{len(output)} bytes that are not such a signature",

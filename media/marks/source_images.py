@@ -71,14 +71,16 @@ def identify_sources(
     if isinstance(own, KnownComposites) and not is_composite:
         answers = [own.is_composite(item.code) for item in found]
     notes = [
-        f"It keeps another provider's watermark ({item.code.hex()}), and its manifest names that image as a source."
+        f"It keeps another provider's watermark ({item.code.hex()}), and its manifest lists that provider's image as a source."
         for item in kept
     ]
     if any(answers):
-        notes.append("It is marked as partly AI-generated, because an image from which it was made is.")
+        notes.append(
+            "It is marked as partly AI-generated because it was made from a partly AI-generated image."
+        )
     elif None in answers:
         notes.append(
-            "Whether its source is only partly AI-generated is not known. If so, declare it a composite."
+            "It is not known whether its source image is only partly AI-generated. If it is, declare this image a composite."
         )
     return SourceImages(replaced=replaced, kept=kept, is_composite=any(answers), notes=tuple(notes))
 

@@ -100,7 +100,7 @@ def with_source(data: bytes, source: str) -> EditedFile:
         if others
         else data
     )
-    notes = tuple(f"Its Digital Source Type {item[:60]!a} became {term!a}." for item in others)
+    notes = tuple(f"Its Digital Source Type was changed from {item[:60]!a} to {term!a}." for item in others)
     if term in stated:
         return EditedFile(data=changed, notes=notes)
     earlier = main_packet(changed)
@@ -111,7 +111,7 @@ def with_source(data: bytes, source: str) -> EditedFile:
         try:
             return EditedFile(data=put_packet(changed, added), notes=notes)
         except PacketTooLarge:
-            reason = "has no room"
+            reason = "has no room for another field"
     return EditedFile(
         data=changed, notes=(*notes, f"Its XMP {reason}, so only the manifest states the source type.")
     )
@@ -120,12 +120,12 @@ def with_source(data: bytes, source: str) -> EditedFile:
 def _check_declared(place: str, origin: Origin, term: str, declared: SourceType | None) -> None:
     if origin is Origin.CAMERA and declared != SourceType.COMPOSITE:
         raise MarkError(
-            f"its {place} says that a camera took it ({term[:60]})",
+            f"its {place} says that it was taken with a camera ({term[:60]})",
             advice=Step("if the photograph was edited with a generator, add ", AS_COMPOSITE),
         ).with_values(expected="a synthetic image", got=term)
     if origin is Origin.OTHER and declared is None:
         raise MarkError(
-            f"its {place} says that it was made in another way ({term[:60]})",
+            f"its {place} says that it was made in a different way ({term[:60]})",
             advice=Step("if that is wrong or incomplete, add ", AS_GENERATED, " or ", AS_COMPOSITE),
         ).with_values(expected="a synthetic image", got=term)
 

@@ -133,9 +133,7 @@ def apply_splices(data: bytes, splices: Sequence[Splice]) -> bytes:
     parts, at = [], 0
     for splice in sorted(splices):
         if splice.start < at:
-            raise MarkError(
-                "the file's blocks of metadata overlap", advice="save it again with an image editor"
-            )
+            raise MarkError("the file's metadata blocks overlap", advice="save it again with an image editor")
         parts += [data[at : splice.start], splice.new]
         at = splice.end
     changed = b"".join((*parts, data[at:]))

@@ -32,7 +32,8 @@ def image_of(given: object) -> Image.Image:
         low, high = float(samples.min()), float(samples.max())
         if not -0.5 < low <= high < 1.5:  # decoders overshoot a little; other scales and NaN are mistakes
             raise MarkError(
-                f"the array's values are out of range ({low:g} to {high:g})", advice="scale them to 0 to 1"
+                f"the array's values are out of range ({low:g} to {high:g})",
+                advice="scale them to the range 0 to 1",
             ).with_values(expected="0 to 1", got=f"{low:g} to {high:g}")
         samples = np.rint(samples.clip(0, 1).astype(np.float32) * 255).astype(np.uint8)
     if samples.dtype != np.uint8:
@@ -56,7 +57,7 @@ def _to_numpy(given: Any) -> NDArray[Any]:
             given = given.float() if given.is_floating_point() else given
         samples = np.asarray(given)
     except (TypeError, RuntimeError) as error:
-        raise MarkError(f"the array cannot be read: {error}").with_values(got=str(error)) from error
+        raise MarkError(f"cannot read the array: {error}").with_values(got=str(error)) from error
     return samples.astype(np.float32) if samples.dtype.name == "bfloat16" else samples
 
 
@@ -72,7 +73,7 @@ def _channels_last(samples: NDArray[Any]) -> NDArray[Any]:
         samples = samples[..., 0]
     if not samples.size or not (samples.ndim == 2 or (samples.ndim == 3 and samples.shape[2] in _CHANNELS)):
         raise MarkError(
-            f"the array is not one image: its shape is {shape}, not (height, width, channels) or "
+            f"the array is not a single image: its shape is {shape}, not (height, width, channels) or "
             "(channels, height, width)"
         ).with_values(expected="the shape (height, width, channels)", got=str(shape))
     return samples
@@ -81,5 +82,5 @@ def _channels_last(samples: NDArray[Any]) -> NDArray[Any]:
 def _check_single(count: int) -> None:
     if count != 1:
         raise MarkError(
-            f"the input is not one image, but a batch of {count}", advice="mark each image by itself"
+            f"the input is a batch of {count} images, not a single image", advice="mark each image separately"
         ).with_values(expected="the shape (height, width, channels)", got=f"a batch of {count}")

@@ -52,7 +52,7 @@ class PortraitOptions:
         check_range("the number of images per person", self.per_person, 1, MAX_PER_PERSON)
         if self.variety not in SAMPLINGS:
             raise ConfigError(
-                f"there is no variety {self.variety!r:.80}", advice=f"choose from {', '.join(SAMPLINGS)}"
+                f"unknown variety {self.variety!r:.80}", advice=f"choose from {', '.join(SAMPLINGS)}"
             )
 
     @classmethod
@@ -67,14 +67,14 @@ class PortraitOptions:
             name, _, values = (part.strip() for part in restriction.lower().partition("="))
             if name not in ATTRIBUTES:
                 raise ConfigError(
-                    f"there is no attribute {name!r:.80}",
-                    advice=f"write NAME=VALUE,VALUE with one of the names {', '.join(ATTRIBUTES)}",
+                    f"unknown attribute {name!r:.80}",
+                    advice=f"use the form NAME=VALUE,VALUE, where NAME is one of {', '.join(ATTRIBUTES)}",
                 )
             groups = GROUPS.get(name, {})
             for value in map(str.strip, values.split(",")):
                 if value not in ATTRIBUTES[name] and value not in groups:
                     raise ConfigError(
-                        f"{name} has no value {value!r:.80}",
+                        f"{value!r:.80} is not a valid value for {name}",
                         advice=f"choose from {', '.join([*ATTRIBUTES[name], *groups])}",
                     )
                 chosen.setdefault(name, set()).update(groups.get(value, (value,)))
@@ -96,7 +96,7 @@ class PortraitOptions:
         variety = next((key for key, name in SAMPLINGS.items() if name == details.get("sampling")), None)
         if variety is None or not per_person.isdecimal():
             raise ConfigError(
-                "the registration does not state the portrait options in a form that this release knows",
+                "the registration does not state the portrait options in a form that this release recognises",
                 advice="a later release of facechain may be able to read them",
             )
         return cls.parse(details.get("with", "").split(), per_person=int(per_person), variety=variety)

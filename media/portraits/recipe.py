@@ -50,18 +50,20 @@ def names_portraits(provenance: Provenance) -> bool:
 def check_generated(provenance: Provenance) -> None:
     """Raise `CannotRegenerate` unless a registration says that facechain generated its images from a seed."""
     if has_declared_origin(provenance):
-        raise CannotRegenerate("another program made the image, and its author only declared its origin")
+        raise CannotRegenerate(
+            "the image was made by another program, and its author has only declared its origin"
+        )
     if provenance.model is None:
-        raise CannotRegenerate("the image's registration names no model")
+        raise CannotRegenerate("the image's registration does not specify a model")
     if provenance.header.seed_commitment == ABSENT or not provenance.header.micro_batch:
-        raise CannotRegenerate("the image's registration names no seed")
+        raise CannotRegenerate("the image's registration does not specify a seed")
 
 
 def checked_seed(provenance: Provenance, seed: bytes | None) -> bytes:
     """Return `seed` if the registration's author signed its hash. Otherwise, raise `CannotRegenerate`."""
     if seed is None or seed_commitment(seed) != provenance.header.seed_commitment:
         raise CannotRegenerate(
-            "the seed of the batch is not published" if seed is None else "this is not the seed of the batch",
+            "the batch's seed is not published" if seed is None else "this is not the seed of the batch",
             advice="pass the author's seed with --seed",
         )
     return seed
@@ -78,8 +80,8 @@ def portrait_recipe(provenance: Provenance, seed: bytes | None) -> PortraitRecip
     check_generated(provenance)
     if not names_portraits(provenance):
         raise CannotRegenerate(
-            "the model is not the built-in `portraits`",
-            advice="give its file to `facechain audit` or `facechain verify` as --generator",
+            "the model is not the built-in `portraits` generator",
+            advice="pass its file to `facechain audit` or `facechain verify` with --generator",
         )
     return _recipe(checked_seed(provenance, seed), generation_details(provenance))
 
@@ -111,13 +113,13 @@ def published_recipe(batch: Statement, find: Callable[[bytes], Statement | None]
 def _recipe(seed: bytes, details: Mapping[str, str]) -> PortraitRecipe:
     if "sampling" not in details:
         raise CannotRegenerate(
-            "the evidence does not show the options with which the batch was generated",
+            "the evidence does not show which options were used to generate the batch",
             advice="ask another node",
         )
     try:
         return PortraitRecipe(seed=seed, options=PortraitOptions.from_details(details))
     except ConfigError as error:
         raise CannotRegenerate(
-            "this release does not know the sampling rules or options of the batch",
+            "this release does not recognise the batch's sampling rules or options",
             advice="a later release of facechain may be able to read them",
         ) from error

@@ -26,7 +26,7 @@ Setting = TypeVar("Setting")
 
 QUALITIES: Final = range(20, 101, 5)
 """The WebP and AVIF qualities that are searched to estimate the original file's quality."""
-QUALITY_RAISED: Final = "It was encoded at a higher quality than the original, which the watermark needs."
+QUALITY_RAISED: Final = "It was encoded at a higher quality than the original to preserve the watermark."
 
 INK_GAIN_MAX: Final = 4
 """When a CMYK image is edited, a change to one ink is amplified by at most this factor.

@@ -68,9 +68,9 @@ def reencode_avif(data: bytes, edit: Edit) -> EditedFile:
     lost = Counter(_parts(data)) - Counter(_parts(fresh))
     notes += tuple(note for name, note in LOSSES.items() if name in lost)
     if flags & HIGH_DEPTH:
-        notes += ("Its samples of 10 or 12 bits became samples of 8 bits.",)
+        notes += ("Its bit depth was reduced from 10 or 12 bits to 8.",)
     if first.has_transparency_data:
-        notes += ("Its transparency was encoded again, with loss.",)
+        notes += ("Its transparency was re-encoded with lossy compression.",)
     return EditedFile(data=fresh, notes=notes)
 
 

@@ -102,7 +102,7 @@ def reencode_png(data: bytes, edit: Edit) -> EditedFile:
             parts.append(data[chunk.start : chunk.end])
         else:
             notes.append(
-                f"The chunk {chunk.name.decode('latin-1')!a} depends on the old pixels and was removed."
+                f"Its {chunk.name.decode('latin-1')!a} chunk was removed because it depends on the old pixels."
             )
     return EditedFile(data=b"".join((*parts, data[chunks[-1].end :])), notes=tuple(dict.fromkeys(notes)))
 
@@ -127,9 +127,9 @@ def _uncovers_canvas(controls: Sequence[Chunk], header: bytes) -> bool:
 
 def _notes(layout: _Layout, interlace: int) -> Iterator[str]:
     if layout.old_colour == PALETTE:
-        yield "The palette became RGB, because a watermark needs colours in between."
+        yield "It was converted from a palette to RGB because a watermark needs intermediate colours."
     elif layout.is_expanded:
-        yield f"Grey of {layout.old_depth} bits became grey of 8 bits, because a watermark needs shades in between."
+        yield f"It was converted from {layout.old_depth}-bit to 8-bit greyscale because a watermark needs intermediate shades."
     if layout.has_alpha and layout.old_colour in {GREY, RGB}:
         yield "Its transparency is now stored as an alpha channel."
     if interlace:

@@ -88,11 +88,11 @@ def _notes(tiff: Tiff, page: Directory, channels: int) -> Iterator[str]:
     yield from (note for tag, note in REMOVED.items() if tag in page.fields)
     photometric = _number(tiff, page, PHOTOMETRIC, GREY)
     if _number(tiff, page, COMPRESSION, UNCOMPRESSED) in JPEG_COMPRESSIONS:
-        yield "Its JPEG compression became lossless compression, so it is larger."
+        yield "Its JPEG compression was replaced with lossless compression, so the file is larger."
     elif photometric == PALETTE or photometric > CMYK:
         yield "Its colours are now stored as RGB."
     if _number(tiff, page, BITS, 1) not in {8, 16}:
-        yield "Its samples now have 8 or 16 bits."
+        yield "Its bit depth is now 8 or 16 bits."
     if _number(tiff, page, CHANNELS, 1) > channels:
         yield "Its extra channels were removed."
 
@@ -125,7 +125,7 @@ def _copied(tiff: Tiff, directory: Directory, file: bytearray, notes: list[str],
         elif tag not in SUBDIRECTORIES and (budget := budget - (field.end - field.start)) >= 0:
             fields[tag] = (field.type, tiff.value(field))
     if MAKER_NOTE in fields:
-        notes.append("Its EXIF maker note has moved, and some programs may no longer read it.")
+        notes.append("Its EXIF maker note has moved, and some programs may no longer be able to read it.")
     return fields
 
 

@@ -39,8 +39,8 @@ def install_advice(extra: str, *, for_others: bool = False) -> str:
     """
     packages = [] if for_others else _requirements(rf"([^;]+?) *; extra == ['\"]{re.escape(extra)}['\"]")
     if not packages:
-        return f"install the extra '{extra}'"
-    return Step(f"install the extra '{extra}' with ", _pip("install", *packages))
+        return f"install the '{extra}' extra"
+    return Step(f"install the '{extra}' extra with ", _pip("install", *packages))
 
 
 def reinstall_advice(package: str) -> str:

@@ -8,13 +8,13 @@ def grant_advice(role: str, key: bytes) -> str:
     command = f"facechain role propose {role} {key.hex()} --grant --key admin --wait 1"
     if role == "viewer":
         command += " --encryption-key HEX"
-    sentence = f"to grant the role {role}, an administrator runs, with their own --key: "
+    sentence = f"to grant the {role} role, an administrator must run this with their own --key: "
     return Step(sentence, Command(command), kind=StepKind.GRANTS_ROLE)
 
 
 def cautious_grant_advice(role: str, key: bytes) -> str:
     """Return `grant_advice` for a caller that does not know whether the key has lost the role for a reason."""
-    return Step("if the key was rotated or stolen, use another; otherwise, ", grant_advice(role, key))
+    return Step("if the key was rotated or stolen, use a different key; otherwise, ", grant_advice(role, key))
 
 
 def mining_role_advice(key: bytes) -> Plan:

@@ -11,9 +11,9 @@ TRIAL_NETWORK: Final = "testnet"
 TRIAL_KEY: Final = "producer"
 """The key that signs batches on a test network, unless the user names another."""
 QUICK_WAY: Final = Step(
-    "for a trial, run ",
+    "to try facechain on a test network, run ",
     Command("facechain testnet up --mine --keep"),
-    " and the `export` line that it prints",
+    " and then the `export` line that it prints",
     kind=StepKind.CHANGES_NODE,
 )
 

@@ -234,7 +234,10 @@ def _check_unmarked(light: LumaPlane, detail: LumaPlane, kept: Collection[bytes]
         error = AlreadyWatermarkedError(
             f"the image already has a watermark ({earlier.code.hex()})",
             advice=Step(
-                WITHOUT_WATERMARK, ", or ", KEEP_OTHER_WATERMARK, " to name that image as its source"
+                WITHOUT_WATERMARK,
+                ", or ",
+                KEEP_OTHER_WATERMARK,
+                " to keep it and record the watermarked image as the source",
             ),
         )
         error.code = earlier.code

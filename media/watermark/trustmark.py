@@ -98,7 +98,7 @@ def open_trustmarks(folder: Path | None = None) -> TrustMarks:
     package = find_spec("trustmark")
     if package is None or package.origin is None:
         raise MissingPackageError(
-            "Adobe's package trustmark is not installed", advice=install_advice("trustmark")
+            "Adobe's trustmark package is not installed", advice=install_advice("trustmark")
         )
     models = folder or Path(package.origin).parent / "models"
     _check_present(models)  # before torch is loaded, which takes seconds
@@ -109,7 +109,7 @@ def open_trustmarks(folder: Path | None = None) -> TrustMarks:
         raise
     except Exception as error:  # the package can raise anything
         raise MarkError(
-            f"Adobe's package trustmark does not load: {type(error).__name__}: {error}"
+            f"cannot load Adobe's trustmark package: {type(error).__name__}: {error}"
         ).with_values(got=f"{type(error).__name__}: {error}") from error
 
 
@@ -152,6 +152,6 @@ def _models_error(folder: Path, content: str) -> MarkError:
     return MarkError(
         "Adobe's TrustMark models were not found, and facechain does not download them automatically: "
         f"{folder} has {content}",
-        advice="name another folder with --trustmark-models, or have Adobe's package download them into its own: "
+        advice="specify another folder with --trustmark-models, or let Adobe's package download them into its own folder: "
         f'{quote_program(sys.executable)} -c "{fetch}"',
     ).with_values(expected=f"{', '.join(MODELS)} in {folder}", got=content)

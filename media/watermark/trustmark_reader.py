@@ -57,7 +57,7 @@ class TrustMarkReader:
                     self._opened = open_trustmarks(self._models)
                 except (MarkError, MissingPackageError) as error:
                     if not (self._may_be_missing and isinstance(error, MissingPackageError)):
-                        self._warn(f"TrustMarks are not checked: {error.diagnostics()}")
+                        self._warn(f"cannot check for TrustMarks: {error.diagnostics()}")
         return self._opened
 
     def read(self, pixels: Pixels) -> bytes | None:

@@ -39,7 +39,7 @@ def connected(*, workers: int, address: str | None = None) -> Iterator[None]:
         import ray
     except ImportError as error:
         raise MissingPackageError(
-            f"Ray is not installed ({error})", advice=Step("leave --engine out, or ", install_advice("ray"))
+            f"Ray is not installed ({error})", advice=Step("omit --engine, or ", install_advice("ray"))
         ) from error
     origin = "" if address else ", which RAY_ADDRESS names"
     address = address or os.environ.get("RAY_ADDRESS") or _OWN_CLUSTER
@@ -54,7 +54,7 @@ def connected(*, workers: int, address: str | None = None) -> Iterator[None]:
     except Exception as error:  # Ray raises a plain Exception when its processes take too long to start
         reason = str(error).partition("\n")[0] or type(error).__name__
         if type(error).__name__ == "AuthenticationError":  # older releases of Ray lack the class
-            raise ConfigError(f"Ray's authentication failed for {address}{origin}", advice=reason) from error
+            raise ConfigError(f"Ray authentication failed for {address}{origin}", advice=reason) from error
         if address == _OWN_CLUSTER:
             raise ConfigError(f"no Ray cluster answers (started here: {reason})") from error
         raise ConfigError(

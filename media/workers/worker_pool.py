@@ -84,7 +84,7 @@ class WorkerPool:
             with suppress(subprocess.TimeoutExpired):
                 process.wait(EXIT_SECONDS)
             if is_new and (process.returncode or 0) > 0:
-                raise WorkerStartError(f"it ended with exit code {process.returncode}") from error
+                raise WorkerStartError(f"it exited with code {process.returncode}") from error
             raise WorkerDiedError(process.returncode) from error
         finally:
             with self._lock:

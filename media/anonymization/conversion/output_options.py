@@ -47,15 +47,15 @@ class OutputOptions:
 
     def __post_init__(self) -> None:
         if self.max_size is not None and self.max_size < SIZE_MIN:
-            raise ConfigError(f"the largest size must be at least {SIZE_MIN} pixels, not {self.max_size}")
+            raise ConfigError(f"the maximum size must be at least {SIZE_MIN} pixels, not {self.max_size}")
         if self.file_format not in {None, *FORMATS}:
-            raise ConfigError(
-                f"the format {self.file_format!a} is not known", advice=f"choose {', '.join(FORMATS)}"
-            )
+            raise ConfigError(f"unknown format {self.file_format!a}", advice=f"choose {', '.join(FORMATS)}")
         if self.quality is not None and not 1 <= self.quality <= 100:
             raise ConfigError(f"the quality must be from 1 to 100, not {self.quality}")
         if self.quality is not None and self.file_format == "png":
-            raise ConfigError("PNG is lossless, and has no quality", advice="choose jpeg, webp or avif")
+            raise ConfigError(
+                "PNG is lossless, so it has no quality setting", advice="choose jpeg, webp or avif"
+            )
 
     def renamed(self, image: FoundImage) -> FoundImage:
         """Return `image`, with an output name that has the suffix of the chosen format."""

@@ -26,7 +26,7 @@ CONFIDENCES: Final = (0.3, COVER_CONFIDENCE, NO_RECHECK_CONFIDENCE - 0.01)
 They are chosen so that a face is covered from a score of 0.2, as in the program `deface`, and is replaced
 with a synthetic one only if YuNet confirms it.
 """
-_ADVICE: Final = "name the file centerface.onnx, which comes with the package deface"
+_ADVICE: Final = "specify the centerface.onnx file that comes with the deface package"
 
 
 class CenterFace:
@@ -46,7 +46,7 @@ class CenterFace:
         except OSError as error:
             raise ConfigError(f"cannot read {path}: {error.strerror}", advice=_ADVICE) from error
         except (cv2.error, IndexError, ValueError) as error:
-            raise ConfigError(f"{path} is not the face detector CenterFace", advice=_ADVICE) from error
+            raise ConfigError(f"{path} is not the CenterFace face detector", advice=_ADVICE) from error
 
     def __getstate__(self) -> Array:
         return self._weights

@@ -34,7 +34,7 @@ OVERLAP_MAX: Final = 0.3
 """Of two detected boxes whose intersection over union is higher than this, only the more confident one is kept."""
 STRIDES: Final = (8, 16, 32)
 """YuNet predicts a face for each cell of three grids. These are the widths of their cells in pixels."""
-_BY_HAND: Final = f"download https://huggingface.co/{REPOSITORY}/resolve/main/{FILE} on any computer, and name it once with --detector"
+_BY_HAND: Final = f"download https://huggingface.co/{REPOSITORY}/resolve/main/{FILE} on any computer, then pass it once with --detector"
 
 
 def open_detector(
@@ -87,7 +87,7 @@ def _read_checked(file: Path) -> bytes:
     digest = hashlib.sha256(weights).hexdigest()
     if digest != SHA256:
         raise ConfigError(
-            f"{file} is not the face detector YuNet",
+            f"{file} is not the YuNet face detector",
             expected=f"SHA-256 {SHA256}",
             got=digest,
             advice=_BY_HAND,
@@ -154,7 +154,7 @@ def _cached_or_downloaded() -> Path:
         from huggingface_hub import constants
     except ImportError as error:
         raise MissingPackageError(
-            "cannot download the face detector without the package huggingface-hub",
+            "cannot download the face detector without the huggingface-hub package",
             advice=Step(_BY_HAND, ", or ", install_advice("pretrained")),
         ) from error
     cached = list(
@@ -168,4 +168,4 @@ def _cached_or_downloaded() -> Path:
         return download_once(REPOSITORY, FILE, force_download=bool(cached))
     except Exception as error:  # those of its HTTP library pass through, and that changes between releases
         reason = str(error).strip().partition("\n")[0].removesuffix(": None.")
-        raise ConfigError(f"cannot download the face detector ({reason})", advice=_BY_HAND) from error
+        raise ConfigError(f"cannot download the face detector: {reason}", advice=_BY_HAND) from error

@@ -38,7 +38,7 @@ As those two files grow, uploads become rarer.
 """
 LISTING_TYPES: Final = {RECORD_FILE: "application/json", SHEET_FILE: "text/html"}
 OLD_VERSIONS: Final = (
-    "the bucket keeps old versions, so an earlier {} can still be read, with whatever it showed. Delete its old "
+    "the bucket keeps old versions, so an earlier {} can still be read, including anything it showed. Delete its old "
     "versions, for example with `aws s3api delete-object --version-id`."
 )
 
@@ -87,7 +87,7 @@ class S3Results(RecordedFolder):
         key = (self.location / image.output_name).key
         if len(encoded := key.encode(errors="replace")) > KEY_BYTES_MAX or encoded.decode() != key:
             raise FileRejected(
-                f"S3 accepts only names of at most {KEY_BYTES_MAX:,} bytes of UTF-8",
+                f"names in S3 must be valid UTF-8 and at most {KEY_BYTES_MAX:,} bytes long",
                 advice="rename the image",
             )
         super().add(image, data, entry)

@@ -65,9 +65,11 @@ class Workers:
 
     def __post_init__(self) -> None:
         if self.engine not in {"local", "ray"}:
-            raise ConfigError(f"the engine {self.engine!a} is not known", advice="choose local or ray")
+            raise ConfigError(f"unknown engine {self.engine!a}", advice="choose local or ray")
         if self.ray_address is not None and self.engine != "ray":
-            raise ConfigError("the address of a Ray cluster is used only by Ray", advice="add --engine ray")
+            raise ConfigError(
+                "a Ray cluster address can be used only with the Ray engine", advice="add --engine ray"
+            )
         if self.count is not None and self.count < 1:
             raise ConfigError(f"the number of workers must be at least 1, not {self.count}")
 
@@ -106,8 +108,8 @@ def draw_all(
         except WorkerStartError as error:
             raise ConfigError(
                 f"a worker process cannot load facechain or the face detector ({error})",
-                advice="every worker needs this version of facechain, and a detector of your own must be in a "
-                "module that it can import",
+                advice="every worker needs this version of facechain, and a custom detector must be in a "
+                "module that the workers can import",
             ) from error
 
 

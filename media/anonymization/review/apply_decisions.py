@@ -247,8 +247,8 @@ def _clipped(decision: Decision, size: Size) -> Decision:
     left, top, right, bottom = np.clip(decision.box, 0, 2 * size).tolist()
     if left == right or top == bottom:
         raise ConfigError(
-            f"the box {list(decision.box)} lies outside the photograph of {size[0]} x {size[1]} pixels",
-            advice="give boxes in pixels of the upright photograph",
+            f"the box {list(decision.box)} lies outside the photograph, which is {size[0]} x {size[1]} pixels",
+            advice="specify boxes in pixels, measured with the photograph upright",
         )
     return replace(decision, box=(left, top, right, bottom))
 

@@ -70,7 +70,7 @@ class Decision:
             if item.get(key) not in (None, *choices):
                 raise ValueError(f"{key} must be one of {', '.join(choices)}, not {_shown(item[key])}")
             if item.get(key) and action != Action.REPLACE:
-                raise ValueError(f"{key} describes a new face, so it needs the action replace")
+                raise ValueError(f"{key} describes a new face, so it requires the replace action")
         left, top, right, bottom = box
         outward = int(left // 1), int(top // 1), -int(-right // 1), -int(-bottom // 1)
         return cls(box=outward, action=action, draw=int(draw), age=item.get("age"), sex=item.get("sex"))
@@ -155,7 +155,7 @@ def decode_decisions(data: bytes, what: str) -> dict[str, PhotographDecisions]:
     try:
         content = _parse(data)
         if not isinstance(content, dict) or content.get("format") != FORMAT:
-            raise ValueError(f'it lacks "format": "{FORMAT}"')
+            raise ValueError(f'it is missing "format": "{FORMAT}"')
         _check_keys(content, "format", "photographs")
         if not isinstance(content.get("photographs"), dict):
             raise ValueError('"photographs" must be an object with an entry for each name')  # noqa: TRY004
@@ -165,7 +165,7 @@ def decode_decisions(data: bytes, what: str) -> dict[str, PhotographDecisions]:
     except (RecursionError, ValueError) as problem:
         raise FileRejected(
             f"{what} is not a valid decisions file: {place}{problem}",
-            advice="correct it, or use --review with a new file to have a valid one written",
+            advice="correct it, or run --review with a new file to create a valid one",
         ) from problem
     return photographs
 
@@ -191,7 +191,7 @@ def _without_repeats(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 def _check_keys(item: Any, *known: str) -> None:
     if not isinstance(item, dict) or item.keys() - set(known):
         found = min(item.keys() - set(known)) if isinstance(item, dict) else item
-        raise ValueError(f"an object with the keys {', '.join(known)} is needed, but it has {_shown(found)}")
+        raise ValueError(f"expected an object with the keys {', '.join(known)}, but found {_shown(found)}")
 
 
 def _decisions(item: Any, key: str) -> tuple[Decision, ...]:

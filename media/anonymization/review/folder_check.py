@@ -40,4 +40,4 @@ class FolderCheck:
     def problems(self) -> Iterator[tuple[str, str]]:
         """Yield the name of each file that differs from the record, with a phrase that says how."""
         yield from ((name, "was changed after it was anonymised") for name in self.changed)
-        yield from ((name, "is not a result, and was not anonymised") for name in self.other_files)
+        yield from ((name, "is not a result and has not been anonymised") for name in self.other_files)

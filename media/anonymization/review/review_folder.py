@@ -57,7 +57,7 @@ class ReviewFolder:
         for path in filter(None, (self.path, self.given_file)):
             if isinstance(out, Path) and path.resolve().is_relative_to(out.resolve()):
                 raise ConfigError(
-                    f"{path} is private, and would be published with the results in {out}",
+                    f"{path} is private, but would be published with the results in {out}",
                     advice="keep it outside that folder",
                 )
 

@@ -37,7 +37,7 @@ class MissingCovers:
     @property
     def problem(self) -> str:
         """A phrase that follows the result's name."""
-        return f"shows what {self.twin} hides, at {', '.join(str(list(box)) for box in self.boxes)}"
+        return f"shows areas that {self.twin} hides, at {', '.join(str(list(box)) for box in self.boxes)}"
 
 
 def missing_covers(entries: Mapping[str, ResultEntry]) -> Iterator[MissingCovers]:

@@ -220,7 +220,7 @@ def open_stand_ins(
     with open_images(path, follow_links=True) as images:
         if len(images) > STAND_INS_MAX:
             raise ConfigError(
-                f"{path} has {len(images):,} images, but at most {STAND_INS_MAX:,} can be stand-ins",
+                f"{path} has {len(images):,} images, but at most {STAND_INS_MAX:,} can be used as stand-ins",
                 advice="copy some of them into another folder",
             )
         for number, image in enumerate(images, 1):
@@ -257,7 +257,7 @@ def _tight_warnings(names: Sequence[str]) -> list[str]:
     which = (
         f"{len(names):,} stand-ins, such as {names[0]}, are" if names[1:] else f"the stand-in {names[0]} is"
     )
-    advice = "Use portraits that show the whole head; those of the generator 'portraits' do not."
+    advice = "Use portraits that show the whole head; images from the `portraits` generator do not."
     return [f"{which} cropped too tightly, which leaves seams and streaks in new faces. {advice}"]
 
 

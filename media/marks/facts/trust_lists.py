@@ -51,7 +51,7 @@ def _load_file(path: Path) -> bytes:
     except OSError as error:
         raise CertificateError(
             f"cannot read the trust list {path}: {error.strerror}",
-            advice="correct the option, or the setting c2pa_trust or c2pa_tsa_trust, that names it",
+            advice="correct the path in the option, or in the c2pa_trust or c2pa_tsa_trust setting",
         ) from error
     if len(pem) > LIST_BYTES_MAX:
         raise CertificateError(

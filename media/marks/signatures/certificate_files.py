@@ -67,7 +67,7 @@ class CertificateFiles:
         except (OSError, ReportedError) as error:
             if str(error) != self._complaint:
                 state = "the previous one stays in use" if self._loaded else "none is in use"
-                _log.warning("a signing certificate cannot be used, so %s: %s", state, error)
+                _log.warning("cannot use the signing certificate, so %s: %s", state, error)
             self._complaint = str(error)
             return None
         self._complaint = ""

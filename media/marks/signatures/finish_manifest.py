@@ -45,7 +45,7 @@ def finish_manifest(
     """
     store = find_store(draft)
     if store is None:
-        raise SigningError("the C2PA library embedded no manifest that can be read")
+        raise SigningError("the C2PA library did not embed a readable manifest")
     *_, (_, manifest) = jumbf.superboxes(store[jumbf.HEADER_BYTES :])
     parts = dict(jumbf.superboxes(manifest))
     finished, claim = manifest, _cbor_of(parts["c2pa.claim.v2"])
@@ -105,7 +105,7 @@ def _padded(build: Callable[[dict[str, Any]], object], size: int) -> bytes:
             if len(encoded) == size:
                 return encoded
     raise SigningError(
-        f"the signature and its time stamp exceed the {size:,} bytes that a manifest has for them"
+        f"the signature and its timestamp exceed the {size:,} bytes reserved for them in the manifest"
     )
 
 

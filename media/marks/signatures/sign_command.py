@@ -29,7 +29,7 @@ def split_command(command: Sequence[str]) -> tuple[str, ...]:
         return tuple(split_words(command) if isinstance(command, str) else command)
     except ValueError as error:
         raise SigningError(
-            f"the signing command cannot be split into arguments ({error})", advice="check its quotes"
+            f"cannot split the signing command into arguments: {error}", advice="check its quotes"
         ) from error
 
 
@@ -42,14 +42,14 @@ def run_sign_command(command: Sequence[str], data: bytes) -> bytes:
         SigningError: the command cannot be started, fails or does not finish in time.
     """
     if not command:
-        raise SigningError("the signing command could not be run: it is empty").with_values(
+        raise SigningError("cannot run the signing command: it is empty").with_values(
             expected="one that runs", got="an empty command"
         )
     name = command[0]
     try:
         done = subprocess.run(command, input=data, capture_output=True, check=False, timeout=COMMAND_SECONDS)
     except OSError as error:
-        raise SigningError(f"the signing command could not be run: {error}").with_values(
+        raise SigningError(f"cannot run the signing command: {error}").with_values(
             expected="one that runs", got=str(error)
         ) from error
     except subprocess.TimeoutExpired:

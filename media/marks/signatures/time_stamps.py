@@ -30,8 +30,8 @@ FIRST_RETRY_SECONDS: Final = 0.2
 BUSY_STATUSES: Final = frozenset({408, 429, 500, 502, 503, 504})
 ANSWER_BYTES_MAX: Final = 2**16
 
-_ADVICE: Final = "try again later, or name another authority"
-_INVALID: Final = "answered with a time stamp that is not valid"
+_ADVICE: Final = "try again later, or use a different timestamp authority"
+_INVALID: Final = "returned an invalid timestamp"
 _SEQUENCE: Final = 0x30
 _VERSION: Final = bytes.fromhex("020101")
 _SHA256: Final = bytes.fromhex("300d06096086480165030402010500")
@@ -114,7 +114,7 @@ class TimeStampAuthorities:
     def error(self, reason: str) -> TimeStampError:
         """Return an error that reads "the time stamp authority URL and URL `reason`"."""
         names = " and ".join(item.name for item in self._authorities)
-        return TimeStampError(f"the time stamp authority {names} {reason}", advice=_ADVICE)
+        return TimeStampError(f"the timestamp authority {names} {reason}", advice=_ADVICE)
 
 
 class TimeStampAuthority:
@@ -124,12 +124,12 @@ class TimeStampAuthority:
         """Use the authority at `url`, which may include a user name and a password. Raise MarkError if it is invalid."""
         if not url.startswith(("http://", "https://")):
             raise MarkError(
-                f"the time stamp authority's URL {url} must start with http:// or https://"
+                f"the timestamp authority's URL {url} must start with http:// or https://"
             ).with_values(expected="a URL of http or https", got=url)
         try:
             parts = urlsplit(url)
         except ValueError as error:
-            raise MarkError(f"the time stamp authority's URL is invalid: {error}").with_values(
+            raise MarkError(f"the timestamp authority's URL is invalid: {error}").with_values(
                 expected="a URL of http or https", got=url
             ) from error
         self._url = parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl()
@@ -161,12 +161,12 @@ class TimeStampAuthority:
         answer = self._post(query, timeout_seconds or ANSWER_SECONDS)
         status, token = _split_der(_split_der(answer)[0])
         if not status.startswith(_GRANTED) or nonce not in token:
-            raise self.error("did not answer with a time stamp for this request")
+            raise self.error("did not return a timestamp for this request")
         return token
 
     def error(self, reason: str) -> TimeStampError:
-        """Return an error that reads "the time stamp authority URL `reason`"."""
-        return TimeStampError(f"the time stamp authority {self.name} {reason}", advice=_ADVICE)
+        """Return an error that reads "the timestamp authority URL `reason`"."""
+        return TimeStampError(f"the timestamp authority {self.name} {reason}", advice=_ADVICE)
 
     def _busy(self, reason: str, retry_after: str = "") -> AuthorityBusyError:
         error = AuthorityBusyError(self.error(reason).message, advice=_ADVICE)
@@ -174,7 +174,7 @@ class TimeStampAuthority:
         return error
 
     def _post(self, query: bytes, timeout_seconds: float) -> bytes:
-        silence = f"did not answer within {ANSWER_SECONDS:g} s"
+        silence = f"did not respond within {ANSWER_SECONDS:g} s"
         if time.monotonic() < self._paused_until:
             raise self.error(silence)
         opener = urllib.request.OpenerDirector()  # unlike `urlopen`, it follows no redirect to another host
@@ -185,11 +185,11 @@ class TimeStampAuthority:
             with opener.open(request, timeout=timeout_seconds) as response:
                 if response.status in BUSY_STATUSES:
                     raise self._busy(
-                        f"answered with HTTP status {response.status}",
+                        f"responded with HTTP status {response.status}",
                         response.headers.get("Retry-After", ""),
                     )
                 if response.status != http.HTTPStatus.OK:
-                    raise self.error(f"answered with HTTP status {response.status}")
+                    raise self.error(f"responded with HTTP status {response.status}")
                 return bytes(response.read(ANSWER_BYTES_MAX))
         except (OSError, ValueError, http.client.HTTPException) as error:
             cause = getattr(error, "reason", error)
