@@ -81,7 +81,7 @@ def test_an_original_that_is_exported_over_its_result_with_other_tones_is_an_err
     Path("photos/c.jpg").write_bytes(file_of(PHOTO, "JPEG", quality=95))
     anonymize()
     Path("public/c.jpg").write_bytes(file_of(np.maximum(PHOTO, 5) - 5, "JPEG", quality=70))
-    assert "public/c.jpg: it was changed, and shows real faces" in anonymize(code=3)
+    assert "public/c.jpg: it was changed and now shows" in anonymize(code=3)
 
 
 def test_an_edit_that_brings_nothing_back_is_named_but_is_no_error(anonymize):
@@ -140,7 +140,7 @@ def test_an_older_file_names_the_covers_that_it_removes_and_no_longer_checks(ano
     for _ in range(2):
         (image,) = anonymize("--json", decided=older)["images"]
         assert (image["checked"], str(TAG) in image["warnings"][0]) == (False, True)
-    assert "warning: public/a.png: A decisions file removed" in anonymize()
+    assert "warning: public/a.png: A decisions file uncovered" in anonymize()
     digest = json.loads(Path("public/anonymization.json").read_text())["images"]["a.png"]["sha256"]
     (image,) = anonymize("--json", decided=older | {"result_sha256": digest})["images"]
     assert (image["checked"], image["warnings"]) == (True, [])
@@ -173,7 +173,7 @@ def test_an_older_file_names_a_face_that_was_hidden_again_and_no_longer_checks(
         anonymize(decided={"checked": True})
     assert not shows(RESULT, FACES[0], PHOTO)
     (image,) = anonymize("--json", decided=older)["images"]
-    assert (image["checked"], "A decisions file removed" in image["warnings"][0]) == (False, True)
+    assert (image["checked"], "A decisions file uncovered" in image["warnings"][0]) == (False, True)
 
 
 def test_a_result_that_is_made_again_with_its_own_file_stays_checked(anonymize):
@@ -189,7 +189,7 @@ def test_covers_reach_a_result_in_another_format(anonymize, is_deleted):
     if is_deleted:
         RESULT.unlink()
     web = ("--format", "jpeg", "--max-size", "70")
-    assert "another suffix" in anonymize(*web, user="second")
+    assert "different extension" in anonymize(*web, user="second")
     (image,) = anonymize("--json", *web)["images"]
     assert (image["boxes"], image["kept"], len(image["faces"])) == ([[20, 40, 50, 48]], [], 2)
 
@@ -219,14 +219,14 @@ def test_part_of_a_hidden_area_is_an_error_but_a_new_encoding_is_not(anonymize, 
         edited = covered.copy()
         edited[part] = image[part]
         result.write_bytes(file_of(edited, "JPEG", quality=85))
-        assert "public/c.jpg: it was changed, and shows real faces" in anonymize(code=3)
+        assert "public/c.jpg: it was changed and now shows" in anonymize(code=3)
 
 
 def test_a_result_that_lacks_the_cover_of_its_other_format_is_an_error_until_it_is_made_again(anonymize):
     web = ("--format", "webp", "--max-size", "99")
     anonymize()
     assert "hides" not in anonymize(*web, "--no-replace")
-    message = "public/a.png: it shows what a.webp hides"
+    message = "public/a.png: it shows areas that a.webp hides"
     assert message in anonymize(*web, name="a.webp", decided=COVER_TAG, code=3)
     assert message in anonymize(source="more", user="second", code=3)
     RESULT.unlink()
@@ -236,7 +236,7 @@ def test_a_result_that_lacks_the_cover_of_its_other_format_is_an_error_until_it_
 
 def test_a_face_that_is_kept_in_only_one_format_gets_a_warning(anonymize):
     anonymize(decided=KEEP)
-    assert "warning: public/a.png shows what a.jpg hides" in anonymize(
+    assert "warning: public/a.png shows areas that a.jpg hides" in anonymize(
         "--format", "jpeg", name="a.jpg", decided=FILL
     )
 
@@ -278,7 +278,7 @@ def test_a_resized_original_is_an_error_and_a_resized_result_is_not(anonymize, s
     for source in ("photos", "more"):
         assert "warning: public/copy.jpg is not a result" in anonymize(source=source)
     copy(Path("photos/a.png"))
-    assert "public/copy.jpg: it shows real faces or boxes that a.png hides" in anonymize(code=3)
+    assert "public/copy.jpg: it shows real faces or areas that a.png hides" in anonymize(code=3)
     assert "public/copy.jpg: it looks like a.png except" in anonymize(source="more", user="second", code=3)
 
 
@@ -300,7 +300,7 @@ def test_a_cover_drawn_by_hand_in_both_formats_is_an_error_only_if_much_is_missi
     anonymize("--no-replace", decided=COVER_TAG)
     decided = {"boxes": [{"box": box, "action": "fill"}]}
     text = anonymize("--no-replace", "--format", "jpeg", name="a.jpg", decided=decided, code=code)
-    assert "shows what a.jpg hides" in text
+    assert "shows areas that a.jpg hides" in text
 
 
 def test_a_result_without_faces_is_searched_for_other_photographs(anonymize):

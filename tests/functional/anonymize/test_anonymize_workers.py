@@ -159,5 +159,5 @@ def test_on_ray_a_dead_worker_costs_only_its_image(tmp_path):
         text=True,
         check=False,
     )
-    assert "01.png: the worker process ended on this image" in done.stderr
+    assert "01.png: the worker process died" in done.stderr
     assert len(json.loads(done.stdout)["images"]) == len(set(results(out).values())) == 3

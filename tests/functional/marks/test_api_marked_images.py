@@ -248,7 +248,7 @@ async def test_each_mistake_is_refused_and_registers_nothing(tmp_path: Path) -> 
         for arguments, status, code, words in (
             ((None, "model=a"), 401, "token-required", "token"),
             ((plain, "model=a"), 403, "no-signer", "node token new"),
-            ((stranger, "model=a"), 403, "unauthorized-author", "otherwise, to grant the role submitter"),
+            ((stranger, "model=a"), 403, "unauthorized-author", "otherwise, to grant the submitter role"),
             ((token, ""), 400, "bad-request", "?model=NAME"),
             ((token, "model=a%0Ab"), 400, "bad-request", "control characters"),
             ((token, "model=a&model_weights=12"), 400, "bad-request", "64 hex digits"),
@@ -277,7 +277,7 @@ async def test_a_node_without_a_certificate_says_so_and_marks_once_it_has_one(tm
         with pytest.MonkeyPatch.context() as patch:
             patch.setitem(sys.modules, "c2pa", None)
             status, _, message = await refusal(served, token, "model=a&watermark=false")
-        assert (status, "must install the extra 'c2pa'" in message) == (501, True)
+        assert (status, "must install the 'c2pa' extra" in message) == (501, True)
         (tmp_path / "certificate/key.pem").chmod(0o644)
         status, _, message = await refusal(served, token, "model=a&watermark=false")
         assert (status, str(tmp_path) in message) == (501, False)
@@ -351,4 +351,4 @@ def test_a_node_does_not_start_with_the_wrong_key_for_its_certificate(
         capsys, "node", "start", *arguments, "--listen", "127.0.0.1:0", "--api", "127.0.0.1:0"
     )
     assert code == 3
-    assert "is not the key of Example GmbH's certificate" in line
+    assert "not the private key for Example GmbH" in line

@@ -92,7 +92,7 @@ def test_images_that_the_node_does_not_hold_are_looked_at_where_they_lie(
 def test_without_the_extra_it_is_named(monkeypatch: pytest.MonkeyPatch, capsys: Capture) -> None:
     monkeypatch.setitem(sys.modules, "c2pa", None)
     assert run(["compliance", "ab" * 32]) == 5
-    assert "install the extra 'c2pa' with `" in capsys.readouterr().err
+    assert "'c2pa' extra with `" in capsys.readouterr().err
 
 
 def marked_folder(folder: Path, side: int = 300) -> Path:

@@ -95,5 +95,5 @@ def test_extra_that_would_check_a_signature_is_named(found, capsys, monkeypatch,
     monkeypatch.setitem(sys.modules, "c2pa", None)
     run(["detect", str(found / name), "--json"])
     out, err = capsys.readouterr()
-    assert (err.count("install the extra 'c2pa'"), out.count("needs the extra 'c2pa'")) == (notes, notes)
+    assert (err.count("install the 'c2pa' extra"), out.count("needs the extra 'c2pa'")) == (notes, notes)
     assert "pip install" not in out

@@ -154,7 +154,7 @@ async def test_detection_does_not_wait_for_a_silent_authority(tmp_path, caplog):
             detected.set()
             for error in await asyncio.gather(*marking):
                 assert (error["code"], authority.url in error["message"]) == ("time-stamp-unavailable", True)
-    assert f"time stamp authority {authority.url}" in caplog.text
+    assert f"timestamp authority {authority.url}" in caplog.text
 
 
 async def test_a_token_whose_signing_command_fails_is_answered_without_its_output(tmp_path, caplog):
@@ -180,4 +180,4 @@ async def test_the_route_signs_with_a_certificate_whose_key_is_in_the_hsm(tmp_pa
 
 async def test_a_starting_node_warns_of_a_certificate_without_an_organisation(tmp_path, caplog):
     async with marking_node(settings(tmp_path, issued("CN=Generator"))):
-        await until(lambda: "will call its signatures invalid" in caplog.text)
+        await until(lambda: "no organisation (O=)" in caplog.text)

@@ -85,7 +85,7 @@ def test_a_photograph_that_contains_a_registered_image_is_not_called_its_copy(
     )
     signed = verify_result(json.dumps(found).encode()).detection
     assert (signed["headline"], signed["part"]) == (found["headline"], found["part"])
-    with pytest.raises(InvalidResultError, match="differs from the signed one"):
+    with pytest.raises(InvalidResultError, match="differs from the signed"):
         verify_result(json.dumps(found | {"part": None}).encode())
 
     page = page_of(image_node, path.read_bytes())

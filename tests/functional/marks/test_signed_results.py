@@ -71,7 +71,7 @@ async def test_the_route_and_the_page_give_a_result_that_verify_accepts(tmp_path
     assert not output(capsys, "verify", str(saved), code=8)["signer_trusted"]
     assert output(capsys, "verify", str(saved), "--signer", "ab" * 32, code=8)["file_matches"] is None
     saved.write_text(json.dumps(answer | {"result": "not-found"}))
-    assert "differs from the signed one" in output(capsys, "verify", str(saved), code=2)["headline"]
+    assert "differs from the signed" in output(capsys, "verify", str(saved), code=2)["headline"]
     saved.write_bytes(reformatted)
     image.write_bytes(picture.data + b"\0")
     assert output(capsys, "verify", str(image), str(saved), "--signer", KEY.public.hex(), code=2)[
@@ -154,7 +154,7 @@ def test_a_certificate_counts_for_the_times_at_which_it_was_valid(make_key):
     own = builder.add_extension(
         x509.ExtendedKeyUsage([x509.ObjectIdentifier("1.3.6.1.5.5.7.3.36")]), critical=False
     ).sign(key, None if isinstance(key, ed25519.Ed25519PrivateKey) else hashes.SHA256())
-    for days, distrust in ((5, None), (10, "the certificate was not valid at that time")):
+    for days, distrust in ((5, None), (10, "the certificate was not valid at the time of signing")):
         time, signer = start + dt.timedelta(days=days), CertifiedKey(key=key, chain=(own,))
         content = sign_result(FOUND, DIGEST, detector=DETECTOR, time=time, signer=signer)
         assert (

@@ -51,4 +51,4 @@ def test_depth_maps_and_a_document_with_a_logo_are_published_whole(capsys, tmp_p
     ],
 )
 def test_archive_of_images_does_not_pass_for_a_document(members):
-    assert "holds images" in why_not_attached("a.docx", io.BytesIO(zipped(members)))
+    assert "contains images" in why_not_attached("a.docx", io.BytesIO(zipped(members)))

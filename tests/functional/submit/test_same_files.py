@@ -135,7 +135,7 @@ def test_mark_follows_links_to_files_and_leaves_out_other_links(tmp_path, capsys
     assert run(["read", str(out / "a.png")]) == 0
     (folder / "gone.png").symlink_to(tmp_path / "nothing")
     assert run(["mark", str(folder), "--out", str(out)]) == 3
-    assert "a symbolic link that does not lead to a file" in capsys.readouterr().err
+    assert "symbolic link that does not point" in capsys.readouterr().err
 
 
 @pytest.mark.usefixtures("data_dir")

@@ -57,10 +57,10 @@ CASES = [
         "error: Address already in use\nnext: another program is using that port",
     ),
     (TimeoutError("no answer\nin 5 s"), 4, "error: no answer in 5 s"),
-    (ModuleNotFoundError("no", name="torch.nn"), 5, "install the extra 'producer' with `"),
+    (ModuleNotFoundError("no", name="torch.nn"), 5, "'producer' extra with `"),
     (ModuleNotFoundError("no", name="cv2"), 5, "pip install opencv-python-headless=="),
     (ModuleNotFoundError("no module x", name="facechain.x"), 70, "error: unexpected ModuleNotFoundError"),
-    (ModuleNotFoundError("no", name="sklearn"), 5, "install the extra 'generate'"),
+    (ModuleNotFoundError("no", name="sklearn"), 5, "install the 'generate' extra"),
     (
         RuntimeError("CUDA error: out of memory\nCUDA kernel errors might"),
         5,

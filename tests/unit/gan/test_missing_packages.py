@@ -69,4 +69,4 @@ def test_its_extra_is_named_and_the_command_is_refused(
     with pytest.raises(MissingPackageError) as found:
         use(tmp_path)
     assert found.value.exit_code == ExitCode.REFUSED
-    assert f"install the extra '{extra}'" in found.value.diagnostics()
+    assert f"install the '{extra}' extra" in found.value.diagnostics()

@@ -97,7 +97,7 @@ async def test_files_that_change_during_the_review_are_named_and_not_checked_uns
     assert not np.array_equal(opened(result.read_bytes()), SCENE)
 
     source.write_bytes(file_of(SCENE // 2, "TIFF"))
-    assert "is not the result of this image" in (await view_of(client))["error"]
+    assert "not made from this image" in (await view_of(client))["error"]
     result.unlink()
     assert "was deleted" in (await view_of(client))["error"]
     source.unlink()
@@ -112,5 +112,5 @@ async def test_the_banner_names_another_format_that_lacks_a_new_cover(tmp_path):
         assert await (await client.get("folder")).json() == []
         await put(client, await view_of(client), COVER)
         assert await (await client.get("folder")).json() == [
-            "party.webp shows what party.png hides, at [120, 90, 180, 120]."
+            "party.webp shows areas that party.png hides, at [120, 90, 180, 120]."
         ]

@@ -85,7 +85,7 @@ def test_without_its_extra_nothing_is_started(
     assert run(["demo"]) == 5
     out, err = capsys.readouterr()
     assert out == ""
-    assert "install the extra 'generate'" in err
+    assert "install the 'generate' extra" in err
     assert [line.partition(":")[0] for line in err.splitlines()] == ["error", "next"]
 
 

@@ -127,11 +127,11 @@ def test_without_adobes_package_it_is_named(folder, root, capsys, monkeypatch):
     monkeypatch.setitem(sys.modules, "trustmark", None)
     out = folder / "out"
     assert run(["mark", str(folder), "--out", str(out), "--watermark", "trustmark"]) == 5
-    assert "install the extra 'trustmark' with `" in capsys.readouterr().err
+    assert "'trustmark' extra with `" in capsys.readouterr().err
     assert not out.exists()
     picture_of(make_portrait(300)).save(folder / "a.png")
     assert run(["read", str(folder / "a.png")]) == 1
-    assert "TrustMarks are not checked" in capsys.readouterr().err
+    assert "cannot check for TrustMarks" in capsys.readouterr().err
 
 
 def test_one_damaged_picture_does_not_keep_the_others_from_being_marked(
@@ -191,7 +191,7 @@ def test_without_the_extra_it_is_named(
 ) -> None:
     monkeypatch.setitem(sys.modules, package, None)
     assert run(["mark", str(folder), "--out", str(folder / "out")]) == 5
-    assert "install the extra 'c2pa' with `" in capsys.readouterr().err
+    assert "'c2pa' extra with `" in capsys.readouterr().err
 
 
 def test_files_that_stay_behind_are_named(folder, root, capsys):
@@ -220,7 +220,7 @@ def test_options_reach_the_marker_and_what_is_not_kept_is_reported(
     assert run([*command, "--source-type", "composite", "--remove-prompts"]) == 0
     shown = capsys.readouterr()
     ((note,),) = (row["notes"] for row in json.loads(shown.out))
-    assert "'digitalCapture' became 'compositeWithTrainedAlgorithmicMedia'" in note
+    assert "from 'digitalCapture' to 'compositeWithTrainedAlgorithmicMedia'" in note
     assert f"photograph.jpg: {note}" in shown.err
     assert prompt not in (folder / "out" / "photograph.jpg").read_bytes()
 

@@ -313,7 +313,7 @@ def test_too_few_people_are_refused(split, tmp_path):
 
 def test_a_missing_exporter_is_reported_before_training(data, tmp_path, monkeypatch):
     monkeypatch.setitem(sys.modules, "onnx", None)
-    with pytest.raises(MissingPackageError, match="install the extra 'onnx'"):
+    with pytest.raises(MissingPackageError, match="'onnx' extra"):
         train_anonymizer(data, tmp_path / "run", detector, **STEPS)
     assert not (tmp_path / "run").exists()
 
@@ -323,7 +323,7 @@ def test_the_command_checks_the_detector_first(data, tmp_path, capsys):
     _, line = failure(
         capsys, "train-anonymizer", str(data), "--out", str(tmp_path / "run"), "--detector", other
     )
-    assert "is not the face detector YuNet" in line
+    assert "is not the YuNet" in line
     assert not (tmp_path / "run").exists()
 
 

@@ -84,9 +84,9 @@ def test_a_marked_anonymised_photograph_is_refused_without_its_record(is_covered
 @pytest.mark.parametrize(
     "term, words",
     [
-        ("digitalCapture", "a camera took it"),
+        ("digitalCapture", "with a camera"),
         ("compositeWithTrainedAlgorithmicMedia", "only partly"),
-        ("humanEdits", "another way"),
+        ("humanEdits", "different way"),
     ],
 )
 def test_an_image_that_states_another_origin_is_refused(term, words):

@@ -84,7 +84,7 @@ def test_a_zip_that_is_cut_short_or_needs_a_password_says_so(tmp_path):
     whole = bytearray(path.read_bytes())
     for length in (len(whole) // 2, len(whole) - 5):
         path.write_bytes(whole[:length])
-        with pytest.raises(DatasetError, match="cut short"):
+        with pytest.raises(DatasetError, match="truncated"):
             open_dataset(path, resolution=16)
     with zipfile.ZipFile(path, "w") as archive:
         for name, data in TWO.items():

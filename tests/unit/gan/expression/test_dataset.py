@@ -121,7 +121,7 @@ def test_a_damaged_archive_is_refused(tmp_path: Path) -> None:
     with pytest.raises(DatasetError, match=r"damaged|cannot be decoded"):
         open_faces(path, resolution=SIDE)
     path.write_bytes(bytes(data[:80]))
-    with pytest.raises(DatasetError, match="cut short"):
+    with pytest.raises(DatasetError, match="truncated"):
         open_faces(path, resolution=SIDE)
     with pytest.raises(DatasetError, match="data set not found"):
         open_faces(tmp_path / "nothing", resolution=SIDE)

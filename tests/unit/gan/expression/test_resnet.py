@@ -89,7 +89,7 @@ def test_without_a_download_the_message_names_the_other_way(monkeypatch, tmp_pat
     with pytest.raises(CheckpointError, match=r"cannot download.*--resnet-weights"):
         open_resnet_weights(None)
     monkeypatch.setitem(sys.modules, "huggingface_hub", None)
-    with pytest.raises(MissingPackageError, match=r"--resnet-weights.*the extra 'pretrained'"):
+    with pytest.raises(MissingPackageError, match=r"--resnet-weights.*'pretrained' extra"):
         open_resnet_weights(None)
 
 

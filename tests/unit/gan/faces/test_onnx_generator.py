@@ -128,7 +128,7 @@ CONSTANT = elsewhere(numpy_helper.from_array(np.ones(2, np.float32)))
         (lambda model: setattr(model, "ir_version", 99), "g.onnx: Unsupported model IR version: 99"),
         (adding(helper.make_node("Loop", [], ["l"])), "Loop"),
         (adding(helper.make_node("Scan", [], ["l"])), "Scan"),
-        (doubling_functions, "with its functions inlined"),
+        (doubling_functions, "functions are inlined"),
         (lambda model: model.graph.initializer[0].CopyFrom(NO_WEIGHTS), "same image for different inputs"),
         (
             adding(helper.make_node("Gelu", ["flat"], ["g"], domain="com.microsoft")),

@@ -86,7 +86,7 @@ def test_spelling_and_order_do_not_matter_and_a_stage_gives_the_options_back(var
     assert options.restrictions == ("age=20-29,30-49", "sex=female")
     details = {name: str(value) for name, value in options.details().items()}
     assert PortraitOptions.from_details(details) == options
-    with pytest.raises(ConfigError, match="form that this release knows"):
+    with pytest.raises(ConfigError, match="not state the portrait options"):
         PortraitOptions.from_details({**details, "sampling": "facechain-portrait-sampling-2"})
 
 

@@ -78,7 +78,7 @@ def test_originals_and_earlier_results_are_never_replaced(photos, tmp_path):
     before = written(out)
     again = anonymize_files(photos, out, DETECTOR)
     assert (len(again.files), len(again.failed), written(out)) == (2, 1, before)
-    with pytest.raises(TargetExistsError, match="other options"):
+    with pytest.raises(TargetExistsError, match="different options"):
         anonymize_files(photos, out, DETECTOR, steer=False)
 
 

@@ -200,7 +200,7 @@ def test_no_face_is_kept_in_another_photograph_of_the_same_name(folders):
     other = SCENE.copy()
     other[:20] = 0
     folders.source.write_bytes(file_of(other))
-    assert "is not the result of this image" in str(folders.report().failed[0].error)
+    assert "not made from this image" in str(folders.report().failed[0].error)
     folders.result.unlink()
     for given in (None, decisions, decisions):
         file = folders.run(given)
@@ -263,7 +263,10 @@ def test_an_interrupted_rewrite_is_accepted_unless_it_uncovers(folders, monkeypa
     "decisions, message",
     [
         ({"faces": [{"box": PLATE, "action": "keep"}]}, "none was detected there"),
-        ({"boxes": [{"box": [320, 0, 400, 9], "action": "blur"}]}, "outside the photograph of 320 x 180"),
+        (
+            {"boxes": [{"box": [320, 0, 400, 9], "action": "blur"}]},
+            "outside the photograph, which is 320 x 180",
+        ),
     ],
 )
 def test_decisions_that_do_not_fit_write_nothing_and_are_not_remembered(folders, decisions, message):
@@ -282,7 +285,7 @@ def test_decisions_about_an_unknown_name_or_in_the_published_folder_are_errors(f
 @pytest.mark.parametrize(
     "entry, message",
     [
-        ('{"box": []}', 'for a.jpg, .* but it has "box"'),
+        ('{"box": []}', 'for a.jpg, .* found "box"'),
         ('{"boxes": [{"box": [9, 9, 5, 5], "action": "blur"}]}', r"\[left, top, right, bottom\]"),
         ('{"boxes": [{"box": [0, 0, NaN, 5], "action": "blur"}]}', "a box must be"),
         ('{"faces": [{"box": [0, 0, 5, 5], "action": "hide"}]}', 'not "hide"'),
@@ -290,7 +293,7 @@ def test_decisions_about_an_unknown_name_or_in_the_published_folder_are_errors(f
             '{"faces": [{"box": [0, 0, 5, 5], "action": "replace", "age": 7}]}',
             "age must be one of baby, child",
         ),
-        ('{"faces": [{"box": [0, 0, 5, 5], "action": "blur", "sex": "male"}]}', "needs the action replace"),
+        ('{"faces": [{"box": [0, 0, 5, 5], "action": "blur", "sex": "male"}]}', "the replace action"),
         ('{"size": [0, 5]}', "size must be"),
         ('{"checked": "no"}', "true or false"),
         ('{}, "a.jpg": {}', "appears twice"),
@@ -407,7 +410,7 @@ def test_a_captioned_result_takes_no_pixels_from_a_similar_photograph(tmp_path):
     other = SCENE.copy()
     other[120:168, 30:66] = part(SCENE, FIRST)
     folders.source.write_bytes(file_of(other, "JPEG"))
-    assert "is not the result of this image" in str(folders.report(corner_boxes(1)).failed[0].error)
+    assert "not made from this image" in str(folders.report(corner_boxes(1)).failed[0].error)
 
 
 def test_no_pixel_hash_is_recorded_if_it_would_be_the_originals(folders):

@@ -54,7 +54,7 @@ def test_a_person_with_many_images_counts_once_and_nobody_is_named(tmp_path):
 @pytest.mark.parametrize(
     "people, k, message",
     [
-        (("", *FACES.identities[1:]), 2, "unknown who is in 1 of 21"),
+        (("", *FACES.identities[1:]), 2, "unknown for 1 of 21"),
         (FACES.identities, 8, r"number of people \(7\)"),
         (FACES.identities, 1, "at least 2"),
         (FACES.identities[1:], 2, "one for each name"),

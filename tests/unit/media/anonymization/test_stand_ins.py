@@ -171,5 +171,5 @@ def test_a_photograph_that_is_one_of_the_stand_ins_is_refused(tmp_path):
     photos = write_portraits(tmp_path / "photos", 1)
     report = anonymize_files(photos, tmp_path / "out", ALIGNED, painter=Frontal(), stand_ins=made_stand_ins())
     (failure,) = report.failed
-    assert "its own face back" in str(failure.error)
+    assert "also one of the stand-ins" in str(failure.error)
     assert not any((tmp_path / "out").iterdir())

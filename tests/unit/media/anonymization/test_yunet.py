@@ -72,7 +72,7 @@ def anonymize_with_hub(content, folder, out="out"):
 
 @pytest.mark.parametrize(
     "content, message",
-    [(b"other", "is not the face detector"), (b"", "cannot download the face detector (403 Forbidden)")],
+    [(b"other", "is not the YuNet"), (b"", "cannot download the face detector: 403 Forbidden")],
 )
 def test_nothing_is_written_without_the_right_download(tmp_path, content, message):
     done = anonymize_with_hub(content, tmp_path)
@@ -99,7 +99,7 @@ def test_another_file_and_a_missing_package_are_named(tmp_path, monkeypatch):
     with pytest.raises(ConfigError, match=hashlib.sha256(b"other").hexdigest()):
         open_detector(tmp_path / "other.onnx")
     monkeypatch.setitem(sys.modules, "huggingface_hub", None)
-    with pytest.raises(MissingPackageError, match="install the extra 'pretrained'"):
+    with pytest.raises(MissingPackageError, match="'pretrained' extra"):
         open_detector()
 
 
@@ -234,7 +234,7 @@ def test_the_second_detector_adds_its_faces_and_another_file_is_refused(tmp_path
     (face,) = search.find(image)
     assert (face.box, face.placement) == (pytest.approx((184, 78, 221, 127), abs=1), None)
     (tmp_path / "other.onnx").write_bytes(b"other")
-    with pytest.raises(ConfigError, match="is not the face detector CenterFace"):
+    with pytest.raises(ConfigError, match="is not the CenterFace"):
         CenterFace(tmp_path / "other.onnx")
 
 

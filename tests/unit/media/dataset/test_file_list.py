@@ -132,7 +132,7 @@ def test_packed_images_are_found(kind):
     data = image(1, kind=kind)
     table = b"name,image\na," + base64.b64encode(data)
     for packed in (table, gzip.compress(table), lzma.compress(data), zipped({"inner": tarred(data)})):
-        assert "holds images" in reason("a.csv", packed)
+        assert "contains images" in reason("a.csv", packed)
 
 
 @pytest.mark.slow

@@ -40,7 +40,7 @@ def test_column_that_leads_to_files_is_neither_written_nor_read(name, value):
         ({"rows": {"0": [1, 2]}}, "malformed"),
         ({"rows": []}, "malformed"),
         ({"columns": ["a" * 20_000]}, "the limit is"),
-        ({"columns": ["a" * 16_000], "rows": {str(row): [1] for row in range(20_000)}}, "in all rows"),
+        ({"columns": ["a" * 16_000], "rows": {str(row): [1] for row in range(20_000)}}, "every row"),
     ],
 )
 def test_malformed_or_inflating_file_is_refused(content, message):

@@ -63,7 +63,7 @@ def test_links_pipes_and_broken_archives_fail_one_by_one(tmp_path):
     os.mkfifo(tmp_path / "in" / "pipe.png")
     assert contents(tmp_path / "in") == {
         "a.png": IMAGE,
-        "cut.zip": ": the zip archive is cut short; download or copy it again",
+        "cut.zip": ": the zip archive is truncated; download or copy it again",
         "link.png": " is a symbolic link, which is not followed",
         "loop": " is a symbolic link, which is not followed",
         "pipe.png": " is a pipe or device, not a regular file",

@@ -17,5 +17,5 @@ def test_a_taken_name_leads_to_another_folder(tmp_path, given, is_itself):
     (tmp_path / "link").symlink_to("out")
     (image,) = each_image([tmp_path / given])
     error = ResultFolder(tmp_path / "out").taken_error(image)
-    assert ("--out is where the originals are" in error.message) == is_itself
+    assert ("contains the originals" in error.message) == is_itself
     assert ("--out" in error.advice, "delete" in error.advice) == (True, False)

@@ -49,14 +49,14 @@ def test_a_missing_extension_is_named_alone(left_out: int, named: str) -> None:
     with pytest.raises(CertificateError, match="certificate of Jane cannot sign marks") as found:
         read_certificates(self_signed(P256, *extensions), "chain.pem")
     assert named in found.value.message
-    assert found.value.message.count("the extension") == 1
+    assert found.value.message.count(" extension") == 1
 
 
 def test_an_expired_certificate_without_anything_names_it_all() -> None:
     with pytest.raises(CertificateError) as found:
         read_certificates(self_signed(P256, days=-1), "chain.pem")
     assert "validity" in found.value.message
-    assert found.value.message.count("the extension") == 3
+    assert found.value.message.count(" extension") == 3
 
 
 @pytest.mark.parametrize(
@@ -72,7 +72,7 @@ def test_an_expired_certificate_without_anything_names_it_all() -> None:
 def test_the_algorithm_follows_from_the_key(key, algorithm: str | None) -> None:
     pem = self_signed(key, *good(key))
     if algorithm is None:
-        with pytest.raises(CertificateError, match="a key of P-256"):
+        with pytest.raises(CertificateError, match=r"supported key .*P-256"):
             read_certificates(pem, "chain.pem")
     else:
         assert read_certificates(pem, "chain.pem").algorithm == algorithm
@@ -90,7 +90,7 @@ def test_what_is_no_certificate_or_no_key_of_it_is_told() -> None:
         read_certificates(chain().key, "key.pem")
     with pytest.raises(CertificateError, match="has no valid private key in PEM"):
         read_key(chain().certificates, certificates, "chain.pem")
-    with pytest.raises(CertificateError, match="is not the key of Example GmbH's certificate"):
+    with pytest.raises(CertificateError, match="not the private key for Example GmbH"):
         read_key(chain("Other AG").key, certificates, "key.pem")
     locked = P256.private_bytes(
         serialization.Encoding.PEM,

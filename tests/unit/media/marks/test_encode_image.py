@@ -45,7 +45,7 @@ def test_the_colour_profile_stays_and_other_metadata_does_not(form):
 def test_a_quality_that_destroys_the_watermark_is_raised():
     with marker() as own:
         marked = own.mark_image(picture_of(make_portrait(256)), Encoding.of("jpeg", 1), CODE)
-    assert marked.notes == ("It was encoded at quality 50, which the watermark needs.",)
+    assert ["quality 50 " in note for note in marked.notes] == [True]
     assert read(decode_image(marked.data)).code == CODE
 
 

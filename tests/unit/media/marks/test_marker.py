@@ -105,7 +105,7 @@ def test_what_the_metadata_said_stays(form: str) -> None:
 
 
 def test_a_picture_that_says_that_a_camera_took_it_is_not_marked() -> None:
-    with marker() as mark, pytest.raises(MarkError, match=r"a camera took it \(digitalCapture\)"):
+    with marker() as mark, pytest.raises(MarkError, match=r"camera \(digitalCapture\)"):
         mark(
             with_packet(
                 f'i:DigitalSourceType="{TRAINED.replace("trainedAlgorithmicMedia", "digitalCapture")}"'
@@ -153,7 +153,7 @@ def test_an_authority_that_stamps_nothing_is_named() -> None:
     with (
         Listener() as authority,
         marker(time_stamp_url=authority.url) as mark,
-        pytest.raises(MarkError, match=f"time stamp authority {authority.url} answered with HTTP status 404"),
+        pytest.raises(MarkError, match=f"authority {authority.url} .* HTTP status 404"),
     ):
         mark(picture())
 
@@ -165,7 +165,7 @@ def test_a_command_signs_and_one_with_another_key_is_refused(tmp_path: Path) -> 
     sign = ["openssl", "dgst", "-sha256", "-sign"]
     with marker(command=[*sign, tmp_path / "Example GmbH.pem"]) as mark:
         assert read_marks(mark(picture()), roots=chain().root)["manifest"]["state"] == "trusted"
-    another = "not a signature by the key of Example GmbH's certificate"
+    another = "not a signature .* Example GmbH's certificate"
     with marker(command=[*sign, tmp_path / "Other AG.pem"]) as mark, pytest.raises(MarkError, match=another):
         mark(picture())
 

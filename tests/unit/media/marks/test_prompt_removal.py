@@ -148,7 +148,7 @@ UNKNOWN_PLACES = {
 @pytest.mark.parametrize("before", UNKNOWN_PLACES.values(), ids=UNKNOWN_PLACES)
 def test_what_is_not_known_to_be_harmless_goes_with_a_note(before):
     (note,) = cleaned(before).notes
-    assert note.startswith("Metadata that may hold a prompt was removed: ")
+    assert note.startswith("Metadata that may contain a prompt was removed: ")
 
 
 def test_rights_numbers_and_labels_stay():

@@ -91,7 +91,7 @@ def test_padding_reaches_the_sizes_at_which_its_header_grows():
 def test_a_manifest_that_does_not_read_back_is_not_handed_out(monkeypatch, intact, damaged):
     finish = signing.finish_manifest
     monkeypatch.setattr(signing, "finish_manifest", lambda *given: finish(*given).replace(intact, damaged))
-    with marker() as mark, pytest.raises(SigningError, match="not valid when it is read back"):
+    with marker() as mark, pytest.raises(SigningError, match="failed validation"):
         mark(picture("JPEG"))
 
 
@@ -111,7 +111,7 @@ def test_a_renewed_certificate_is_used_once_its_key_is_there_too(tmp_path, caplo
         (tmp_path / "chain.pem").unlink()
         assert summary(mark(picture()), new)["signer"] == "New"
     half_renewed, reminder, missing = caplog.messages
-    assert "is not the key of New's certificate" in half_renewed
+    assert "not the private key for New" in half_renewed
     assert "certificate of Old expires on" in reminder
     assert "No such file" in missing
 
@@ -119,7 +119,7 @@ def test_a_renewed_certificate_is_used_once_its_key_is_there_too(tmp_path, caplo
 def test_an_expired_certificate_is_named_and_a_late_renewal_mends_it(tmp_path, monkeypatch):
     with opened(tmp_path, issued("CN=Old,O=Example")) as mark:
         monkeypatch.setattr(certificates, "_has_expired", lambda own: certificates.name_of(own) == "Old")
-        with pytest.raises(CertificateExpiredError, match=r"of Old expired on .* renewed"):
+        with pytest.raises(CertificateExpiredError, match=r"of Old expired on .* renew"):
             mark(picture())
         signer_files(tmp_path)
         assert summary(mark(picture()), chain())["state"] == "trusted"
@@ -143,7 +143,7 @@ def test_a_silent_authority_is_named_without_its_password_and_is_not_asked_again
         with marker(time_stamp_url=f"http://jane:secret@{address}") as mark:
             for _ in range(2):
                 with pytest.raises(
-                    stamping.TimeStampError, match=f"authority http://{address} did not answer"
+                    stamping.TimeStampError, match=f"authority http://{address} did not respond"
                 ):
                     mark(picture())
         silent.settimeout(0)
@@ -177,7 +177,7 @@ def test_a_second_authority_takes_over_after_an_invalid_token(tmp_path, caplog, 
         for _ in range(2):
             assert read_marks(mark(picture()))["manifest"]["time"]
     assert (len(invalid.asked), len(sound.asked)) == (1, 2)
-    assert caplog.text.count(f"{invalid.url} answered with a time stamp that is not valid") == 1
+    assert caplog.text.count(f"{invalid.url} returned an invalid timestamp") == 1
 
 
 @pytest.mark.skipif(shutil.which("openssl") is None, reason="openssl stamps the time")
@@ -214,7 +214,7 @@ def test_a_silent_authority_is_asked_last(tmp_path, monkeypatch):
         authorities = stamping.TimeStampAuthorities(
             f"http://127.0.0.1:{silent.getsockname()[1]} {second.url}"
         )
-        with pytest.raises(stamping.TimeStampError, match="did not answer"):
+        with pytest.raises(stamping.TimeStampError, match="did not respond"):
             authorities._authorities[0].stamp(b"", timeout_seconds=0.01)
         silent.accept()[0].close()
         assert authorities.stamp(b"")
@@ -228,6 +228,6 @@ def test_a_certificate_without_an_organisation_signs_with_a_warning(tmp_path, ca
         with opened(tmp_path, issued(subject)) as mark:
             assert mark(picture())
         assert run(["certificate", "check", str(tmp_path / "chain.pem")]) == 0
-        assert [text.count("names no organisation") for text in (caplog.text, capsys.readouterr().err)] == [
+        assert [text.count("no organisation") for text in (caplog.text, capsys.readouterr().err)] == [
             count
         ] * 2

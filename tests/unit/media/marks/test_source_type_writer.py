@@ -83,7 +83,7 @@ def test_a_photograph_is_refused_unless_it_is_declared_edited(place):
         assert mark.has_made(after.data, before)
     assert stated(after.data) == [COMPOSITE, COMPOSITE]
     assert b"".join(find_packets(after.data)).count(RIGHTS.encode()) == 1
-    assert "'digitalCapture' became" in after.notes[0]
+    assert "from 'digitalCapture' to" in after.notes[0]
 
 
 @pytest.mark.slow
@@ -91,7 +91,7 @@ def test_a_camera_in_the_manifest_or_its_parent_is_refused_unless_declared_edite
     camera = created("digitalCapture")
     opened = signed(camera, {"action": "c2pa.opened", "parameters": {"ingredientIds": ["p"]}}, parent=camera)
     for before in (camera, opened):
-        with marker() as mark, pytest.raises(MarkError, match="manifest says that a camera took it"):
+        with marker() as mark, pytest.raises(MarkError, match=r"manifest says .* camera"):
             mark(before)
         with marker(marking=EDITED) as mark:
             after = mark(before)
@@ -116,7 +116,7 @@ def test_a_more_exact_type_stays(term, options):
 
 def test_another_origin_needs_a_declaration():
     before = saved("JPEG", xmp=source_packet("digitalArt"))
-    with marker() as mark, pytest.raises(MarkError, match=r"in another way \(digitalArt\)"):
+    with marker() as mark, pytest.raises(MarkError, match=r"different way \(digitalArt\)"):
         mark(before)
     with marker(marking=GENERATED) as mark:
         assert stated(mark(before)) == [TRAINED, TRAINED]

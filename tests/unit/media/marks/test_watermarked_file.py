@@ -146,7 +146,7 @@ def test_a_png_keeps_its_chunks_and_trailer_and_reports_the_chunk_that_it_may_no
         for data in (before, after.data)
     )
     assert {name for name, content in old if (name, content) not in new} == {b"IDAT", b"ownS"}
-    assert after.notes == ("The chunk 'ownS' depends on the old pixels and was removed.",)
+    assert ["'ownS' chunk was removed" in note for note in after.notes] == [True]
     assert after.data.endswith(b"trailer")
 
 
@@ -157,7 +157,7 @@ def test_a_palette_becomes_rgb_with_its_profile_and_background():
     after = add_watermark(before[:at] + png_chunk(b"bKGD", b"\2") + before[at:], CODE)
     assert (opened(after.data).mode, opened(after.data).info["icc_profile"]) == ("RGB", PROFILE)
     assert png_chunk(b"bKGD", struct.pack(">HHH", *image.getpalette()[6:9])) in after.data
-    assert "palette became RGB" in after.notes[0]
+    assert "palette to RGB" in after.notes[0]
 
 
 @pytest.mark.parametrize(

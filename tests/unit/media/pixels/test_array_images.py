@@ -33,7 +33,7 @@ def test_a_tensor_may_be_of_any_float_type_and_part_of_a_graph():
 @pytest.mark.parametrize(
     "given, words",
     [
-        (np.stack([FIRST] * 2), "a batch of 2; mark each"),
+        (np.stack([FIRST] * 2), "a batch of 2 images.*; mark each"),
         ([RGB] * 3, "a batch of 3"),
         (FIRST / 127.5 - 1, "scale them"),
         (np.zeros((5, 6, 7)), r"\(5, 6, 7\)"),

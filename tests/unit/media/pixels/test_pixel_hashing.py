@@ -248,7 +248,7 @@ def test_the_package_that_reads_a_format_is_named_where_it_is_missing(
     with pytest.raises(ImageRejected, match="package pillow-heif, which reads HEIC files") as caught:
         decode_image(data)
     assert caught.value.code == "image-library"
-    assert "install the extra 'heic'" in str(caught.value)
+    assert "install the 'heic' extra" in str(caught.value)
 
 
 @pytest.mark.parametrize("mode", ["L", "1", "P"])

@@ -44,8 +44,8 @@ def test_the_command_names_this_python_and_only_the_packages_of_the_extra(instal
 
 
 def test_advice_for_others_or_for_an_unknown_extra_only_names_the_extra() -> None:
-    assert install_advice("c2pa", for_others=True) == "install the extra 'c2pa'"
-    assert install_advice("unknown") == "install the extra 'unknown'"
+    assert install_advice("c2pa", for_others=True) == "install the 'c2pa' extra"
+    assert install_advice("unknown") == "install the 'unknown' extra"
 
 
 def test_the_page_on_installing_lists_every_extra() -> None:

@@ -79,7 +79,7 @@ def test_a_box_is_clipped_to_the_photograph_and_refused_outside_it():
     (area,) = decided_areas([], decisions(boxes=[((-5, -5, 300, 300), "fill")]), SIZE)
     assert area.face.box == (0, 0, *SIZE)
     for box in ((200, 0, 210, 10), (0, 100, 10, 110)):
-        with pytest.raises(ConfigError, match=rf"box \[{box[0]}, .* outside the photograph of 200 x 100"):
+        with pytest.raises(ConfigError, match=rf"box \[{box[0]}, .* outside .* 200 x 100"):
             decided_areas([], decisions(boxes=[(box, "fill")]), SIZE)
 
 

@@ -84,8 +84,8 @@ def test_the_limits_themselves_are_accepted():
         (one(draw=1_000_001), "not 1000001"),
         (one(sex="m"), 'sex must be one of female, male, not "m"'),
         (one(action="blur", age="child"), "age describes a new face"),
-        (one(acton="blur"), 'keys box, action, draw, age, sex is needed, but it has "acton"'),
-        ({"faces": [7]}, "but it has 7"),
+        (one(acton="blur"), 'keys box, action, draw, age, sex, but found "acton"'),
+        ({"faces": [7]}, "found 7"),
         ({"faces": {}}, "faces must be a list"),
         ({"boxes": [0] * (DECISIONS_MAX + 1)}, "boxes must be a list of at most 5,000"),
         ({"checked": 1}, "true or false, not 1"),
@@ -105,8 +105,8 @@ def test_an_invalid_entry_is_refused_with_its_name_and_the_cause(entry, cause):
 @pytest.mark.parametrize(
     "text, cause",
     [
-        ("[]", 'it lacks "format"'),
-        ('{"format": "facechain-decisions-2", "photographs": {}}', 'it lacks "format"'),
+        ("[]", 'missing "format"'),
+        ('{"format": "facechain-decisions-2", "photographs": {}}', 'missing "format"'),
         (f'{{"format": "{FORMAT}"}}', '"photographs" must be an object'),
         (f'{{"format": "{FORMAT}", "photos": {{}}}}', "an object with the keys format, photographs"),
         ('{"a": 1, "a": 1}', '"a" appears twice'),
