@@ -224,9 +224,12 @@ def receipt_lines(what: str, status: StatementStatus, approvals: Approvals | Non
 
     `what` is the label that is printed before the id.
     """
-    rows: list[tuple[str, object]] = [(what, status.id.hex()), ("receipt", status.receipt.value)]
-    if status.height is not None:
-        rows += [("block", status.height), ("confirmations", status.confirmations)]
+    rows: list[tuple[str, object]] = [(what, status.id.hex())]
+    if status.height is None:
+        rows.append(("status", f"not in a block ({status.receipt.value})"))
+    else:
+        rows.append(("status", f"in block {status.height} ({status.receipt.value})"))
+        rows.append(("confirmations", status.confirmations))
     return facts(rows if approvals is None else [*rows, ("decision", approvals)])
 
 
