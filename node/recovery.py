@@ -159,7 +159,8 @@ def _check_stopped(layout: DataDir) -> None:
     with suppress(ClientError):  # the node has crashed, and another process has its id now
         height = ask_node(api, layout, NodeApi.status).height
         raise MaintenanceRefused(
-            f"nothing was given up, because the node still runs at {api}, and has the blocks up to {height}",
+            f"no blocks were abandoned, because the node is still running at {api} and has the blocks up to "
+            f"{height}",
             advice=f"if you have renamed {layout.store}, rename it back, and stop the node before any repair",
         )
 
@@ -189,7 +190,8 @@ def stored_refusals(layout: DataDir, reader: Reader) -> list[Notice]:
         release = Step("release the key with ", abandon_command(layout.root))
         return [
             Notice(
-                f"key {file.key_prefix} votes for no new block, because it voted for the removed block {vote.height}",
+                f"key {file.key_prefix} cannot vote for new blocks, because it voted for the removed block "
+                f"{vote.height}",
                 release,
             )
             for file, (*_, vote) in lost
@@ -208,10 +210,11 @@ def _check_backups(layout: DataDir, lost: LostBlock | None, reader: Reader) -> N
         return
     if backup := find_backup(lost, reader, backups_near(layout)):
         raise MaintenanceRefused(
-            f"nothing was given up, because the backup {backup} has final blocks that the store has lost",
+            f"no blocks were abandoned, because the backup {backup} contains final blocks that the store "
+            "has lost",
             advice=Plan(
                 restore_store(backup, layout.root),
-                "if that backup cannot be restored, move it into a new subfolder, and repeat this command",
+                "if that backup cannot be restored, move it into a new subfolder and run this command again",
             ),
         )
 
@@ -219,17 +222,17 @@ def _check_backups(layout: DataDir, lost: LostBlock | None, reader: Reader) -> N
 def _loss_of_witness(layout: DataDir) -> Loss:
     if not (layout.root / FOLDER).is_dir():
         raise MaintenanceRefused(
-            f"{layout.root} has neither a node's files nor votes",
-            advice="check --data-dir, and mount its disk if that is not mounted",
+            f"{layout.root} does not contain a node's files or any votes",
+            advice="check --data-dir, and make sure that its disk is mounted",
         )
     api = default_address(layout)
     try:
         loss = ask_node(api, layout, partial(_loss_at_node, layout))
     except UnreachableError as error:
         raise UnreachableError(
-            f"nothing was changed, because the witness's node could not be asked: {error.without_advice()}",
+            f"nothing was changed, because the witness's node is unavailable: {error.without_advice()}",
             advice=Step(
-                "start that node, or set FACECHAIN_API to its address, and repeat this command",
+                "start that node, or set FACECHAIN_API to its address, then run this command again",
                 kind=StepKind.REPEATS,
             ),
         ) from error
@@ -243,9 +246,10 @@ async def _loss_at_node(layout: DataDir, client: NodeApi) -> Loss:
     awaits_peers = status.content.get("mining_waits") and status.content.get("recent_peers")
     if status.syncing or awaits_peers:
         raise MaintenanceRefused(
-            f"nothing was changed, because the node at {client.api} is behind, and may still get the blocks",
+            f"nothing was changed, because the node at {client.api} is behind and may still receive the "
+            "blocks",
             advice=Plan(
-                Step("run ", DOCTOR, " on the node"), "once the node is up to date, repeat this command"
+                Step("run ", DOCTOR, " on the node"), "once the node is up to date, run this command again"
             ),
         )
     votes = await ask_for_lost_votes(client, layout, status.network_id)
@@ -273,7 +277,9 @@ def _forget_audits(layout: DataDir, chain: StoredChain) -> tuple[str, ...]:
     link = layout.audits / f"{chain.network_id.hex()}.link"
     record = link.replace(link.with_suffix(f".abandoned-{seen.height}"))
     sync_files([record])
-    return (f"your own audits remembered the lost checkpoint {seen.height}, which is now in {record}",)
+    return (
+        f"your own audits had recorded the lost checkpoint {seen.height}; that record was moved to {record}",
+    )
 
 
 def steps_after(layout: DataDir, loss: Loss) -> Plan | None:
@@ -285,7 +291,8 @@ def steps_after(layout: DataDir, loss: Loss) -> Plan | None:
     resume = Step(
         "before you publish anything else, run ",
         command_in(layout.root, "submit", "--resume"),
-        ", which sends the lost batches under their old links, and names the lost withdrawals, erasures and role changes",
+        ", which resends the lost batches under their original links and lists the lost withdrawals, "
+        "erasures and role changes",
         kind=StepKind.RESUMES,
     )
     return Plan("start the node", resume)
@@ -313,16 +320,18 @@ def _waits(layout: DataDir, *, has_old_votes: bool) -> list[Notice]:
         height = chain_in(reader).height
     notices = []
     if RecentPeers(layout.root).keys:
-        found = "this node had peers, so it mines only once they have connected again"
+        found = "this node had peers before, so it will not mine until they have reconnected"
         notices.append(Notice(found, absent_peers(layout.root)))
     if has_old_votes:
         found = (
-            f"votes/ is as old as the backup, so this server cannot know whether its keys made blocks above {height} "
-            "final. If it mines without such blocks, other blocks become final in their place"
+            "votes/ dates from the backup, so this server cannot tell whether its keys made blocks above "
+            f"{height} final. If they did, and it mines without those blocks, different blocks will become "
+            "final in their place"
         )
         advice = Plan(
             "never start the old server again",
-            "if another node may have newer blocks, start that node first, and this one with --peers HOST:PORT",
+            "if another node may have newer blocks, start that node first, then start this one with "
+            "--peers HOST:PORT",
         )
         notices.append(Notice(found, advice))
     return notices

@@ -39,36 +39,41 @@ def add_peer_command(data_dir: Path | None) -> Command:
 DOCTOR: Final = Command("facechain doctor")
 ADD_PEER: Final = add_peer_command(None)
 FROM_A_PEER: Final = Step(
-    "if another node has the whole chain, rename the folder store/ and start this node with --peers HOST:PORT"
+    "if another node has the full chain, rename the store/ folder and start this node with --peers HOST:PORT"
 )
 UNUSABLE_STORE: Final = Plan(
     "stop the node",
     FROM_A_PEER,
     Step(
-        "otherwise run ", Command("facechain db restore BACKUP --replace"), ", which keeps the present store"
+        "otherwise run ",
+        Command("facechain db restore BACKUP --replace"),
+        ", which keeps the current store as a fallback",
     ),
 )
 """For a store that cannot be rebuilt from its own blocks."""
 DAMAGED_STORE: Final = Step(
     "stop the node and run ",
     Command("facechain db reindex"),
-    ", which rebuilds the store or names the next step",
+    ", which rebuilds the store or tells you what to do next",
 )
 FULL_STORE: Final = Step(
-    "check that another node has the whole chain, and only then run ",
+    "first make sure that another node has the full chain, then run ",
     Command("facechain db prune --keep N --compact"),
 )
 PRUNED_SETS: Final = Plan(
-    "send readers to a node that was never pruned", "to hand them out here again, stop the node", FROM_A_PEER
+    "send readers to a node that was never pruned",
+    "to serve them from this node again, stop the node",
+    FROM_A_PEER,
 )
 COPIED_NODE: Final = Plan(
-    "stop the copy, and remove `mine` and `witness_key` from its settings, because no key may mine or vote in two places",
-    "then remove its node-key.pem, and start it again",
+    "stop the copy and remove `mine` and `witness_key` from its settings, because a key must never mine or "
+    "vote in two places",
+    "then remove its node-key.pem and start it again",
 )
-PUT_BACK: Final = Step("put a copy back with ", Command("facechain submit --batch COPY --upload-only"))
+PUT_BACK: Final = Step("upload a copy again with ", Command("facechain submit --batch COPY --upload-only"))
 """For files that were uploaded once. It must not be advised for others, because it would publish them."""
 PUT_LIST_BACK: Final = Step(
-    "put the file list back with ",
+    "upload the file list again with ",
     Command("facechain submit --batch COPY --upload-only --no-objects"),
     ", which publishes nothing else",
 )
@@ -84,7 +89,7 @@ def restore_store(backup: Path | None, data_dir: Path | None) -> Step:
     command = command_in(data_dir, "db", "restore", str(backup or "BACKUP"), "--replace")
     if backup is None:
         return Step("if a backup has them, stop the node and run ", command)
-    return Step("unless a peer brings the blocks, stop the node and run ", command)
+    return Step("if no peer supplies the blocks, stop the node and run ", command)
 
 
 def lost_blocks(
@@ -97,12 +102,12 @@ def lost_blocks(
     """
     give_up = Step("stop the node and run ", abandon_command(data_dir))
     if is_replaced:
-        return Plan(Step("once the administrators confirm that they have given those blocks up, ", give_up))
+        return Plan(Step("once the administrators confirm that they have abandoned those blocks, ", give_up))
     return Plan(
-        "if the store's disk is only unmounted, stop the node and mount it" if is_empty else None,
+        "if the store's disk is just not mounted, stop the node and mount it" if is_empty else None,
         _from_a_node("the blocks", data_dir),
         restore_store(backup, data_dir),
-        Step("if neither a node nor a backup has them, give them up: ", give_up),
+        Step("if no node or backup has them, abandon them: ", give_up),
     )
 
 
@@ -128,7 +133,8 @@ def absent_peers(data_dir: Path | None) -> Plan:
 
 def _from_a_node(what: str, data_dir: Path | None) -> Step:
     return Step(
-        f"if another node has {what}, connect this node to it while both run: ", add_peer_command(data_dir)
+        f"if another node has {what}, connect this node to it while both are running: ",
+        add_peer_command(data_dir),
     )
 
 
@@ -141,13 +147,13 @@ def restore_uploads(backup: str = "BACKUP", data_dir: Path | None = None) -> Ste
 def lost_files(data_dir: Path | None = None, *, put_back: Step = PUT_BACK) -> Plan:
     """Return the advice for uploaded images, lists and attachments that are lost or damaged."""
     return Plan(
-        "a running node asks its peers",
-        Step("if none has the files, ", restore_uploads(data_dir=data_dir)),
+        "while the node is running, it requests the files from its peers",
+        Step("if no peer has the files, ", restore_uploads(data_dir=data_dir)),
         Step("if no backup has them, ", put_back),
     )
 
 
-LOST_FILES: Final = lost_files(put_back=Step(DOCTOR, " says how to put a copy back"))
+LOST_FILES: Final = lost_files(put_back=Step(DOCTOR, " explains how to upload a copy again"))
 """For logs and alerts, which do not know whether the set's files are meant to be public."""
 
 
@@ -162,7 +168,8 @@ def damaged_key(path: Path) -> Step:
     """Return the advice for a key file. Only the node's own key can be made anew."""
     if path.name == "node-key.pem":
         return Plan(
-            copy_from_backup(path, path.name), "without one, rename it, and the node gets a new identity"
+            copy_from_backup(path, path.name),
+            "if you have no backup, rename the file; the node then gets a new identity",
         )
     return copy_from_backup(path, f"keys/{path.name}")
 
@@ -171,5 +178,5 @@ def damaged_vote(path: str, line: int) -> Step:
     """Return the advice for one line of a vote file. A backup's copy would lack all later votes."""
     command = Command(join_words(["sed", "-i.damaged", f"{line}d", path]))
     return Step(
-        "remove only that line, with ", command, "; the witness learns its missing votes from the node"
+        "remove only that line, with ", command, "; the witness recovers its missing votes from the node"
     )

@@ -107,7 +107,7 @@ def examine_opencv() -> Iterator[DoctorFinding]:
 def examine_onnx_runtime() -> Iterator[DoctorFinding]:
     """Check the same for ONNX Runtime, whose packages for the CPU and the GPU share their files."""
     if installed := installed_onnx_runtimes():
-        loss, cure = "portraits cannot be generated, nor photographs anonymised", onnx_runtime_repair_advice()
+        loss, cure = "you cannot generate portraits or anonymise photographs", onnx_runtime_repair_advice()
         yield from _examine_packages("ONNX Runtime", "onnxruntime", installed, loss=loss, cure=cure)
 
 
@@ -118,7 +118,7 @@ def _examine_packages(
     if getattr(find_spec(module), "origin", None) is None:
         yield problem(title, f"the files of {names} are missing, so {loss}", cure)
     elif len(installed) > 1:
-        yield warning(title, f"{names} overwrite each other's module {module}", cure)
+        yield warning(title, f"{names} overwrite each other's {module} module", cure)
 
 
 def examine_owner(config: NodeConfig) -> Iterator[DoctorFinding]:
@@ -135,7 +135,7 @@ def examine_owner(config: NodeConfig) -> Iterator[DoctorFinding]:
         )
         yield (problem if is_needed and not runs_as_root else warning)(
             "owner",
-            f"user {owner.uid} owns the data directory, but cannot use {join_names(names)}",
+            f"user {owner.uid} owns the data directory, but cannot access {join_names(names)}",
             Step("as root, run ", Command(f"chown -R {owner.uid}:{owner.gid} {places}")),
         )
 
@@ -155,12 +155,16 @@ def examine_checkpoint(height: int, checkpoint_height: int | None) -> DoctorFind
     This matters for images registered after the last checkpoint. Their proof files can be verified only by
     someone who also has the chain's block headers.
     """
-    cure = Step(Command("facechain checkpoint show"), " lists the administrators whose witnesses do not vote")
+    cure = Step(
+        Command("facechain checkpoint show"), " lists the administrators whose witnesses are not voting"
+    )
     if checkpoint_height is None:
-        return warning("checkpoint", "none, so proof files do not verify on other machines", cure)
+        return warning("checkpoint", "none, so proof files cannot be verified on other machines", cure)
     found = describe_checkpoint(height, checkpoint_height)
     if height - checkpoint_height > CHECKPOINT_LAG_BLOCKS:
-        return warning("checkpoint", f"{found}; proofs of newer images do not verify on other machines", cure)
+        return warning(
+            "checkpoint", f"{found}; proofs of newer images cannot be verified on other machines", cure
+        )
     return good("checkpoint", found)
 
 
@@ -191,7 +195,8 @@ def examine_peers(
         yield warning(
             "peers",
             "none, although another node was connected in the last two weeks",
-            "if that was your second node or a member's, check that it runs; a visitor's node needs nothing",
+            "if that was your second node or a member's node, check that it is running; if it was a "
+            "visitor's, you can ignore this",
         )
         return
     if bans and not connected:
@@ -200,7 +205,7 @@ def examine_peers(
         cure = Step(
             "list the bans with ",
             command_in(data_dir, "peers", "bans"),
-            ", and lift a wrong one with ",
+            ", and lift any that are mistaken with ",
             command_in(data_dir, "peers", "unban", "PEER"),
         )
         if not all(ban.get("by_operator") for ban in bans):
@@ -210,7 +215,7 @@ def examine_peers(
     for peer in named:
         if not peer["connected"]:
             found = f"{peer['peer']}: {peer['failures']} connection attempts failed"
-            yield warning("peer", found, "ask its operator, or add another peer")
+            yield warning("peer", found, "contact its operator, or add another peer")
     if not connected and not bans:
         found = "none, so the node receives no blocks from the network"
         yield warning("peers", found, Step("add one with ", add_peer_command(data_dir)))
@@ -225,9 +230,11 @@ def examine_uploads(uploads: Mapping[str, Any]) -> Iterator[DoctorFinding]:
     if not uploads["nearly_full"]:
         yield good("uploads", found)
     elif uploads["capacity_bytes"] < uploads["quota_bytes"]:
-        yield warning("uploads", f"{found}; the disk is the limit", "free disk space, or set image_store")
+        yield warning(
+            "uploads", f"{found}, limited by free disk space", "free disk space, or set image_store"
+        )
     else:
-        yield warning("uploads", found, "raise the setting uploaded_images_mib and restart the node")
+        yield warning("uploads", found, "raise the uploaded_images_mib setting and restart the node")
     if not uploads["available"]:
         cure = "check the server, the bucket and the AWS_* variables; node.log has the error"
         yield problem("image store", "not available, so images cannot be uploaded or served", cure)
@@ -239,7 +246,10 @@ def _folder(config: NodeConfig) -> DoctorFinding:
         cure = f"to check the systemd service, add --data-dir {SERVICE_DATA_DIR}"
         return problem("data directory", f"no node has run in {root}", cure)
     if not root.is_dir():
-        cure = "if the node runs as a service, name its --data-dir; otherwise start the node once"
+        cure = (
+            "if the node runs as a service, pass its data directory with --data-dir; otherwise start the "
+            "node once"
+        )
         return problem("data directory", f"{root} does not exist", cure)
     return _secrets(config)
 
@@ -275,7 +285,9 @@ def _disk(config: NodeConfig) -> DoctorFinding:
     found = f"{free / 2**30:.1f} GiB free"
     if free < needed:
         return warning(
-            "disk", found, f"free disk space: {needed / 2**30:.1f} GiB are enough for growth and an upgrade"
+            "disk",
+            found,
+            f"free up disk space; {needed / 2**30:.1f} GiB leaves enough room for growth and an upgrade",
         )
     return good("disk", found)
 
@@ -290,14 +302,16 @@ def _inodes(config: NodeConfig) -> Iterator[DoctorFinding]:
     cure = Step(
         f"delete other programs' files on the disk of {place}, or move to a file system with more inodes; ",
         Command("df -i"),
-        " counts them",
+        " shows how many are free",
     )
     if free >= FREE_INODES_MIN:
         yield good("inodes", f"{free:,} free")
     elif free:
         yield warning("inodes", f"only {free:,} more files can be created", cure)
     else:
-        yield problem("inodes", "none is free, so no file can be created, whatever space is left", cure)
+        yield problem(
+            "inodes", "none free, so no files can be created even if there is disk space left", cure
+        )
 
 
 def _nearest_existing(path: Path) -> Path:
@@ -310,7 +324,7 @@ def _descriptors(config: NodeConfig) -> DoctorFinding:
         return warning(
             "open files",
             f"at most {limit}",
-            Step(f"allow {wanted} or more, for example with ", Command("ulimit -n 65536")),
+            Step(f"raise the limit to at least {wanted}, for example with ", Command("ulimit -n 65536")),
         )
     return good("open files", f"at most {limit}")
 
@@ -355,7 +369,7 @@ def _certificate(
     try:
         certificates, _ = find_files().read()
     except (OSError, ReportedError) as error:
-        advice = advice_of(error) or "correct the files, or the settings that name them"
+        advice = advice_of(error) or "correct the files, or the settings that point to them"
         return failure(name, getattr(error, "message", str(error)), advice)
     if certificates.expires_soon:
         return warning(name, certificates.validity, RENEW_ADVICE)
@@ -367,7 +381,10 @@ def _port(name: str, endpoint: Endpoint) -> DoctorFinding:
     try:
         socket.create_server((endpoint.host, endpoint.port), family=family).close()
     except OSError as error:
-        cure = "if that is your node, name its --data-dir; otherwise stop the other program, or choose another port"
+        cure = (
+            "if your node is using the port, pass its data directory with --data-dir; otherwise stop the "
+            "other program, or choose another port"
+        )
         if error.errno != errno.EADDRINUSE:
             cure = "wait until this machine has that address, or choose another address or port"
         return problem(name, f"{endpoint}: {error.strerror}", cure)
@@ -378,6 +395,6 @@ def _peer(peer: Endpoint) -> DoctorFinding:
     try:
         socket.create_connection((peer.host, peer.port), CONNECT_SECONDS).close()
     except OSError as error:
-        reason = "no answer in time" if isinstance(error, TimeoutError) else error.strerror or str(error)
-        return warning("peer", f"{peer}: {reason}", "ask its operator, or add another peer")
-    return good("peer", f"{peer} answers")
+        reason = "connection timed out" if isinstance(error, TimeoutError) else error.strerror or str(error)
+        return warning("peer", f"{peer}: {reason}", "contact its operator, or add another peer")
+    return good("peer", f"{peer} is reachable")

@@ -28,5 +28,8 @@ def examine_image_files(layout: DataDir) -> Iterator[DoctorFinding]:
         files = find_short(folder)
         if (example := next(files, None)) is not None:
             count = 1 + sum(1 for _ in files)
-            found = f"{folder.name}/ has empty or short files, as a power cut leaves them: {count:,}, such as {example.name}"
+            found = (
+                f"{folder.name}/ contains empty or truncated files, which a power cut can cause: {count:,}, "
+                f"such as {example.name}"
+            )
             yield warning("short files", found, cure)

@@ -37,10 +37,15 @@ def examine_peer_versions(
     if version <= status.get("block_version", 1):
         return
     if old := [peer["address"] for peer in peers if _lacks(peer["user_agent"], version)]:
-        when = "before you schedule it" if upgrade is None else f"before block {upgrade['activation_height']}"
+        when = (
+            "before you schedule the upgrade"
+            if upgrade is None
+            else f"before block {upgrade['activation_height']}"
+        )
         yield warning(
             "old peers",
-            f"too old for protocol version {version}, and would stop at the switch: {join_names(old)}",
+            f"these peers do not support protocol version {version} and would stop when it takes effect: "
+            f"{join_names(old)}",
             Step(
                 f"ask their operators to install a newer release {when}; ",
                 Command("facechain peers list"),

@@ -50,9 +50,11 @@ def examine_protocol(version: int, scheduled: tuple[int, int] | None) -> DoctorF
         return good("protocol", found)
     return warning(
         "protocol",
-        f"{found}, so nobody can undo the withdrawals of a stolen key",
+        f"{found}, so withdrawals made with a stolen key cannot be undone",
         Step(
-            f"once all nodes and auditors support version {RECOMMENDED_VERSION}, administrators run ", UPGRADE
+            f"once all nodes and auditors support version {RECOMMENDED_VERSION}, the administrators should "
+            "run ",
+            UPGRADE,
         ),
     )
 
@@ -71,7 +73,8 @@ def examine_producers(administrators: int, producers: int) -> Iterator[DoctorFin
     if administrators > 1 and producers == 1:
         yield warning(
             "producers",
-            f"the network has {administrators} administrators but one producer, so its chain ends if that key is lost",
+            f"the network has {administrators} administrators but only one producer, so the chain stops if "
+            "that key is lost",
             Step(
                 "let a second organisation mine, and grant its key the role with ",
                 Command("facechain role propose producer NEW_KEY --grant --key ADMIN --wait 1"),
@@ -93,8 +96,9 @@ def examine_mining(
     if config.witness_key is not None and config.witness_depth == 0 and len(producers) > 1:
         yield warning(
             "witness depth",
-            f"witness_depth = 0 with {len(producers)} producers, so the witness may vote for a block that another's replaces",
-            "remove the line witness_depth from config.toml, and restart the node",
+            f"witness_depth = 0 with {len(producers)} producers, so the witness may vote for a block that "
+            "is later replaced by another producer's",
+            "remove the witness_depth line from config.toml and restart the node",
         )
 
 
@@ -114,10 +118,10 @@ def examine_splits(
         force = () if split["final_height"] is None else ("--force",)
         rollback = command_in(data_dir, "db", "rollback", "--to", height, "--refuse", *force)
         cure = Plan(
-            "agree with its operator which chain is right",
-            Step(Command("facechain doctor"), " on the peer names the height") if fork is None else None,
+            "agree with the peer's operator on which chain is right",
+            Step(Command("facechain doctor"), " on the peer shows the height") if fork is None else None,
             Step("if this node has the wrong chain, stop it and run ", rollback),
-            "if the peer has the wrong chain, its operator does the same with the peer's data directory",
+            "if the peer has the wrong chain, its operator should do the same with the peer's data directory",
         )
         if split["final_height"] is None:
             yield warning("fork", f"{name} follows {branch}, too far back for this node to switch", cure)
@@ -165,7 +169,7 @@ def examine_decisions(
         if item["action"] == "reinstate":
             what = "a reinstatement"
         proposer = item.get("proposer", item["approvals"][0])
-        first = f"if the owner of key {proposer} confirms having proposed this, "
+        first = f"if the owner of key {proposer} confirms that they proposed this, "
         yield waiting(what, item, first)
 
 
@@ -173,7 +177,7 @@ def _examine_suspects(proposals: list[Mapping[str, Any]]) -> Iterator[DoctorFind
     """Report the open proposals that may be a thief's. Nobody can close a proposal, so a settled theft is no warning."""
     if disputed := sum(bool(item.get("disputed")) for item in proposals):
         yield good(
-            "theft", f"open proposals of keys that are revoked as stolen: {disputed}; never approve them"
+            "theft", f"open proposals from keys that were revoked as stolen: {disputed}; never approve them"
         )
     reported = {
         item["proposer"] for item in proposals if item.get("reported_stolen_in") and not item["disputed"]
@@ -181,7 +185,7 @@ def _examine_suspects(proposals: list[Mapping[str, Any]]) -> Iterator[DoctorFind
     if reported:
         yield warning(
             "theft",
-            f"open proposals come from keys that are reported as stolen: {', '.join(sorted(reported))}",
+            f"there are open proposals from keys that were reported stolen: {', '.join(sorted(reported))}",
             Plan(
                 "do not approve them",
                 "ask the owners which key was stolen, because a thief can report other keys too",

@@ -14,24 +14,27 @@ from .doctor_findings import DoctorFinding, good, warning
 NAMED_IN_A_LINE: Final = 3
 
 _REASONS: Final = {
-    "no-room": "the disk or the quota has no room for it",
-    "oversized": "it has an image above this node's size limit",
-    "lost": "this node has lost some of its files, unless they were uploaded to another node",
-    "unavailable": "no peer hands out the missing files",
-    "no-peer": "no connected peer can pass on whole sets",
+    "no-room": "there is not enough disk space or quota for it",
+    "oversized": "it contains an image that exceeds this node's size limit",
+    "lost": "some of its files were lost on this node, or were uploaded to another node",
+    "unavailable": "no peer serves the missing files",
+    "no-peer": "no connected peer can serve complete data sets",
     "waiting": "the missing files have not arrived yet",
     "pruned": "its block is pruned on this node",
-    "not-counted": "it is new, and its files are being counted",
+    "not-counted": "it is new, and its files are still being counted",
     "hidden": "this node's operator has hidden some of its files",
     "not-uploaded": "its files were not uploaded here or to a peer, so its author may host them elsewhere",
     "disputed": "its key is disputed, so it is not mirrored",
     "not-mirrored": "this node does not mirror its author",
 }
 _CURES: Final = {
-    "no-room": "raise uploaded_images_mib, or free disk space, of which the node leaves 1 GiB unused; it deletes nothing to make room",
+    "no-room": (
+        "raise uploaded_images_mib or free up disk space; the node always leaves 1 GiB free, and never "
+        "deletes files to make room"
+    ),
     "oversized": "raise max_image_mib, and restart the node",
-    "waiting": "if that lasts, add a peer that has them, or ask the author to name this node in mirror_peers",
-    "no-peer": "add a peer that has the files; one of release 0.9.0 or earlier passes on only images of up to 4 MiB",
+    "waiting": "if this persists, add a peer that has them, or ask the author to list this node in mirror_peers",
+    "no-peer": "add a peer that has the files; peers running 0.9.0 or earlier only serve images of up to 4 MiB",
     "pruned": PRUNED_SETS,
 }
 
@@ -60,7 +63,10 @@ def _cure(state: str, put_back: Step, data_dir: Path | None) -> str | None:
     if state == "lost":
         return lost_files(data_dir, put_back=put_back)
     if state == "unavailable":
-        from_peer = "add a peer that has them; if that peer's API is closed to visitors, it must name this node in mirror_peers"
+        from_peer = (
+            "add a peer that has them; if that peer's API is closed to visitors, it must list this node in "
+            "mirror_peers"
+        )
         return Plan(from_peer, Step("otherwise ", put_back))
     return _CURES.get(state)
 
@@ -81,17 +87,16 @@ def set_rows(sets: Mapping[str, Any] | None) -> list[tuple[str, object]]:
     rows: list[tuple[str, object]] = [("data sets", _summary(sets))]
     for item in sets["others"]:
         author = f", key {item['author']}" if item["state"] == "not-mirrored" and sets["mirror"] else ""
-        rows.append(("not whole", f"{item['id']}: {_REASONS.get(item['state'], item['state'])}{author}"))
+        rows.append(("incomplete", f"{item['id']}: {_REASONS.get(item['state'], item['state'])}{author}"))
     if unnamed := sets["total"] - sets["whole"] - len(sets["others"]):
-        rows.append(("not whole", f"{unnamed:,} more"))
+        rows.append(("incomplete", f"{unnamed:,} more"))
     return rows
 
 
 def _summary(sets: Mapping[str, Any]) -> str:
-    place = "on this mirror" if sets["mirror"] else "here"
-    return f"{sets['whole']:,} of {sets['total']:,} data sets {'is' if sets['whole'] == 1 else 'are'} whole {place}"
+    return f"{sets['whole']:,} of {sets['total']:,} complete on this {'mirror' if sets['mirror'] else 'node'}"
 
 
 def _not_whole(state: str, ids: list[str]) -> str:
     more = " and others" if len(ids) > NAMED_IN_A_LINE else ""
-    return f"not whole: {', '.join(ids[:NAMED_IN_A_LINE])}{more} ({_REASONS.get(state, state)})"
+    return f"incomplete: {', '.join(ids[:NAMED_IN_A_LINE])}{more} ({_REASONS.get(state, state)})"

@@ -86,7 +86,7 @@ def _key(name: str, path: Path, kind: type[AnyKey], passphrase: bytes | None) ->
             isinstance(error, KeyRefused) and info and info.encrypted
         ):  # the node may be given another passphrase
             cure = Step("if the passphrase is right, ", damaged_key(path))
-            yield warning(name, f"FACECHAIN_PASSPHRASE does not open {path}", cure)
+            yield warning(name, f"FACECHAIN_PASSPHRASE does not unlock {path}", cure)
         else:
             yield _problem_of(name, error)
 

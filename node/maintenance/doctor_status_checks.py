@@ -43,18 +43,22 @@ def examine_status(status: Mapping[str, Any], data_dir: Path | None = None) -> I
         if lost := missing.get("lost", 0) - missing.get("lost_labels", 0):
             yield warning(
                 "lost uploads",
-                f"this node has lost {lost:,} of its uploads, and fetches them back while it has 1 GiB of free disk space",
-                Plan(lost_files(data_dir), "to give them up, stop the node and delete uploads.sqlite"),
+                f"this node has lost {lost:,} of its uploads, and will try to fetch them again as long as "
+                "it has 1 GiB of free disk space",
+                Plan(lost_files(data_dir), "to abandon them, stop the node and delete uploads.sqlite"),
             )
         if missing["damaged"]:
-            found = f"objects/damaged has {missing['damaged']:,} of the uploads, for which no good copy was found yet"
+            found = (
+                f"no intact copy has been found yet for {missing['damaged']:,} of the uploads in "
+                "objects/damaged"
+            )
             yield warning(
                 "damaged files",
                 found,
                 Plan(
-                    "unless the power was cut, check the disk",
+                    "check the disk, unless a power cut explains the damage",
                     lost_files(data_dir),
-                    "to give a file up, move it out of that folder",
+                    "to abandon a file, move it out of that folder",
                 ),
             )
 
@@ -71,15 +75,15 @@ def _labels(
     if lost := missing.get("lost_labels"):
         batches = missing["lost_label_batches"]
         found = (
-            f"this node lacks the attachments or the labels of {lost:,} of its own batches, such as {', '.join(batches)}; "
-            "they are lost or damaged, or were uploaded to another node"
+            f"this node is missing attachments or labels for {lost:,} of its own batches, such as "
+            f"{', '.join(batches)}; they are lost or damaged, or were uploaded to another node"
         )
         yield warning("lost labels", found, _labels_cure(batches, sets, data_dir))
     if others := missing.get("labels_elsewhere"):
         batches = missing["labels_elsewhere_batches"]
         found = (
-            f"this node lacks the attachments or the labels of {others:,} of other authors' batches, such as {', '.join(batches)}; "
-            "they were uploaded to another node, or lost in a restore"
+            f"this node is missing attachments or labels for {others:,} of the batches by other authors, "
+            f"such as {', '.join(batches)}; they were uploaded to another node, or lost in a restore"
         )
         if mines_alone:
             yield warning("labels", found, _labels_cure(batches, sets, data_dir))
@@ -93,7 +97,7 @@ def _labels_cure(batches: list[str], sets: Mapping[str, Any], data_dir: Path | N
         "start the node with --mirror if they were uploaded to a peer",
         lost_files(data_dir, put_back=put_back_step(sets, batches)),
         Step(
-            "to give up those of the first batch, run ",
+            "to abandon the missing files of the first batch, run ",
             command_in(data_dir, "node", "picture", "hide", marker),
         ),
     )
@@ -102,19 +106,26 @@ def _labels_cure(batches: list[str], sets: Mapping[str, Any], data_dir: Path | N
 def _published_files(
     missing: Mapping[str, Any], sets: Mapping[str, Any], data_dir: Path | None
 ) -> DoctorFinding:
-    name, found = "published files", f"this node lacks {missing['count']:,} of the published files"
+    name, found = "published files", f"this node is missing {missing['count']:,} of the published files"
     if not missing["count"]:
         lacks_others = missing.get("lost_labels") or missing.get("labels_elsewhere") or sets.get("others")
-        return good(name, "no image is missing" if lacks_others else "none is missing")
+        return good(name, "no images are missing" if lacks_others else "none are missing")
     if missing["unavailable"]:
         return warning(
             name,
             f"{found}, and no peer had {missing['unavailable']:,} of them, such as {missing['examples'][0]}",
-            Plan("to fetch files over 4 MiB too, start the node with --mirror", lost_files(data_dir)),
+            Plan(
+                "to fetch files larger than 4 MiB as well, start the node with --mirror", lost_files(data_dir)
+            ),
         )
     if missing["cache"] == "off":
         return good(name, f"{found}, because fetched_images_mib is 0")
     if missing["cache"] == "full":
-        cure = "it fetches them on demand; to keep more, raise fetched_images_mib or free disk space, and to keep all, start it with --mirror"
+        cure = (
+            "the node fetches them on demand; to keep more, raise fetched_images_mib or free up disk "
+            "space; to keep them all, start the node with --mirror"
+        )
         return warning(name, f"{found}, and its cache is full", cure)
-    return warning(name, found, "it fetches them from its peers; if the number does not fall, add a peer")
+    return warning(
+        name, found, "the node fetches them from its peers; if the number does not fall, add a peer"
+    )

@@ -43,7 +43,7 @@ class SnapshotDamage(StoreDamage):
     """A snapshot file is damaged or inconsistent, so no store was created from it."""
 
     code = "snapshot-damage"
-    advice = "download or export the file again, because no store was created from it"
+    advice = "no store was created; download or export the file again"
 
 
 class MaintenanceRefused(CodedError):

@@ -67,11 +67,11 @@ def stop_node(store: Path, *, seconds: float) -> bool | None:
         process = None if descriptor is None else _holder(number, descriptor)
     if process is None:
         raise MaintenanceRefused(
-            f"{store} is used by {user} on another machine or in another container",
+            f"{store} is in use by {user} on another machine or in another container",
             advice="stop it where it was started",
         )
     if NODE_WORDS not in pairwise(map(os.fsencode, process.arguments())):
-        raise MaintenanceRefused(f"{store} is used by {user}, which is not a node")
+        raise MaintenanceRefused(f"{store} is in use by {user}, which is not a node")
     process.send_signal(signal.SIGTERM)
     return not wait_for_end([process], seconds=seconds)
 

@@ -43,7 +43,7 @@ def examine_clock(config: NodeConfig, now_ms: int) -> DoctorFinding:
         with reading_store(config.layout.store) as reader:
             found = _diagnose(config, reader, now_ms=now_ms)
     except MaintenanceRefused:
-        return good("clock", "no block yet to compare it with")
+        return good("clock", "no blocks to compare it with yet")
     except UNREADABLE:
         return good("clock", "not compared with the newest block, which cannot be read")
     return found or good("clock", "not behind the newest block")
@@ -56,10 +56,13 @@ def _diagnose(config: NodeConfig, reader: Reader, *, now_ms: int) -> DoctorFindi
     tip_ms, latest_ms = time_ms_at(tip) if tip else genesis.time_ms, now_ms + genesis.params.future_limit_ms
     if tip_ms <= latest_ms:
         return None
-    wait = f"if the clock is right, you can wait about {duration_text((tip_ms - latest_ms) / 1_000)}, until {time_text(now_ms + tip_ms - latest_ms)}, and lose nothing, but no block is added meanwhile"
+    wait = (
+        f"if the clock is right, you can wait about {duration_text((tip_ms - latest_ms) / 1_000)}, until "
+        f"{time_text(now_ms + tip_ms - latest_ms)}; nothing is lost, but no blocks are added in the meantime"
+    )
     if genesis.time_ms > latest_ms:
         repair = Plan(
-            "no rollback can shorten that wait, because the network itself was created at a later time"
+            "a rollback cannot shorten the wait, because the network's own creation time is in the future"
         )
     else:
         kept = bisect_right(range(1, tip + 1), latest_ms, key=time_ms_at)
@@ -74,11 +77,11 @@ def _rollback_plan(config: NodeConfig, reader: Reader, removed: range, network_i
     """Return the steps that take the blocks at the heights `removed` off the chain, and let finality continue."""
     root, record, kept = config.data_dir, record_of(config.layout, reader), removed.start - 1
     final = range(removed.start, record.height_in(reader) + 1)
-    loss = f"to go on sooner, remove {_blocks(removed)} with the steps below. "
+    loss = f"to continue sooner, remove {_blocks(removed)} by following the steps below. "
     loss += (
-        f"This gives up the final {_blocks(final)}, and all proofs that rely on them"
+        f"This abandons the final {_blocks(final)} and all proofs that rely on them"
         if final
-        else "None is final"
+        else "No final blocks are affected"
     )
     if kept < lowest_target(reader):
         replace = command_in(root, "db", "restore", "BACKUP", "--replace", "--abandon-final-blocks")
@@ -97,7 +100,7 @@ def _rollback_plan(config: NodeConfig, reader: Reader, removed: range, network_i
     elsewhere = Step(
         "run ",
         DOCTOR,
-        " for every other node that has those blocks and every witness with its own data directory, "
+        " for every other node that has those blocks and every witness that has its own data directory, "
         "and tell your auditors that the chain has changed",
     )
     return Plan(
@@ -109,7 +112,7 @@ def _rollback_plan(config: NodeConfig, reader: Reader, removed: range, network_i
         Step(
             "before you publish anything else from here, run ",
             resume,
-            ", and repeat any lost decision that it names",
+            ", and repeat any lost decisions that it lists",
             kind=StepKind.RESUMES,
         ),
         elsewhere if final else None,
@@ -129,7 +132,7 @@ def _links_in(config: NodeConfig, chain: ChainReader, heights: range, network_id
     shown = list(batches.values())[:LINKS_SHOWN_MAX]
     links = " ".join(str(BatchLink(node=node, batch=batch, network=network_id)) for batch in shown)
     more = f" and {len(batches) - len(shown):,} later ones" if len(batches) > len(shown) else ""
-    return f"these links would be lost until their batches are in a block again: {links}{more}"
+    return f"these links would stop working until their batches are in a block again: {links}{more}"
 
 
 def _new_backup_folder(data_dir: Path) -> Path:

@@ -169,6 +169,6 @@ def describe_former_store(former: Path) -> Notice:
     """Return the warning that says where a replaced store is, and how to have it back."""
     command = command_in(former.parents[2], "db", "restore", str(former), "--replace")
     return Notice(
-        f"the former store is kept in {former} until you delete it, and is in no backup",
+        f"the former store is kept in {former} until you delete it, and is not included in backups",
         Step("if it is readable and you want it back, run ", command),
     )

@@ -135,9 +135,9 @@ def require_store(folder: Path) -> Path:
         return path
     check_mounted(folder)
     layout = DataDir(root=folder.parent)
-    advice = Step("no node has run in that directory, so name the node's data directory with --data-dir")
+    advice = Step("no node has run in that directory, so specify the node's data directory with --data-dir")
     if belongs_to_node(layout):
-        advice = Step("run ", command_in(layout.root, "doctor"), ", which says what the node has lost")
+        advice = Step("run ", command_in(layout.root, "doctor"), " to see what the node has lost")
     raise MaintenanceRefused(f"there is no store at {path}", advice=advice)
 
 

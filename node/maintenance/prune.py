@@ -57,7 +57,7 @@ def check_not_a_mirror(data_dir: DataDir) -> None:
     deciding = (path for path in files if path in {newest, data_dir.config_file})
     if any(load_config(overrides={"data_dir": data_dir.root}, config_file=path).mirror for path in deciding):
         raise MaintenanceRefused(
-            "this node is a mirror, and needs the records of old batches to hand them out",
+            "this node is a mirror, and needs the records of old batches to serve them",
             advice=f"to prune it anyway, set `mirror = false` in {data_dir.config_file}",
         )
 
@@ -73,8 +73,9 @@ def describe_pruning(folder: Path, keep: int) -> str | None:
         check_known_versions(reader, "the store", below=heights.stop)
         count = len(sets_in(reader, heights))
     return (
-        f"after pruning, this node can no longer hand out or prove {count:,} {'data set' if count == 1 else 'data sets'}, "
-        f"nor give a new node the blocks below {heights.stop}; unless another node has the whole chain, their links stop working"
+        f"after pruning, this node will no longer be able to serve or prove {count:,} "
+        f"{'data set' if count == 1 else 'data sets'}, or send the blocks below {heights.stop} to a new "
+        "node; links to pruned data sets will stop working unless another node has the full chain"
     )
 
 

@@ -113,10 +113,12 @@ def reindex_node(
     def check(dropped: DroppedBlocks) -> None:
         if not force and not has_peers():
             raise MaintenanceRefused(
-                f"nothing was changed, because this node has no configured peer, and a reindex would drop {dropped}",
+                "nothing was changed, because this node has no configured peers, and a reindex would drop "
+                f"{dropped}",
                 advice=Plan(
                     UNUSABLE_STORE,
-                    f"only if no backup reaches block {dropped.heights[0]}, add --force to drop the blocks",
+                    f"as a last resort, if no backup reaches block {dropped.heights[0]}, add --force to "
+                    "drop the blocks",
                 ),
             )
         before_drop(dropped)

@@ -67,7 +67,7 @@ def require_disk_space(folder: Path, size_bytes: int) -> None:
     if free is not None and free < size_bytes:
         raise MaintenanceRefused(
             f"{folder} has {free:,} bytes free, but the new file needs {size_bytes:,}",
-            advice="free some space",
+            advice="free up some disk space",
         )
 
 

@@ -147,7 +147,7 @@ def _checked_ids(reader: Reader, heights: Iterable[int], wanted: Collection[byte
         missing -= {item.id for item in _statements(reader, height)}
     if missing:
         raise MaintenanceRefused(
-            "--drop names statements that are neither in the removed blocks nor in the mempool: "
+            "--drop lists statements that are neither in the removed blocks nor in the mempool: "
             f"{', '.join(sorted(item.hex() for item in missing))}"
         )
     return set(wanted)

@@ -177,13 +177,15 @@ def import_into_node(
     if not has_other_administrators(genesis, administrators, quorum):
         reindex = old_checkpoints_advice(layout.root, is_pruned=False, is_running=False)
         return summary, Concern(
-            "a snapshot lacks the data that proves its checkpoints, so audits at this node can give UNVOUCHED "
-            "until the next checkpoint",
-            "wait for that checkpoint" if is_pruned else Step("wait for that checkpoint, or, ", reindex),
+            "a snapshot does not include the data that proves its checkpoints, so audits on this node may "
+            "report UNVOUCHED until the next checkpoint",
+            "wait for that checkpoint"
+            if is_pruned
+            else Step("wait for that checkpoint; alternatively, ", reindex),
         )
     return summary, Concern(
-        "the administrators have changed, and a snapshot lacks the data that proves this, "
-        "so audits at this node can give UNVOUCHED",
+        "the administrators have changed, and a snapshot does not include the data that proves this, so "
+        "audits on this node may report UNVOUCHED",
         old_checkpoints_advice(layout.root, is_pruned=is_pruned, is_running=False),
     )
 

@@ -49,7 +49,8 @@ def take_free_id(folder: Path) -> None:
         if status != _TAKEN:
             os._exit(status)
     raise StoreBusy(
-        f"cannot read {folder}: other readers use all {TRIES_MAX} process ids tried", advice="try again"
+        f"cannot read {folder}: all {TRIES_MAX} process ids that were tried are in use by other readers",
+        advice="try again",
     )
 
 

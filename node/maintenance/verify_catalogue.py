@@ -47,7 +47,7 @@ class CatalogueDamage(StoreDamage):
     def __init__(self, place: str, *, expected: str, got: str) -> None:
         super().__init__(place, expected=expected, got=got)
         self.advice = Step(
-            "the chain is intact, and the node builds the catalogue again at its next start if you run ",
+            "the chain is intact; to have the node rebuild the catalogue when it next starts, run ",
             Command(f"rm {shlex.quote(place)}*"),
         )
 
@@ -75,7 +75,9 @@ def _check_copy(layout: DataDir, report: VerifyReport, progress: Progress) -> No
         _complete(rebuilt, chain, report.height, progress)
         try:
             if _checked_format(copy) not in {FORMAT, *UPGRADED_FORMATS}:
-                report.not_checked.append(f"{path}, which has another format, so the node builds it again")
+                report.not_checked.append(
+                    f"{path}, which is in a different format, so the node will rebuild it"
+                )
                 return
             _complete(copy, chain, report.height, progress)
             rows = _compare(copy, rebuilt, report.pruned_below)

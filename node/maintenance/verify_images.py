@@ -55,7 +55,7 @@ def check_images(layout: DataDir, report: VerifyReport, progress: Progress) -> N
     _check_attached(layout.objects / ATTACHED_FOLDER, report, progress)
     aside.load()
     if waiting := sorted(digest.hex() for digest in aside.digests if digest not in uploads):
-        report.not_checked.append(f"damaged uploads that wait in {aside.folder}: {join_names(waiting)}")
+        report.not_checked.append(f"damaged uploads set aside in {aside.folder}: {join_names(waiting)}")
     if bucket := image_store_of(layout):
         report.not_checked.append(f"the uploaded images in {bucket}, which the node checks as it reads them")
 

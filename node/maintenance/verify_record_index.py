@@ -156,5 +156,5 @@ def note_runs(job: VerifyContext, rows: int) -> None:
     left = job.reader.count(Table.PIXELS) + job.reader.count(Table.FILES)
     if left:
         job.report.not_checked.append(
-            f"{left} rows of schema 1: nothing reads them; starting the node removes them"
+            f"{left} rows of schema 1: they are unused, and are removed when the node starts"
         )

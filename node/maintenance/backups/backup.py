@@ -58,8 +58,7 @@ from .non_store_files import (
 )
 
 KEYS_WARNING: Final = (
-    "this backup is secret, because it has the private keys and seeds; "
-    "if a key has a passphrase, keep that separately"
+    "keep this backup secret, because it contains private keys and seeds; store any passphrases separately"
 )
 
 
@@ -136,10 +135,10 @@ def back_up(layout: DataDir, out: Path, progress: Progress = silent, *, with_key
                 shutil.rmtree(copy.store, ignore_errors=True)
                 raise
         if with_keys and copy.open_secrets():
-            notes.append(f"the file system of {out} does not keep other users from reading the keys")
+            notes.append(f"the file system of {out} does not prevent other users from reading the keys")
     if broken_links:
         notes.append(
-            f"these links in {layout.root} have no target, and were not copied: {join_names(broken_links)}"
+            f"these links in {layout.root} are broken and were not copied: {join_names(broken_links)}"
         )
     return replace(done, warnings=(*done.warnings, *lost_blocks, *notes))
 
@@ -155,7 +154,8 @@ def _check_lost_blocks(layout: DataDir, out: Path) -> list[str]:
         plan = plan_for_loss(layout, lost, own)
         if folder := find_backup(lost, own, (out.absolute().parent / name for name in TIMER_BACKUPS)):
             raise MaintenanceRefused(
-                f"no backup was made, because {folder} has blocks that the store has lost, and must not be replaced",
+                f"no backup was made: {folder} contains blocks that the store has lost, so it must not be "
+                "replaced",
                 advice=plan if lost.is_replaced else restore_store(folder, layout.root),
             )
     return [Notice(lost.describe_loss(), plan)]
@@ -176,7 +176,8 @@ def _check_target(copy: DataDir) -> None:
         marker = read_marker(copy.store)
         if marker is not None and marker.state is BackupState.COMPLETE:
             raise MaintenanceRefused(
-                f"{copy.root} is not empty: it has a finished backup", advice="choose a new or empty folder"
+                f"{copy.root} is not empty: it already contains a finished backup",
+                advice="choose a new or empty folder",
             )
         if marker is not None and marker.state is BackupState.UNFINISHED:
             found -= {copy.store.name, *_other_names(copy)}

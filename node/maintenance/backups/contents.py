@@ -59,7 +59,7 @@ class BackupDamage(StoreDamage):
     def __init__(self, root: Path, faults: str, *, has_store: bool = True) -> None:
         """Describe the `faults` of the backup in `root`. Without an intact store, nothing can be restored from it."""
         super().__init__(f"the backup {root}", expected=INTACT, got=faults)
-        rest = ", or add --allow-damaged to `db restore`, which then restores its intact files"
+        rest = ", or add --allow-damaged to `db restore` to restore only the intact files"
         self.advice = f"use another backup{rest if has_store else ''}"
 
 
@@ -232,7 +232,7 @@ def _fault_of(path: Path, *, sha256: str | None, size_bytes: int | None = None) 
     """Say how a file differs from the size and hash that are given, or return None if it does not."""
     try:
         if size_bytes is not None and (size := path.stat().st_size) != size_bytes:
-            return f"has {size:,} bytes instead of {size_bytes:,}"
+            return f"is {size:,} bytes long instead of {size_bytes:,}"
         return None if sha256 is None or _sha256(path) == sha256 else "has changed"
     except (FileNotFoundError, NotADirectoryError, IsADirectoryError):
         return "is missing"

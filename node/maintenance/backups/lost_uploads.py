@@ -70,18 +70,18 @@ class LostUploads:
         text = f"the node has lost {len(lost):,} of its uploads, such as {lost[0]}"
         if self.taken:
             return f"{text}; {self.folder} has {len(self.taken):,} of them from an earlier backup"
-        return text if self.node is None else f"{text}, and {self.folder} lacks them too"
+        return text if self.node is None else f"{text}, and {self.folder} does not have them either"
 
     def advice(self) -> Plan:
         """Return the steps for recovering the lost uploads, or for accepting their loss."""
-        give_up = Step(DOCTOR, " says how to give them up instead")
+        give_up = Step(DOCTOR, " explains how to abandon them instead")
         if self.is_list_replaced:
-            give_up = Step("to give images up instead, stop the node and delete its uploads.sqlite")
+            give_up = Step("to abandon the images instead, stop the node and delete its uploads.sqlite")
         if self.taken:
             return Plan(restore_uploads(str(self._lasting_folder()), self.node), give_up)
         put_back = PUT_BACK
         if self.lacks_list:
-            put_back = Step(PUT_LIST_BACK, ", and run ", DOCTOR, " for what is still lost")
+            put_back = Step(PUT_LIST_BACK, ", and run ", DOCTOR, " to see what is still missing")
         from_backup = Step("if another backup has them, ", restore_uploads(data_dir=self.node))
         return Plan(from_backup, Step("otherwise ", put_back), give_up)
 

@@ -19,7 +19,7 @@ def files_named_elsewhere(layout: DataDir) -> list[str]:
     try:
         config = load_config(overrides={"data_dir": layout.root})
     except SettingsError as error:
-        return [f"could not check whether the settings name further files: {error}"]
+        return [f"could not check whether the settings refer to other files: {error}"]
     copied = [layout.genesis_file, *(layout.root / item.name for item in items_of(with_keys=True))]
     warnings = []
     for name in SETTINGS:
@@ -29,7 +29,9 @@ def files_named_elsewhere(layout: DataDir) -> list[str]:
         if name == "data_dir" or not isinstance(value, Path):
             continue
         if not any(value.absolute().is_relative_to(place.absolute()) for place in copied):
-            warnings.append(f"the setting {name} names {value}, which was not copied; back it up separately")
+            warnings.append(
+                f"the {name} setting points to {value}, which was not copied; back it up separately"
+            )
     return warnings
 
 

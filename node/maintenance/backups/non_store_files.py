@@ -219,7 +219,7 @@ def image_store_of(layout: DataDir) -> str | None:
             row = index.execute("SELECT url FROM bucket").fetchone()
     except sqlite3.Error:
         row = None
-    return str(row[0]) if row else "the bucket of the setting image_store"
+    return str(row[0]) if row else "the image_store bucket"
 
 
 def restore_files(

@@ -113,13 +113,15 @@ def _restored_tokens(layout: DataDir, done: Backup) -> Iterator[str]:
     names = sorted(path.stem for path in layout.tokens.glob("*.json"))
     if names and layout.tokens.name in restored:
         yield Notice(
-            f"these API tokens are back from the backup, and work even if you have dropped them since: {', '.join(names)}",
+            "these API tokens were restored from the backup and are valid again, even if you had dropped "
+            f"them: {', '.join(names)}",
             Step("to drop one again, run ", command_in(layout.root, "node", "token", "drop", "NAME")),
         )
     if files := sorted(restored & {layout.api_token_file.name, layout.admin_token_file.name}):
         yield Notice(
-            f"these token files are back from the backup: {', '.join(files)}",
-            "if you have replaced one since, remove it, and the next start makes a new token",
+            f"these token files were restored from the backup: {', '.join(files)}",
+            "if you replaced a token after the backup was made, delete its file; the node creates a new "
+            "one when it starts",
         )
 
 
@@ -127,12 +129,13 @@ def _store_exists(source: DataDir, layout: DataDir, reading: Access) -> Maintena
     loss = ""
     with suppress(*UNREADABLE):
         if dropped := _dropped_by(source, layout, reading):
-            loss = f", which drops {dropped}"
+            loss = f", because it drops {dropped}"
     return MaintenanceRefused(
         f"{layout.store} already contains a store",
         advice=Plan(
-            "add --uploads-only to put back only lost files, or copy a single damaged file from the backup",
-            f"only if the store itself is damaged, add --replace{loss}",
+            "add --uploads-only to restore only the lost files, or copy a single damaged file from the "
+            "backup",
+            f"add --replace only if the store itself is damaged{loss}",
         ),
     )
 
@@ -183,7 +186,9 @@ def restore_only_uploads(
         check_links(layout.root)
         files = (restore_uploads(backup, layout.root, reading=reading, skip=skip),) if has_uploads else ()
         sync_folder(layout.root)
-    warnings = () if found.is_whole else (f"only a part was restored, because {found.describe_faults()}",)
+    warnings = (
+        () if found.is_whole else (f"the backup was only partly restored, because {found.describe_faults()}",)
+    )
     return dataclasses.replace(check_copy(layout), files=files, warnings=warnings)
 
 
@@ -222,7 +227,7 @@ def _put_back(
         sync_folder(layout.store)
     warnings = [f"not checked: {item}" for item in found.not_checked]
     if not found.is_whole:
-        warnings.insert(0, f"only a part was restored, because {found.describe_faults()}")
+        warnings.insert(0, f"the backup was only partly restored, because {found.describe_faults()}")
     if with_keys:
         warnings += _other_keys(source, layout, reading) + _added_keys(layout, own_keys)
     if former is not None:
@@ -270,8 +275,8 @@ def _added_keys(layout: DataDir, before: set[str]) -> list[str]:
     added = (path for path in sorted(layout.keys.glob("*.pem")) if before and path.name not in before)
     return [
         Notice(
-            f"{path} is back from the backup",
-            "if that key now works elsewhere and has a backup there, delete this file",
+            f"{path} was restored from the backup",
+            "if that key is now used and backed up elsewhere, delete this file",
         )
         for path in added
     ]
@@ -284,9 +289,9 @@ def _other_keys(source: DataDir, layout: DataDir, reading: Access) -> list[str]:
     present = {name: layout.keys / name for name in sorted(saved)}
     return [
         Notice(
-            f"{path} differs from the backup's key of that name, and was kept",
+            f"{path} was kept, but differs from the key of the same name in the backup",
             Step(
-                "to add the backup's, run ",
+                "to import the key from the backup as well, run ",
                 command_in(layout.root, "key", "import", "NEW_NAME", str(source.keys / name)),
             ),
         )
