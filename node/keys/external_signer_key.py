@@ -75,8 +75,9 @@ class CommandPrivateKey(Ed25519PrivateKey):
             raise self._error(f"key {self.public.hex()} cannot sign: {error}") from error
         except InvalidSignature:
             raise self._error(
-                f"the signing command {self.command[0]} wrote {len(signature)} bytes that are not an Ed25519 "
-                f"signature by key {self.public.hex()}; it must sign its whole input, and write 64 raw bytes"
+                f"the signing command {self.command[0]} wrote {len(signature)} bytes that are not an "
+                f"Ed25519 signature by key {self.public.hex()}; it must sign its entire input and write 64 "
+                "raw bytes"
             ) from None
         return signature
 
@@ -84,8 +85,8 @@ class CommandPrivateKey(Ed25519PrivateKey):
         """Sign a test message twice. Raises KeySigningError unless both signatures are valid and equal."""
         if self.sign(TRIAL_MESSAGE) != self.sign(TRIAL_MESSAGE):
             raise KeySigningError(
-                f"the signing command {self.command[0]} gave two different signatures for one message, so "
-                "encrypted batches could not be decrypted again",
+                f"the signing command {self.command[0]} produced two different signatures for the same "
+                "message, so you would not be able to decrypt your encrypted batches",
                 advice="use deterministic Ed25519 (RFC 8032)",
             )
 
@@ -93,7 +94,9 @@ class CommandPrivateKey(Ed25519PrivateKey):
         self.private_bytes_raw()
 
     def private_bytes_raw(self) -> NoReturn:
-        raise self._error(f"key {self.public.hex()} stays with its signing command, and cannot be copied")
+        raise self._error(
+            f"key {self.public.hex()} is held by an external signing command and cannot be copied"
+        )
 
     def __copy__(self) -> Self:
         return self
@@ -112,5 +115,5 @@ def parse_public_key(content: bytes) -> bytes:
     except UnsupportedAlgorithm as error:
         raise ValueError(str(error)) from error
     if not isinstance(key, Ed25519PublicKey):
-        raise ValueError("the key is of another algorithm")  # noqa: TRY004 - a fault of the file
+        raise ValueError("the key uses a different algorithm")  # noqa: TRY004 - a fault of the file
     return key.public_bytes_raw()

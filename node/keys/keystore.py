@@ -123,7 +123,7 @@ def write_key_file(path: Path, key: LedgerKey | NodeKey, passphrase: bytes | Non
         else pkcs8.encode_pem(private, passphrase)
     )
     if len(text) > MAX_FILE_BYTES:
-        raise KeyFileInvalid("the signing command is too long for a key file", advice="put it into a script")
+        raise KeyFileInvalid("the signing command is too long for a key file", advice="put it in a script")
     _create(path, text.encode())
 
 
@@ -147,12 +147,14 @@ def read_key_file(path: Path, key_type: type[AnyKey], ask: Ask) -> AnyKey:
     info = _inspect(path, text)
     if info.kind is not _KINDS[key_type]:
         raise KeyRefused(
-            f"{path} is a {info.kind} key, but a {_KINDS[key_type]} key is needed", advice="name another key"
+            f"{path} is a {info.kind} key, but a {_KINDS[key_type]} key is needed",
+            advice="specify a different key",
         )
     key = key_type(_command_key(path, text, info.public) if info.external else _decrypt(path, text, ask))
     if key.public != info.public:
         raise KeyFileInvalid(
-            f"{path} names public key {info.public.hex()}, but contains the private key of {key.public.hex()}",
+            f"{path} lists public key {info.public.hex()}, but contains the private key of "
+            f"{key.public.hex()}",
             advice=damaged_key(path),
         ).with_values(expected=f"the private key of {info.public.hex()}", got=f"that of {key.public.hex()}")
     return key
@@ -252,7 +254,7 @@ class Keystore:
         kind = _kind(source, text)
         if kind is KeyKind.NODE:
             raise KeyRefused(
-                f"{source} is a node key, but a ledger key is needed", advice="name another file"
+                f"{source} is a node key, but a ledger key is needed", advice="specify a different file"
             )
         used: list[bytes] = []
 
@@ -309,7 +311,7 @@ def _inspect(path: Path, text: str) -> KeyInfo:
     kind, line = _kind(path, text), _PUBLIC_LINE.search(text)
     if kind is None or line is None:
         raise KeyFileInvalid(
-            f"{path} lacks the lines Facechain-Key and Facechain-Public",
+            f"{path} is missing the Facechain-Key and Facechain-Public lines",
             advice="; ".join(filter(None, (_if_damaged(path), _IMPORT_ADVICE))),
         )
     external = kind is KeyKind.LEDGER and _SIGNER_LINE.search(text) is not None
@@ -332,7 +334,7 @@ def _command_key(path: Path, text: str, public: bytes) -> CommandPrivateKey:
     """
     if path.stat().st_uid not in {0, real_uid()}:  # the real id, since root may be acting as the owner
         raise KeyRefused(
-            f"{path} names a signing command, but belongs to another user",
+            f"{path} contains a signing command, but belongs to another user",
             advice="run facechain as that user",
         )
     try:

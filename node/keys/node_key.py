@@ -30,4 +30,4 @@ def open_node_key(data_dir: Path) -> NodeKey:
 
 
 def _no_passphrase(name: str) -> bytes:
-    raise KeyRefused(f"the node key {name} is encrypted, but a node key must have no passphrase")
+    raise KeyRefused(f"the node key {name} is encrypted, but a node key must not have a passphrase")

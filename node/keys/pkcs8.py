@@ -62,7 +62,9 @@ def encode_pem(key: Ed25519PrivateKey | X25519PrivateKey, passphrase: bytes | No
     if passphrase is None:
         return _pem(PLAIN_LABEL, plain)
     if not 1 <= len(passphrase) <= MAX_PASSPHRASE_BYTES:
-        raise ValueError(f"a passphrase must have 1 to {MAX_PASSPHRASE_BYTES} bytes, not {len(passphrase)}")
+        raise ValueError(
+            f"a passphrase must be 1 to {MAX_PASSPHRASE_BYTES} bytes long, not {len(passphrase)}"
+        )
     return _pem(ENCRYPTED_LABEL, _encrypt(plain, passphrase))
 
 
@@ -77,7 +79,7 @@ def decode_pem(text: str, passphrase: bytes | None) -> Ed25519PrivateKey:
     """
     key = _load(text, passphrase)
     if not isinstance(key, Ed25519PrivateKey):
-        raise NotPkcs8(f"a key of another type: {type(key).__name__}")
+        raise NotPkcs8(f"wrong key type: {type(key).__name__}")
     return key
 
 
@@ -85,7 +87,7 @@ def decode_view_pem(text: str, passphrase: bytes | None) -> X25519PrivateKey:
     """Read an X25519 key from PEM text. Raises the same errors as `decode_pem`."""
     key = _load(text, passphrase)
     if not isinstance(key, X25519PrivateKey):
-        raise NotPkcs8(f"a key of another type: {type(key).__name__}")
+        raise NotPkcs8(f"wrong key type: {type(key).__name__}")
     return key
 
 
@@ -104,7 +106,7 @@ def _load_exactly(text: str, passphrase: bytes | None) -> object:
     except (ValueError, TypeError) as error:
         if encrypted and _is_intact(text):
             raise WrongPassphrase from error
-        raise NotPkcs8("damaged or cut short") from error
+        raise NotPkcs8("damaged or truncated") from error
     except Exception as error:  # the library has its own errors for unsupported keys
         raise NotPkcs8(f"not readable: {type(error).__name__}") from error
 
@@ -122,7 +124,7 @@ def pem_block(text: str) -> str:
         if found:
             body, closed, _ = rest.partition(end)
             if not closed:
-                raise NotPkcs8("cut short: no END line")
+                raise NotPkcs8("truncated: no END line")
             return f"{begin}{body}{end}\n"
     raise NotPkcs8("no private key in PEM form")
 

@@ -106,18 +106,23 @@ class NodeConfig:
         default_factory=default_data_dir,
         metadata={
             "kind": PATH,
-            "about": "the folder in which the node keeps its store, keys and settings; default: the user's data folder, ~/.local/share/facechain on Linux",
+            "about": (
+                "the folder where the node keeps its store, keys and settings; default: the user's data "
+                "folder, ~/.local/share/facechain on Linux"
+            ),
         },
     )
     genesis: Path | str | None = _setting(
         None,
         PATH_OR_URL,
-        "the genesis file that defines the network, or the URL of a node that serves it; default: genesis.json in the data directory, which the first start gets from `peers`",
+        "the genesis file that defines the network, or the URL of a node that serves it; default: "
+        "genesis.json in the data directory, which the node downloads from `peers` when it first starts",
     )
     network_id: str = _setting(
         "",
         NETWORK_ID,
-        "the id that the genesis must have; needed if `genesis` is a URL, and to join through `peers` without a terminal",
+        "the expected network id; required if `genesis` is a URL, or to join through `peers` "
+        "non-interactively",
     )
     listen: Endpoint = _setting(
         Endpoint(host="0.0.0.0", port=PEER_PORT),  # noqa: S104 - a peer is meant to be reached
@@ -125,7 +130,7 @@ class NodeConfig:
         "the address on which the node accepts connections from peers",
     )
     advertise: Endpoint | None = _setting(
-        None, ENDPOINT, "the address or host name at which peers reach the node, if that is not `listen`"
+        None, ENDPOINT, "the address or host name at which peers reach the node, if it differs from `listen`"
     )
     api: Endpoint = _setting(
         Endpoint(host="127.0.0.1", port=7441), ENDPOINT, "the address of the HTTP API and the explorer"
@@ -133,51 +138,59 @@ class NodeConfig:
     public_url: str = _setting(
         "",
         PUBLIC_URL,
-        "the address of the explorer for others, as behind a proxy, which links to batches have; default: `detector_url`",
+        "the explorer's public address, for example behind a proxy, used in links to batches; default: "
+        "`detector_url`",
     )
     mirror_urls: tuple[str, ...] = _setting(
         (),
         MIRROR_URLS,
-        "the addresses of up to three nodes that mirror this one; links name them, so that they work when this node is gone",
+        "the addresses of up to three nodes that mirror this one; links include them, so that the links "
+        "still work if this node goes away",
     )
     operator_url: str = _setting(
         "",
         URL,
-        "a page that tells visitors where to get facechain and whom to ask; a batch's page shows it as the operator's word",
+        "a page that tells visitors where to get facechain and who to contact; batch pages show it as "
+        "information from the operator",
     )
     downloads_at_once: int = _setting(
         DOWNLOADS_AT_ONCE,
         whole(0, DOWNLOADS_AT_ONCE_MAX),
-        "how many zips or tables of batches the node sends at a time; 0 offers none",
+        "the maximum number of batch downloads (zip files or tables) served at the same time; 0 disables "
+        "them",
     )
     download_portraits_max: int = _setting(
         DOWNLOAD_PORTRAITS_MAX,
         whole(0, 2**32),
-        "how many portraits the node regenerates for one zip, if it lacks their files; all downloads share one core",
+        "the maximum number of portraits that the node regenerates for one zip file when it does not have "
+        "the images; all downloads share one core",
     )
     api_token_file: Path | None = _setting(
         None,
         PATH,
-        "the file with the token for requests that write; default: api-token in the data directory",
+        "the file containing the token for write requests; default: api-token in the data directory",
     )
     api_admin_token_file: Path | None = _setting(
         None,
         PATH,
-        "the file with the token for changing peers and bans; default: admin-token in the data directory",
+        "the file containing the token for changing peers and bans; default: admin-token in the data "
+        "directory",
     )
     api_admin: tuple[PeerPattern, ...] = _setting(
-        (), listed(PATTERN), "other addresses than this machine's from which peers and bans may be changed"
+        (),
+        listed(PATTERN),
+        "addresses, besides this machine's own, that are allowed to change peers and bans",
     )
     api_read_token: bool = _setting(
-        default=False, kind=FLAG, about="whether requests that only read need a token too"
+        default=False, kind=FLAG, about="whether read-only requests also require a token"
     )
     api_detect_only: bool = _setting(
-        default=False, kind=FLAG, about="whether to serve only the page /detect and the routes that it needs"
+        default=False, kind=FLAG, about="whether to serve only the /detect page and the routes that it needs"
     )
     api_faces: bool = _setting(
         default=True,
         kind=FLAG,
-        about="whether to serve faces by their address, /v1/batches/ID/faces/TEXT, which other sites may embed",
+        about="whether to serve faces at /v1/batches/ID/faces/TEXT, so that other sites can embed them",
     )
     api_origins: tuple[str, ...] = _setting(
         (), listed(ORIGIN), "origins whose web pages may read the API (CORS); * allows all"
@@ -186,10 +199,10 @@ class NodeConfig:
         (), listed(PEER), "peers that the node always stays connected to; the default port is 7440"
     )
     max_inbound: int = _setting(
-        64, whole(0, CONNECTIONS_MAX), "how many connections peers may open to this node"
+        64, whole(0, CONNECTIONS_MAX), "the maximum number of incoming peer connections"
     )
     max_outbound: int = _setting(
-        8, whole(0, CONNECTIONS_MAX), "how many connections this node opens to peers that it discovers"
+        8, whole(0, CONNECTIONS_MAX), "the maximum number of outgoing connections to discovered peers"
     )
     allow: tuple[PeerPattern, ...] = _setting(
         (), listed(PATTERN), "if this list is not empty, the node connects only with these peers"
@@ -203,7 +216,10 @@ class NodeConfig:
     mirror: bool = _setting(
         default=False,
         kind=FLAG,
-        about="whether to keep every published file for good, as if it had been uploaded to this node; a mirror stays one until this is set to false",
+        about=(
+            "whether to keep every published file permanently, as if it had been uploaded to this node; "
+            "once enabled, mirroring stays on until this is set to false"
+        ),
     )
     mirror_authors: tuple[str, ...] = _setting(
         (),
@@ -213,49 +229,69 @@ class NodeConfig:
     mirror_peers: tuple[PeerPattern, ...] = _setting(
         (),
         listed(PATTERN),
-        "mirrors that get this node's files at full speed, and also if its API is closed to visitors; those in `peers` and `allow` do too",
+        "mirrors that may download this node's files at full speed, even if its API is closed to visitors; "
+        "nodes in `peers` and `allow` have the same access",
     )
     fetched_images_mib: int = _setting(
-        1024, whole(0, 2**30), "MiB of images to keep from peers; 0 fetches none"
+        1024, whole(0, 2**30), "the space for images fetched from peers, in MiB; 0 disables fetching"
     )
     uploaded_images_mib: int = _setting(
-        UPLOADED_IMAGES_MIB, whole(0, 2**40), "MiB of uploaded and mirrored files to keep; more are refused"
+        UPLOADED_IMAGES_MIB,
+        whole(0, 2**40),
+        "the space for uploaded and mirrored files, in MiB; once it is full, new files are refused",
     )
     max_image_mib: int = _setting(
-        MAX_HTTP_BODY_BYTES >> 20, whole(1, IMAGE_MIB_MAX), "MiB that one uploaded or mirrored image may have"
+        MAX_HTTP_BODY_BYTES >> 20,
+        whole(1, IMAGE_MIB_MAX),
+        "the maximum size of an uploaded or mirrored image, in MiB",
     )
     image_store: str = _setting(
-        "", BUCKET, "s3://BUCKET/PREFIX for uploaded images; empty keeps them in the data directory"
+        "",
+        BUCKET,
+        "where to store uploaded images, as s3://BUCKET/PREFIX; if empty, they are kept in the data "
+        "directory",
     )
     references_mib: int = _setting(
         10_240,
         whole(0, 2**30),
-        "MiB of small, never shown copies of unpublished images, which confirm matches; the oldest go first, 0 keeps none",
+        "the space, in MiB, for small copies of unpublished images, which are used to confirm matches and "
+        "are never shown; the oldest are deleted first, and 0 keeps none",
     )
     mine: bool = _setting(
-        default=False, kind=FLAG, about="whether to mine blocks, which needs a key with the role producer"
+        default=False, kind=FLAG, about="whether to mine blocks; requires a key with the producer role"
     )
     mining_key: str | None = _setting(None, KEY, "the key that signs the mined blocks")
     mining_backend: str = _setting(
         "auto",
         choice("auto", "hashlib", "compiled", "numba", "cuda"),
-        "how to search for nonces. `auto` takes machine code if the extra `mining` is installed, and otherwise `hashlib`, a loop in Python. `cuda` uses an NVIDIA card, and needs the extra `producer` and a C compiler. `facechain mine bench` compares them. If the backend that you name fails, the node mines with `hashlib`, and the log, `node status` and `doctor` say why",
+        "how to search for nonces. `auto` uses compiled code if the `mining` extra is installed, and "
+        "otherwise `hashlib`, a plain Python loop. `cuda` uses an NVIDIA GPU and requires the `producer` "
+        "extra and a C compiler. `facechain mine bench` compares them. If the backend you choose fails, "
+        "the node falls back to `hashlib` and reports why in the log, `node status` and `doctor`",
     )
-    mining_workers: int = _setting(1, whole(1, WORKERS_MAX), "how many processes search for nonces")
+    mining_workers: int = _setting(1, whole(1, WORKERS_MAX), "the number of processes that search for nonces")
     mining_pacing: bool = _setting(
         default=True,
         kind=FLAG,
-        about="whether the miner keeps to the block interval, so that the difficulty stays low; test networks and a fixed difficulty are never paced",
+        about=(
+            "whether the miner keeps to the block interval, so that the difficulty stays low; pacing never "
+            "applies on test networks or at a fixed difficulty"
+        ),
     )
     mining_catch_up: bool = _setting(
         default=True,
         kind=FLAG,
-        about="whether a miner with `peers` waits until it has caught up with one of them, after a restore or the loss of its store; `false` also ends the wait for lost final blocks, but only `db restore --abandon-final-blocks` releases the votes for them",
+        about=(
+            "whether a miner whose store was restored or lost waits until it has caught up with one of its "
+            "`peers`; `false` also ends the wait for lost final blocks, but only `db restore "
+            "--abandon-final-blocks` releases the votes for them"
+        ),
     )
     witness_key: str | None = _setting(
         None,
         KEY,
-        "an administrator's key with which the node itself votes for checkpoints; a thief of the server then has that key too",
+        "an administrator key that the node itself uses to vote for checkpoints; anyone who compromises "
+        "the server then has this key too",
     )
     witness_depth: int = _setting(
         6,
@@ -268,28 +304,34 @@ class NodeConfig:
         "the name under which this machine publishes. `produce` and `submit` then sign with `mining_key` by default, and `witness_key` proposes the name for that key if it has none",
     )
     minimum_chainwork: int = _setting(
-        0, CHAINWORK, "the node does not store a chain of headers with less total work than this"
+        0, CHAINWORK, "the minimum total work that a chain of headers must have before the node stores it"
     )
     checkpoints: tuple[PinnedBlock, ...] = _setting((), listed(PINNED), "blocks that the chain must contain")
     max_reorg: int = _setting(
         1000,
         whole(0, HEIGHT_MAX),
-        "the most blocks that the node replaces in a reorganisation; it refuses a deeper one",
+        "the maximum number of blocks that a reorganisation may replace; deeper ones are refused",
     )
     deep_reorg: int = _setting(
         6, whole(1, HEIGHT_MAX), "a reorganisation of at least this many blocks raises an alarm"
     )
     c2pa_trust: Path | None = _setting(
-        None, PATH, "a PEM file of authorities whose C2PA signers the node and the commands trust"
+        None,
+        PATH,
+        "a PEM file of the certificate authorities that the node and the commands trust for C2PA signatures",
     )
     c2pa_tsa_trust: Path | None = _setting(
-        None, PATH, "a PEM file of authorities that are trusted for C2PA time stamps only"
+        None, PATH, "a PEM file of certificate authorities that are trusted only for C2PA timestamps"
     )
     mark_certificate: Path | None = _setting(
-        None, PATH, "PEM file of the certificates that sign marked images; default: certificate/chain.pem"
+        None,
+        PATH,
+        "a PEM file of the certificate chain used to sign marked images; default: certificate/chain.pem",
     )
     mark_certificate_key: Path | None = _setting(
-        None, PATH, "private key of that certificate, with mode 0600; default: certificate/key.pem"
+        None,
+        PATH,
+        "the private key for that certificate, in a file with mode 0600; default: certificate/key.pem",
     )
     mark_sign_command: str = _setting(
         "",
@@ -299,21 +341,27 @@ class NodeConfig:
     mark_time_stamp: str = _setting(
         "",
         URLS,
-        "the RFC 3161 authority that time-stamps each marked image, and any to ask if it fails; if empty, none does",
+        "the RFC 3161 authority that timestamps each marked image, followed by any fallbacks; if empty, "
+        "images are not timestamped",
     )
     detector_url: str = _setting(
-        "", URL, "the node's public address, which its signed detection results state"
+        "", URL, "the node's public address, as stated in its signed detection results"
     )
     detector_certificate: Path | None = _setting(
-        None, PATH, "PEM file of the certificates that sign detection results; default: the node key signs"
+        None,
+        PATH,
+        "a PEM file of the certificate chain used to sign detection results; default: they are signed with "
+        "the node key",
     )
     detector_certificate_key: Path | None = _setting(
-        None, PATH, "private key of that certificate, with mode 0600"
+        None, PATH, "the private key for that certificate, in a file with mode 0600"
     )
     log_level: str = _setting(
         "info", choice("debug", "info", "warning", "error"), "the lowest level that is written to the log"
     )
-    log_json: bool = _setting(default=False, kind=FLAG, about="whether log lines are JSON objects")
+    log_json: bool = _setting(
+        default=False, kind=FLAG, about="whether to write each log line as a JSON object"
+    )
 
     @property
     def layout(self) -> DataDir:
@@ -404,7 +452,7 @@ def given_settings(
     if values.get("data_dir", root) != root:
         raise SettingsError(
             f"{found} sets data_dir to {values['data_dir']}, but the file is in {root}",
-            advice="remove the line, or name the file with --config",
+            advice="remove the line, or pass the file with --config",
         )
     return _with_remembered({**values, **top, "data_dir": root})
 
@@ -508,14 +556,15 @@ def _from_file(path: Path, *, is_root_command: bool) -> dict[str, Any]:
     for key, value in table.items():
         if isinstance(value, dict):
             raise SettingsError(
-                f"{path}: the file has no sections",
+                f"{path}: a settings file cannot have sections",
                 advice=f"remove the heading [{truncate(key, GOT_CHARACTERS_MAX)}]",
             )
         _check_known(key, str(path), SETTINGS)
     if is_root_command and owner and table.get("mark_sign_command"):
         raise SettingsError(
-            f"{path} sets mark_sign_command, but belongs to user {owner}, so root does not run that command",
-            advice="start the node as that user, or name a file of root with --config",
+            f"{path} sets mark_sign_command, but belongs to user {owner}, so the command will not be run as "
+            "root",
+            advice="start the node as that user, or use --config with a file owned by root",
         )
     return {
         key: _read(key, value, f"{path}: {key}", path.parent, is_text=False) for key, value in table.items()
@@ -543,9 +592,9 @@ def _refusal(kind: SettingType, value: object, place: str, *, is_text: bool) -> 
                     how = (
                         "separate them with commas"
                         if is_text
-                        else "give each its own quotes, with commas between"
+                        else "quote each one separately, with commas between them"
                     )
-                    return f"{place}: {_shown(item)} is several items in one; {how}"
+                    return f"{place}: {_shown(item)} contains several items; {how}"
                 return _refusal(kind.item, item, f"{place}: each item", is_text=is_text)
     fault = kind.fault(value) if isinstance(value, str) else ""
     if not fault and not is_text and isinstance(value, str) and kind.text is not str:

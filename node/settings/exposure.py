@@ -25,10 +25,13 @@ def who_gets_files(config: NodeConfig, *, peer: Endpoint, api: Endpoint) -> str:
         visitors += f" or {config.public_url}"
     peers = "the nodes that this one connects to"
     if config.allow:
-        peers = "only the nodes in the setting allow"
+        peers = "only the nodes in the allow setting"
     elif config.max_inbound:
         peers = f"{_who_reaches(peer)}, and {peers}"
-    return f"who can get the published files: as a peer, {peers}; through the API, {visitors}"
+    return (
+        f"published files can be downloaded over the peer protocol by {peers}; and through the API by "
+        f"{visitors}"
+    )
 
 
 def open_port_warning(config: NodeConfig) -> tuple[str, str] | None:
@@ -37,8 +40,11 @@ def open_port_warning(config: NodeConfig) -> tuple[str, str] | None:
         return None
     setting = "api_read_token" if config.api_read_token else "api_detect_only"
     return (
-        f"{setting} closes only the API: any node of this network that reaches the peer port gets the published images",
-        "list your peers in the setting allow, or set max_inbound = 0 if you have none",
+        (
+            f"{setting} only restricts the API: any node on this network that can reach the peer port can still "
+            "download the published images"
+        ),
+        "list your peers in the allow setting, or set max_inbound = 0 if you have none",
     )
 
 

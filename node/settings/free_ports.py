@@ -25,7 +25,7 @@ PORTS: Final = range(17_440, 32_768)
 Operating systems assign higher ports to outgoing connections, so such a port could be taken at a later start.
 """
 _ATTEMPTS: Final = 100
-_HEADING: Final = "# The default ports were taken at this node's first start, so it chose these.\n"
+_HEADING: Final = "# The default ports were in use when this node first started, so it chose these.\n"
 
 
 def avoid_taken_ports(config: NodeConfig, named: Container[str]) -> NodeConfig:

@@ -31,7 +31,7 @@ SHARES: Final = frozenset(
 """The types of file system whose files are on another machine, without the prefix `fuse.`."""
 
 SHARE_ADVICE: Final = (
-    "move the data directory to a local disk or a block volume, because a share can damage the store"
+    "move the data directory to a local disk or a block volume, because a network share can corrupt the store"
 )
 
 _log = logging.getLogger(__name__)

@@ -38,7 +38,7 @@ def describe_not_final(height: int) -> Concern:
     """Return the warning for the revocation of a stolen key in a block that is not final."""
     return Concern(
         f"the revocation in block {height} is not final, so a longer branch could still undo it",
-        Step("each administrator of a quorum runs ", vote_command(height)),
+        Step("a quorum of administrators must each run ", vote_command(height)),
     )
 
 
@@ -70,14 +70,16 @@ def quorum_concern(quorum: int, administrators: int, version: int) -> Concern | 
     majority, share = administrators // 2 + 1, f"{quorum} of {administrators}"
     if quorum < majority:
         return Concern(
-            f"{share} is no majority, so administrators who lose contact can make conflicting blocks final",
+            f"{share} is not a majority, so administrators who lose contact with each other can make "
+            "conflicting blocks final",
             _minority_advice(quorum, administrators, version),
         )
     if not lacks_spare_key(quorum, administrators):
         return None
     can_lower = majority < administrators and has_v2_rules(version)
     return Concern(
-        f"{share} leaves no key to spare, so one lost key ends all grants and checkpoints for good",
+        f"{share} leaves no key to spare, so losing one key would permanently stop all role grants and "
+        "checkpoints",
         Step("lower the quorum with ", _quorum_command(majority)) if can_lower else ADD_ADMINISTRATOR,
     )
 
@@ -91,7 +93,7 @@ def _minority_advice(quorum: int, administrators: int, version: int) -> Plan:
     if 2 * quorum == administrators:
         share = f"{quorum} of {administrators - 1}"
         steps.append(
-            Step(f"if a key is lost or being replaced, keep the quorum, and return to {share} with ", _REVOKE)
+            Step(f"if a key is lost or being replaced, keep the quorum and return to {share} with ", _REVOKE)
         )
         condition = f"only if all {administrators} keys stay in use, "
     majority = administrators // 2 + 1
@@ -99,7 +101,7 @@ def _minority_advice(quorum: int, administrators: int, version: int) -> Plan:
         steps.append(Step(condition, ADD_ADMINISTRATOR))
         condition = "then "
     if not has_v2_rules(version):
-        steps.append(Step(condition, "leave protocol version 1 with ", UPGRADE))
+        steps.append(Step(condition, "upgrade from protocol version 1 with ", UPGRADE))
         condition = "then "
     return Plan(*steps, Step(condition, "raise the quorum with ", _quorum_command(majority)))
 

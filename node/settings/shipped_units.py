@@ -33,8 +33,8 @@ def explain_passphrase(unit: str, credential: Path, key: str) -> tuple[str, str]
     file = os.environ.get(ORIGINAL_VARIABLE)
     if not file:
         usual = f" (usually {_USUAL_ORIGINALS[unit]})" if unit in _USUAL_ORIGINALS else ""
-        file = f"the file of the unit's LoadCredential{usual}"
-    step = Step("save the key's passphrase in that file, and run ", Command(f"systemctl restart {unit}"))
+        file = f"the unit's LoadCredential file{usual}"
+    step = Step("save the key's passphrase in that file and run ", Command(f"systemctl restart {unit}"))
     if credential.read_bytes() == _NO_FILE:
         return f"key {key!r} needs a passphrase, but {file} is missing", step
     return f"wrong passphrase for key {key!r} in {file}", step

@@ -113,12 +113,12 @@ def _check_unused(data_dir: DataDir) -> None:
     leftovers = _leftovers(data_dir)
     for path in (data_dir.config_file, *keys):
         if os.path.lexists(path) and path not in leftovers:
-            raise _taken(path, "move that file away if no network uses it")
+            raise _taken(path, "move that file elsewhere if no network uses it")
 
 
 def _taken(path: Path, other_way: str) -> DataDirError:
     return DataDirError(
-        f"{path} already exists, and is never replaced",
+        f"{path} already exists and will not be overwritten",
         advice=Step("choose another --data-dir, or ", other_way),
     )
 

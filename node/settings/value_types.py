@@ -204,14 +204,14 @@ def _endpoint_fault(text: str) -> str:
     if slashes:
         return f"leave out {scheme}:// and any path"
     if port.isdigit() and not host:
-        return f"it has no host, as in 127.0.0.1:{port}"
+        return f"the host is missing; write it as 127.0.0.1:{port}"
     if ":" in host and not host.startswith("["):
         return "an IPv6 address needs brackets and a port, as in [2001:db8::1]:7440"
     if not colon or not port or port.endswith("]"):
-        return "it has no port"
+        return "the port is missing"
     if not re.fullmatch("[0-9]{1,5}", port) or int(port) > PORT_MAX:
         return f"the port must be a number up to {PORT_MAX}"
-    return "the host is neither a name nor an address"
+    return "the host is not a valid name or address"
 
 
 def _peer_fault(text: str) -> str:
@@ -227,7 +227,7 @@ def _pattern_fault(text: str) -> str:
     if _HEX.fullmatch(given):
         return f"it has {len(given)} digits"
     if "*" in given:
-        return "write a network as in 10.0.0.0/8"
+        return "write a network in the form 10.0.0.0/8"
     return "host names cannot be used here" if re.search("[g-zG-Z]", given) else ""
 
 
@@ -364,7 +364,7 @@ ENDPOINT: Final = parsed("HOST:PORT", Endpoint.parse, _endpoint_fault)
 PEER: Final = parsed("HOST:PORT", Endpoint.parse_peer, _peer_fault)
 PATH_OR_URL: Final = SettingType(expected="a path or a node's URL", read=_path_or_url, fault=_path_fault)
 NETWORK_ID: Final = parsed(
-    "a network's id of 64 hex digits", lambda text: text and _exact_hex(text.strip(), HASH_BYTES).hex()
+    "a network id of 64 hex digits", lambda text: text and _exact_hex(text.strip(), HASH_BYTES).hex()
 )
 PUBLIC_KEY: Final = parsed(
     "a public key of 64 hex digits", lambda text: _exact_hex(text.strip(), HASH_BYTES).hex()
