@@ -498,10 +498,10 @@ class _BucketReader:
         return self._reader.get(self._bucket, key)
 
     def put(self, key: bytes, value: bytes) -> None:
-        raise TypeError(f"{self._bucket}: a reader takes no writes (key {key.hex()}, {len(value)} bytes)")
+        raise TypeError(f"{self._bucket}: a reader cannot write (key {key.hex()}, {len(value)} bytes)")
 
     def delete(self, key: bytes) -> None:
-        raise TypeError(f"{self._bucket}: a reader takes no writes (key {key.hex()})")
+        raise TypeError(f"{self._bucket}: a reader cannot write (key {key.hex()})")
 
 
 def record_index(reader: StateReader) -> pixel_hash_index.RunStack:

@@ -50,16 +50,19 @@ def future_tip_advice(
     height to roll back to. If that is below `lowest_rollback`, as with final blocks, a plain rollback would be refused,
     so the advice points to the plan of `doctor`. Leave out `data_dir` if visitors can read the advice.
     """
-    advice, target = f"{CLOCK_ADVICE}; if the clock is right, other nodes refuse the newest blocks", "HEIGHT"
+    advice, target = (
+        f"{CLOCK_ADVICE}; if the clock is right, other nodes will refuse the newest blocks",
+        "HEIGHT",
+    )
     if chain is not None:
         tip_height, time_ms_at = chain
         target = str(bisect_right(range(1, tip_height + 1), latest_ms, key=time_ms_at))
-        advice += f", and block {target} is the last with a possible time"
+        advice += f", and block {target} is the last one with a plausible timestamp"
         if int(target) < lowest_rollback or time_ms_at(0) > latest_ms:
             return Step(
                 f"{CLOCK_ADVICE}; if the clock is right, run ",
                 DOCTOR,
-                " on the node, which says how to go on",
+                " on the node to see what to do next",
             )
     rollback = command_in(data_dir, "db", "rollback", "--to", target, "--refuse")
     where = " with the node's --data-dir" if data_dir is None else ""
@@ -103,12 +106,15 @@ class ClockHealth:
         """
         jump, ahead = self._jump_ms(), tip_ms - self._wall_ms()
         set_back = f", which was set back by {_seconds(-jump)}" if jump < 0 else ""
-        waiting = f"blocks of the network are {_seconds(blocks_ahead_ms)} ahead of this machine's clock{set_back}, so they have to wait"
+        waiting = (
+            f"the network's blocks are {_seconds(blocks_ahead_ms)} ahead of this machine's clock{set_back}, "
+            "so they have to wait"
+        )
         peers_agree = peers_ahead_ms is not None and peers_ahead_ms <= self._limit_ms // 2
         if blocks_ahead_ms and not peers_agree:
             if jump or ahead > self._limit_ms:
                 return ClockTrouble(reason=waiting, cure=CLOCK_ADVICE, pauses_mining=True)
-            cure = f"{CLOCK_ADVICE}; if it is right already, check the clocks of the other nodes"
+            cure = f"{CLOCK_ADVICE}; if it is already correct, check the clocks of the other nodes"
             return ClockTrouble(reason=waiting, cure=cure, pauses_mining=peers_ahead_ms is not None)
         if ahead > self._limit_ms:
             return ClockTrouble(
@@ -122,11 +128,14 @@ class ClockHealth:
             way = "forward" if jump > 0 else "back"
             return ClockTrouble(
                 reason=f"this machine's clock was set {way} by {_seconds(abs(jump))}",
-                cure=f"if that was wrong, {CLOCK_ADVICE}; otherwise the node accepts the new time after a minute",
+                cure=(
+                    f"if that was a mistake, {CLOCK_ADVICE}; otherwise the node accepts the new time after "
+                    "a minute"
+                ),
                 pauses_mining=True,
             )
         if blocks_ahead_ms:
-            cure = "the peers agree with this clock, so the clock of those blocks' producer is wrong"
+            cure = "the peers agree with this clock, so the producer of those blocks has the wrong time"
             return ClockTrouble(reason=waiting, cure=cure, pauses_mining=False)
         return None
 

@@ -94,5 +94,5 @@ def _announce_start(path: Path, node: Node, started: asyncio.Future[ListenAddres
     try:
         write_file(path, f"{text}\n".encode(), durability=Durability.NONE)
     except OSError as error:
-        _log.error("cannot write to %s: %s; free disk space", path, error.strerror)
+        _log.error("cannot write to %s: %s; free up disk space", path, error.strerror)
     notify_ready()

@@ -305,7 +305,9 @@ class Node:
         if (warning := open_port_warning(config)) is not None:
             _log.warning("%s; %s", *warning)
         if config.mirror:
-            _log.info("this node is a mirror, and stays one until --no-mirror or mirror = false")
+            _log.info(
+                "this node is a mirror, and will remain one until you pass --no-mirror or set mirror = false"
+            )
         try:
             await asyncio.to_thread(note_mirror, config.layout, is_mirror=config.mirror)
         except OSError as error:

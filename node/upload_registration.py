@@ -179,11 +179,11 @@ class MarkingClients:
         try:
             keys = await in_thread(keys_with_backlog, self._config.data_dir)
         except (OSError, ClientError) as error:
-            _log.error("the queues of marked images cannot be read: %s", error)
+            _log.error("cannot read the queues of marked images: %s", error)
             return
         for public in keys:
             _log.info(
-                "marked images of key %s are not confirmed yet; their registration goes on", public.hex()
+                "marked images of key %s are not confirmed yet; resuming their registration", public.hex()
             )
             delivery = self._deliver_leftovers(public, NodeApi(api, token=token), references)
             self._leftovers[public] = asyncio.create_task(delivery, name="leftover marked images")
@@ -331,7 +331,8 @@ class MarkingClients:
 
 def _no_key() -> NoReturn:
     raise UsageError(
-        "they must be signed again, and this node has no key until a request brings its token",
+        "they must be signed again, and this node has no key until it receives a request with that key's "
+        "token",
         advice=Step(
             "send any request to /v1/marked-images with that token, or run ",
             Command("facechain submit --resume --key KEY"),
@@ -345,10 +346,10 @@ def _why_unavailable(error: Exception) -> str:
         return f"this node cannot mark images; its operator must {install_advice('c2pa', for_others=True)}"
     if isinstance(error, FileNotFoundError):
         return (
-            "this node has no certificate to sign images with; its operator sets mark_certificate and "
-            "mark_certificate_key, or makes one for a trial with: facechain certificate new NAME"
+            "this node has no certificate to sign images with; its operator must set mark_certificate and "
+            "mark_certificate_key, or create a test certificate with: facechain certificate new NAME"
         )
-    return "this node cannot mark images; its log says why"
+    return "this node cannot mark images; see its log for details"
 
 
 def _has_expired(error: Exception) -> bool:
@@ -370,7 +371,7 @@ def _signing_problem(error: Exception) -> ApiProblem:
     if _has_expired(error):
         text = "this node's signing certificate has expired; its operator must renew it"
         return _retry_later(503, "certificate-expired", text)
-    return _retry_later(503, "signing-failed", "this node could not sign; its log says why")
+    return _retry_later(503, "signing-failed", "this node could not sign the image; see its log for details")
 
 
 def _retry_later(status: int, code: str, message: str) -> ApiProblem:
@@ -386,7 +387,7 @@ def _write_archive(content: bytes, file: Path) -> None:
         raise UsageError("archive").because(error) from error
     if any(is_archive_name(path) for path, _ in members):
         raise UsageError(
-            "the archive contains another archive", advice="put the images directly into it"
+            "the archive contains another archive", advice="put the images directly in the outer archive"
         ).with_values(expected="images", got="an archive in it")
     if sum(member.file_size for _, member in members) > UNPACKED_BYTES_MAX:
         raise UsageError(

@@ -197,7 +197,7 @@ def read_provenance(evidence: Evidence) -> Provenance:
     statement, block = evidence.batch.statement, evidence.blocks[0].sealed
     header = statement.header
     if header.batch is None:
-        raise ValueError("evidence: expected one that was verified, got one about no batch")
+        raise ValueError("evidence: expected one that was verified, got one without a batch")
     if (last := max((proof.block for proof in evidence.statements), default=0)) >= len(evidence.blocks):
         raise DecodeError("statement block", expected=f"below {len(evidence.blocks)}", got=last)
     entry = None if evidence.batch_entry.value is None else StageEntry.decode(evidence.batch_entry.value)

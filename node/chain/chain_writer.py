@@ -84,7 +84,8 @@ class StorePaused(StoreError):
 
     def __init__(self, trouble: StoreError) -> None:
         super().__init__(
-            f"the node accepts nothing new until the store works again, and keeps retrying: {trouble.diagnostics()}"
+            "the node cannot accept new data until the store recovers, and will keep retrying: "
+            f"{trouble.diagnostics()}"
         )
 
 
@@ -190,7 +191,7 @@ class ChainWriter:
             self._works.clear()
             self.trouble_since_ms = self._clock_ms()
             _log.critical(
-                "the store has failed, and the node accepts nothing new until it works again: %s", error
+                "the store has failed, and the node cannot accept new data until it recovers: %s", error
             )
             self.trouble_changed.tell()
 

@@ -63,8 +63,8 @@ class LostBlock(FinalBlock):
     def describe_loss(self) -> str:
         instead = ", and has other blocks in their place" if self.is_replaced else ""
         return (
-            f"the store has lost final blocks up to {self.height}{instead}, "
-            "so this node does not mine, take new statements or delete unregistered uploads"
+            f"the store has lost final blocks up to {self.height}{instead}, so this node does not mine, "
+            "accept new statements or delete unregistered uploads"
         )
 
 
@@ -179,10 +179,11 @@ class FinalBlockWatch:
     def _go_on_without(self, lost: LostBlock, reader: Reader) -> None:
         self._record.reset(reader)
         self.lost = None
-        _log.warning("gave up the lost final blocks up to %d, because mining_catch_up is off", lost.height)
+        _log.warning("abandoned the lost final blocks up to %d, because mining_catch_up is off", lost.height)
         if self._record.has_bound_vote(reader):
             _log.warning(
-                "a key in votes/ has voted for those blocks, so it votes for no others; to release it, stop the node and run `%s`",
+                "a key in votes/ has voted for those blocks, so it cannot vote for any others; to release "
+                "it, stop the node and run `%s`",
                 abandon_command(self._record.layout.root),
             )
 
@@ -210,7 +211,7 @@ class FinalBlockWatch:
             with self._store.read() as reader:
                 if self.lost and (lost := self._record.lost_in(reader)) != self.lost:
                     if lost is None:
-                        _log.info("the final blocks up to %d are back", self.lost.height)
+                        _log.info("the final blocks up to %d have been recovered", self.lost.height)
                     else:
                         self._log_loss(lost, reader)
                     self.lost = lost

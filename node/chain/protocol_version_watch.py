@@ -64,7 +64,7 @@ class VersionWatch:
             if self._logged is not None and self._chain.version != self._logged[0]:
                 _log.warning("protocol version %d is no longer scheduled", self._logged[0])
             elif self._chain.version in self._chain.versions:
-                _log.warning("protocol version %d is in force from the next block on", self._chain.version)
+                _log.warning("protocol version %d takes effect with the next block", self._chain.version)
         elif pending[0] in self._chain.versions:
             _log.warning("protocol version %d is scheduled for block %d", *pending)
         else:

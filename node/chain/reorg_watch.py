@@ -153,9 +153,10 @@ class ReorgWatch:
             )
         else:
             _log.critical(
-                "refused a fork that other nodes may follow: it branches off at height %d, %d blocks below the tip; "
-                "tip is %s, theirs %s; unless this node has just left that chain for a checkpoint, ask other operators "
-                "which chain is right; if theirs is, stop the node and run: facechain db rollback --to %d --refuse",
+                "refused a fork that other nodes may follow: it branches off at height %d, %d blocks below "
+                "the tip; tip is %s, theirs %s; unless this node has just left that chain for a "
+                "checkpoint, ask other operators which chain is right; if it is the fork, stop the node "
+                "and run: facechain db rollback --to %d --refuse",
                 fork_height,
                 depth,
                 left.hex(),

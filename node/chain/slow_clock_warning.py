@@ -53,8 +53,8 @@ class ClockWatch:
             return
         self._warned_ms = seen_ms
         _log.warning(
-            "block %d from a peer has to wait: its time may be at most %d s ahead of this machine's clock, "
-            "but is %d s ahead; check this machine's clock",
+            "cannot accept block %d from a peer yet: its timestamp may be at most %d s ahead of this "
+            "machine's clock, but is %d s ahead; check this machine's clock",
             header.height,
             self._limit_ms // 1_000,
             (header.time_ms - now_ms) // 1_000,

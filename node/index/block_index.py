@@ -312,7 +312,9 @@ class BlockIndex:
         if is_damage(error) or isinstance(error, _OtherFormatError):
             with suppress(OSError):
                 delete_database(path)
-                _log.warning("the index %s is unusable, and is built again: %s", path, error)
+                _log.warning("the index %s is unusable and will be rebuilt: %s", path, error)
                 return
-        _log.warning("the index %s cannot be written, and is kept in memory until a restart: %s", path, error)
+        _log.warning(
+            "the index %s cannot be written, so it is kept in memory until the node restarts: %s", path, error
+        )
         self._path = None

@@ -183,7 +183,9 @@ class ErasureIndex:
             sync_folder(self._path.parent)
         except OSError as error:
             _log.warning(
-                "%s cannot be written; the next start searches the blocks again: %s", self._path, error
+                "cannot write %s, so the blocks will be searched again at the next start: %s",
+                self._path,
+                error,
             )
         else:
             self._saved, self._unsaved_blocks = len(self._requests), 0

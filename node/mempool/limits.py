@@ -80,7 +80,8 @@ class SequenceGap(MempoolRefusal):
     def __init__(self, *, expected: int, got: int) -> None:
         super().__init__(
             "sequence-gap",
-            f"sequence {got} leaves a gap; first submit the author's statements from sequence {expected} on",
+            f"sequence {got} leaves a gap; first submit the author's statements starting from sequence "
+            f"{expected}",
         )
         self.expected = expected
         self.got = got

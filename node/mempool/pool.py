@@ -232,9 +232,9 @@ class Mempool:
         limits = self.limits
         queue = self._authors.get(author, AuthorQueue())
         if len(queue) >= limits.author_statements:
-            raise self._full("statements of one author", limits.author_statements)
+            raise self._full("statements per author", limits.author_statements)
         if queue.size_bytes + size > limits.author_bytes:
-            raise self._full("bytes of one author", limits.author_bytes)
+            raise self._full("bytes per author", limits.author_bytes)
         spare_bytes = limits.bytes - self.size_bytes
         spare_count = limits.statements - len(self._entries)
         if spare_bytes >= size and spare_count >= 1:
@@ -435,7 +435,9 @@ class Mempool:
         for index, entry in enumerate(queue.entries):
             header = entry.statement.header
             if header.valid_until_height <= tip.height:
-                message = f"no block included it up to its last valid height, {header.valid_until_height}"
+                message = (
+                    f"it was not included in a block by its last valid height, {header.valid_until_height}"
+                )
                 return self._drop_from(queue, index, tip, "expired-statement", message)
             if not held & PERMISSIONS[header.kind]:
                 message = f"the author has no role for {header.kind.label} at height {tip.height + 1}"
@@ -479,7 +481,7 @@ class Mempool:
             if entry.statement is cause:
                 drops.append(self._drop(cause, tip, code, message))
             else:
-                why = f"statement {cause.id.hex()} before it was dropped ({code})"
+                why = f"the earlier statement {cause.id.hex()} was dropped ({code})"
                 drops.append(self._drop(entry.statement, tip, "follows-dropped", why))
         return tuple(reversed(drops))
 

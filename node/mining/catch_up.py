@@ -36,7 +36,9 @@ REDIAL_SECONDS: Final = 10.0
 """How long a restored miner waits for the peers that it can do without. A node dials its configured peers every 5 s."""
 DAY_SECONDS: Final = 86_400
 
-WAITING: Final = "mining waits until the node has caught up with its peers, so that it signs no height twice"
+WAITING: Final = (
+    "mining is on hold until the node has caught up with its peers, to avoid signing the same height twice"
+)
 
 _log = logging.getLogger(__name__)
 
@@ -103,18 +105,18 @@ class CatchUp:
             await self._at_first_start()
         if self.is_waiting:
             self.is_waiting = False
-            _log.info("mining starts")
+            _log.info("starting to mine")
         self._remove_marker()
 
     async def _after_forgetting(self) -> None:
         self.is_waiting, start = True, time.monotonic()
         found = self._progress()
         if found.lacks_final_block:  # that loss is logged with its own plan
-            _log.info("mining waits until the lost final blocks are back or given up")
+            _log.info("mining is on hold until the lost final blocks are recovered or abandoned")
         elif found.has_peers:
             self._log_wait()
         else:
-            _log.info("mining waits %g s, in case a node with newer blocks connects", REDIAL_SECONDS)
+            _log.info("waiting %g s before mining, in case a node with newer blocks connects", REDIAL_SECONDS)
         while True:
             found = self._progress()
             could_redial = time.monotonic() >= start + REDIAL_SECONDS
@@ -159,7 +161,11 @@ class CatchUp:
                 self._has_forgotten = False
                 self._marker.unlink(missing_ok=True)
         except OSError as error:
-            _log.warning("cannot delete %s, so the next start waits again: %s", self._marker, error.strerror)
+            _log.warning(
+                "cannot delete %s, so mining will be delayed again at the next start: %s",
+                self._marker,
+                error.strerror,
+            )
 
 
 def _is_level(found: PeerProgress) -> bool:

@@ -338,7 +338,7 @@ class MinerController:
         if not self._logged_pause:
             self._logged_pause = True
             log.warning(
-                "mining is paused: key %s may not sign block %d (it needs the role %s and must stay within "
+                "mining is paused: key %s may not sign block %d (it needs the %s role and must stay within "
                 "the producer share); %s",
                 self._key.public.hex(),
                 situation.height,

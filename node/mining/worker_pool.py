@@ -218,7 +218,9 @@ class MiningWorkerPool:
         slot.crashes += 1
         if slot.crashes > CRASHES_IN_A_ROW_MAX:
             log.error(
-                "mining worker %d crashed %d times in a row and stays stopped", slot.index, slot.crashes
+                "mining worker %d crashed %d times in a row and will not be restarted",
+                slot.index,
+                slot.crashes,
             )
             self._check_alive()
             return
@@ -228,7 +230,7 @@ class MiningWorkerPool:
         try:
             await self._spawn(slot)
         except OSError:
-            log.exception("mining worker %d could not be restarted and stays stopped", slot.index)
+            log.exception("mining worker %d could not be restarted and will remain stopped", slot.index)
             slot.crashes = CRASHES_IN_A_ROW_MAX + 1
             self._check_alive()
             return

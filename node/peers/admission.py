@@ -140,7 +140,10 @@ class PeerAdmission:
             return self.refusal_of(host, node_key)
         return self.refusal_of(host, node_key) or (
             DisconnectReason.BANNED,
-            "it is closed to visitors, so get the genesis file from its operator and add --genesis FILE, or have your node named in its mirror_peers",
+            (
+                "it is closed to visitors, so get the genesis file from its operator and pass it with "
+                "--genesis FILE, or ask to have your node added to its mirror_peers"
+            ),
         )
 
     # Eviction.

@@ -314,6 +314,6 @@ class ChainBridge:
             try:
                 await self._chain_writer.retry()
             except StoreError as error:
-                _log.debug("the store still fails: %s", error)
+                _log.debug("the store is still failing: %s", error)
             else:
                 self._perform(self._sync.on_tip_changed(time.monotonic()))

@@ -133,8 +133,9 @@ class EquivocationWatch:
 
     def _on_found(self, evidence: Equivocation) -> None:
         _log.warning(
-            "key %s signed two conflicting items for one position (%s %d): %s and %s; ask the key's owner: "
-            "two machines may share the key, or it was stolen and its roles should be revoked",
+            "key %s signed two conflicting items for the same position (%s %d): %s and %s; ask the key's "
+            "owner: two machines may share the key, or it may have been stolen, in which case its roles "
+            "should be revoked",
             evidence.key.hex(),
             evidence.kind,
             evidence.number,

@@ -220,7 +220,7 @@ class MessageLoop:
         older = self._link_of(connection.peer.node_key)
         if older is not None and not self._keeps_newer(connection, older):
             self._probe(older)
-            return DisconnectReason.DUPLICATE_CONNECTION, "this node is connected to you already"
+            return DisconnectReason.DUPLICATE_CONNECTION, "this node is already connected to you"
         return None
 
     def is_connected_to(self, node_key: bytes) -> bool:
@@ -260,7 +260,7 @@ class MessageLoop:
         if victim is None:
             return self._door.is_protected(newcomer.remote[0], newcomer.peer.node_key)
         _log.info(
-            "peer %s is disconnected to admit %s",
+            "disconnecting peer %s to make room for %s",
             host_and_port(*victim.connection.remote),
             host_and_port(*newcomer.remote),
         )
@@ -298,7 +298,7 @@ class MessageLoop:
         except WireError as error:
             if error.misbehaviour and link.connection.ended_by(error):
                 self._door.on_offence(link, error.reason, error.message)
-            _log.info("peer %s ended: %s", host_and_port(*link.connection.remote), error)
+            _log.info("connection to peer %s ended: %s", host_and_port(*link.connection.remote), error)
             is_by_peer = isinstance(error, ConnectionClosed) and error.by_peer
             replaced = is_by_peer and error.reason == DisconnectReason.DUPLICATE_CONNECTION
             if replaced and (warning := self._clones.on_replaced(link.node_key, time.monotonic())):
@@ -347,7 +347,7 @@ class MessageLoop:
 
     def _send(self, link: PeerLink, message: Message) -> None:
         if not link.queue(message):
-            self.end(link, DisconnectReason.SLOW_READER, "too many messages wait to be read")
+            self.end(link, DisconnectReason.SLOW_READER, "too many messages are waiting to be read")
         if link.waiting_bytes > SMALL_BYTES:
             self._keep_within_total()
 

@@ -186,7 +186,7 @@ class NetworkingService:
 def _open_image_folders(config: NodeConfig, chain_writer: ChainWriter) -> ImageFolders:
     """Return the node's image storage, with its reference copies and the list of files that it must not serve."""
     if config.mirror_authors and not config.mirror:
-        _log.warning("mirror_authors has no effect, because this node is no mirror; set mirror = true")
+        _log.warning("mirror_authors has no effect, because this node is not a mirror; set mirror = true")
     folders = ImageFolders.at(
         config.layout.objects,
         fetched_bytes=config.fetched_images_mib * 2**20,

@@ -106,7 +106,7 @@ class PeerAdmin:
         book = self._admission.book
         most = book.policy.manual
         if not book.is_manual((host, port)) and len(book.manual()) >= most:
-            raise TooManyPeers(f"the limit of {most} named peers is reached; remove one first")
+            raise TooManyPeers(f"the limit of {most} configured peers has been reached; remove one first")
         is_new = book.add_manual(host, port)
         await self._save()
         return is_new

@@ -34,8 +34,8 @@ async def follow_name(named: Endpoint, on_change: Callable[[Sequence[tuple[str, 
         except (OSError, UnicodeError) as error:
             if not is_warned:
                 _log.warning(
-                    "cannot advertise %s: %s; the node keeps trying, so check the name in DNS and in the "
-                    "setting advertise",
+                    "cannot advertise %s: %s; the node will keep trying; check the DNS record and the "
+                    "advertise setting",
                     *(named, error),
                 )
             is_warned = True
@@ -59,8 +59,8 @@ async def _addresses_of(name: str) -> list[str]:
 def _log_addresses(named: Endpoint, hosts: Sequence[str]) -> None:
     if all(reach_of(host) is Reach.LOOPBACK for host in hosts):
         _log.warning(
-            "%s is %s on this machine, so it is not advertised to other machines; set advertise to the "
-            "address at which they reach this node",
+            "%s resolves to %s on this machine, so it is not advertised to other machines; set advertise "
+            "to the address at which they reach this node",
             *(named.host, ", ".join(hosts)),
         )
     else:

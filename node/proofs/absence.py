@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from facechain.node.store.record_runs.absence_proof_trees import RunTrees
 
 
-_BUSY: Final = "another proof is being made; ask again in a few seconds"
+_BUSY: Final = "another proof is being generated; try again in a few seconds"
 
 
 class AbsenceUnprovable(Exception):

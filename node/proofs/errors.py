@@ -15,4 +15,4 @@ class EvidenceUnavailable(CodedError):
         self.what = what
 
     def __str__(self) -> str:
-        return f"this node does not have {self.what}; ask a node that keeps all bodies"
+        return f"this node does not have {self.what}; ask a node that keeps all block bodies"

@@ -59,7 +59,7 @@ class StoreCorrupt(StoreError):
     exit_code = ExitCode.FAILED
 
     def __init__(self, path: Path, *, expected: str, got: str) -> None:
-        without_backup = Step("if there is no backup either, rename the folder store/, and run ", DOCTOR)
+        without_backup = Step("if there is no backup either, rename the store/ folder and run ", DOCTOR)
         super().__init__(
             describe_damage(str(path), expected, got), advice=Plan(UNUSABLE_STORE, without_backup)
         )
@@ -83,9 +83,9 @@ class StoreSchema(StoreError):
 
     def __init__(self, path: Path, *, expected: int, got: int | None, oldest: int) -> None:
         if got is not None and got > expected:
-            remedy = "install the newer facechain that wrote it"
+            remedy = "install the newer release of facechain that wrote it"
         elif got is not None and got >= oldest:
-            remedy = "start the node: it migrates the store"
+            remedy = "start the node to migrate the store"
         else:
             remedy = UNUSABLE_STORE
         super().__init__(

@@ -50,19 +50,20 @@ def store_error(error: lmdb.Error, folder: Path) -> StoreError:
         return StoreBusy("too many reads are open at once", advice="keep reads short and try again")
     if error.code == errno.EAGAIN:
         return StoreBusy(
-            f"{folder}: another process reads this store under the same process id, as two containers may",
-            advice="try again when it has ended",
+            f"{folder}: another process with the same process id is reading this store, which can happen "
+            "with containers",
+            advice="try again when it has finished",
         )
     if isinstance(error, lmdb.MapFullError):
-        return StoreFull(f"{folder}: the store has reached its largest size", advice=FULL_STORE)
+        return StoreFull(f"{folder}: the store has reached its maximum size", advice=FULL_STORE)
     if isinstance(error, lmdb.PanicError):
         return StoreError(
-            f"{folder}: an earlier write failed half way ({_text(error)})", advice="restart the node"
+            f"{folder}: an earlier write failed halfway ({_text(error)})", advice="restart the node"
         )
     if error.code in _FULL or (error.code == errno.EIO and not _has_room(folder)):
         return StoreFull(
             f"cannot write to {folder}: {_text(error)}",
-            advice="free disk space (or raise the quota) and try again",
+            advice="free up disk space (or raise the quota) and try again",
         )
     advice = _ADVICE.get(error.code, "check the disk and the folder's permissions")
     return StoreError(f"{folder}: {_text(error)}", advice=advice)

@@ -63,7 +63,7 @@ def read_genesis_frame(frame: bytes) -> Genesis:
     try:
         answer = decode(frame) if is_refusal else Genesis.decode(frame)
     except (DecodeError, PeerFault) as error:
-        raise HandshakeProtocolError(f"the peer sent no valid genesis: {error}") from error
+        raise HandshakeProtocolError(f"the peer did not send a valid genesis: {error}") from error
     if isinstance(answer, Disconnect):
         raise HandshakeRefused(answer.reason, f"the peer refused: {answer.detail}")
     return cast("Genesis", answer)

@@ -464,7 +464,7 @@ class Listener:
         if len(self._connections) >= self._limits.max_inbound and not self._make_room(connection):
             await connection.close(
                 DisconnectReason.TOO_MANY_CONNECTIONS,
-                f"this node takes {self._limits.max_inbound} connections",
+                f"this node accepts at most {self._limits.max_inbound} connections",
             )
             return
         self._connections.add(connection)

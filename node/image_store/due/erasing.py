@@ -130,7 +130,7 @@ class Eraser:
             deleted += 0 if due is None else due.carry_out(attached)
             deleted += self._erase_attached(batch, gone)
         if deleted:
-            _log.info("deleted %d erased files and references", deleted)
+            _log.info("deleted erased files and reference copies (%d in total)", deleted)
         self._warn_of_emptied(thinned)
 
     def _warn_of_emptied(self, thinned: set[bytes]) -> None:

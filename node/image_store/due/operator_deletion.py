@@ -47,7 +47,7 @@ def delete_marked(
     waiting, kept_by = None, set[bytes]()
     for unshared in _unshared_images(contents, parts):
         if unshared and may_lack_blocks:
-            _log.info("the images of deleted batches stay until this node has caught up with its peers")
+            _log.info("keeping the images of deleted batches until this node has caught up with its peers")
             break
         if unshared:
             if waiting is None:
@@ -59,11 +59,12 @@ def delete_marked(
         yield
     if kept_by:
         _log.info(
-            "images of deleted batches stay, because the waiting batch %s has them too", min(kept_by).hex()
+            "keeping images of deleted batches, because the pending batch %s also contains them",
+            min(kept_by).hex(),
         )
     if deleted:
         _log.info(
-            "deleted hidden files, which frees %.1f MiB", max(before - folders.uploaded.size_bytes, 0) / 2**20
+            "deleted hidden files, freeing %.1f MiB", max(before - folders.uploaded.size_bytes, 0) / 2**20
         )
 
 

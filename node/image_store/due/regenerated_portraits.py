@@ -176,6 +176,6 @@ class RegeneratedPortraits:
                     load_portraits()
                     self._has_generator = True
                 except CannotRegenerate as error:
-                    _log.warning("portraits without files are neither shown nor compared: %s", error)
+                    _log.warning("portraits that have no stored file cannot be shown or compared: %s", error)
                     self._has_generator = False
             return self._has_generator

@@ -223,7 +223,9 @@ class ImageUpkeep:
             await asyncio.to_thread(contents.note_dropped_sets)
             lost = sum([len(some) async for some in _with_rests(contents.lost_images())])
             if lost > self._lost:
-                _log.warning("this node has lost %d of its uploads, and asks its peers for them", lost)
+                _log.warning(
+                    "this node has lost %d of its uploads and is requesting them from its peers", lost
+                )
             self._lost = lost
             missing = await self._publish()
             self._full_passes += 1
@@ -326,7 +328,7 @@ class ImageUpkeep:
         ]
         if len(lasting) > self._logged_unavailable:
             _log.warning(
-                "neither this node nor its peers have %d of the published files, such as %s",
+                "this node and its peers are all missing %d of the published files, such as %s",
                 len(lasting),
                 lasting[0].hex(),
             )
@@ -340,7 +342,11 @@ class ImageUpkeep:
         await asyncio.to_thread(self._folders.uploaded.confirm, damaged.digests.copy())
         waiting = damaged.digests.copy()
         for digest in waiting - self._logged_damaged:
-            _log.warning("the damaged upload %s waits in %s for a good copy", digest.hex(), damaged.folder)
+            _log.warning(
+                "the damaged upload %s is kept in %s until an intact copy is found",
+                digest.hex(),
+                damaged.folder,
+            )
         self._logged_damaged = waiting
         for digest in waiting:
             data = await asyncio.to_thread(damaged.read_if_intact, digest) or await self._fetcher.fetch(

@@ -228,7 +228,7 @@ class BucketIndex:
             return self._open()
 
     def _discard(self, error: sqlite3.Error) -> None:
-        _log.warning("%s is damaged, so the bucket is listed again: %s", self._path, error)
+        _log.warning("%s is damaged, so it will be rebuilt from the bucket: %s", self._path, error)
         delete_database(self._path)
         self.next_page = None
 

@@ -290,7 +290,7 @@ class UploadList:
         """Replace a damaged list. After any other error, such as a full disk, keep the file and work in memory."""
         self._disconnect()
         if self._path is not None and is_damage(error):
-            _log.warning("%s is damaged, so the uploads are listed again: %s", self._path, error)
+            _log.warning("%s is damaged, so the list of uploads will be rebuilt: %s", self._path, error)
             try:
                 delete_database(self._path)
                 self._connect(self._path, replaces_damaged=True)
@@ -298,7 +298,7 @@ class UploadList:
                 error = failure
             else:
                 return
-        _log.warning("%s cannot be used, so the uploads are listed in memory: %s", self._path, error)
+        _log.warning("%s cannot be used, so the list of uploads is kept in memory: %s", self._path, error)
         self._connect(None)
 
     def _connect(self, path: Path | None, *, replaces_damaged: bool = False) -> None:

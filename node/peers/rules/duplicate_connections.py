@@ -60,6 +60,6 @@ class CloneWatch:
             return None
         self._warned_at = now
         return (
-            f"peer {peer.hex()[:16]} closed {times} of this node's connections as duplicates: another node seems to have "
-            f"this node's key, as after a copy of its data directory; {COPIED_NODE}"
+            f"peer {peer.hex()[:16]} closed {times} of this node's connections as duplicates: another node "
+            f"seems to have this node's key, which can happen when a data directory is copied; {COPIED_NODE}"
         )

@@ -32,9 +32,11 @@ def bring_up_to_date(store: Store) -> None:
     with store.read() as reader:
         found = stored_number(reader, SCHEMA_KEY)
     for version in range(found, SCHEMA_VERSION):
-        _log.warning("migrating the store from schema %d to %d; this may take minutes", version, version + 1)
+        _log.warning(
+            "migrating the store from schema %d to %d; this may take several minutes", version, version + 1
+        )
         MIGRATIONS[version](store)
-        _log.warning("the store has schema %d now", version + 1)
+        _log.warning("the store now uses schema %d", version + 1)
     with store.read() as reader:
         left = sum(reader.count(table) for table in RETIRED)
     if left:

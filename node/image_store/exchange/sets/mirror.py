@@ -225,8 +225,8 @@ class SetMirror:
         self.changes += progress.obstacle is not before
         if progress.obstacle is Obstacle.NO_ROOM and before is not Obstacle.NO_ROOM:
             _log.warning(
-                "no room for the data set %s, so this node stops fetching it, and deletes nothing; "
-                "raise uploaded_images_mib, or free disk space, of which the node leaves 1 GiB unused",
+                "no room for data set %s, so this node has stopped fetching it; nothing was deleted; raise "
+                "uploaded_images_mib or free up disk space (the node always leaves 1 GiB free)",
                 job.item.id.hex(),
             )
         self._plan_next(job, attempt)
@@ -248,7 +248,7 @@ class SetMirror:
         if not attempt.left:
             del self._jobs[job.item.id]
             if attempt.stored:
-                _log.info("fetched the missing files of the data set %s", job.item.id.hex())
+                _log.info("fetched the missing files of data set %s", job.item.id.hex())
         elif attempt.is_interrupted:
             job.not_before, job.fruitless = now, 0
             self._schedule(job, now)

@@ -187,7 +187,9 @@ class SetWriter:
             self._add_piece(batch, piece)
         except WrongContentError:
             if self._unfinished.on_wrong_hash(piece.digest) == peer:
-                raise ForgedFileError(f"the pieces do not give the file {piece.digest.hex()}") from None
+                raise ForgedFileError(
+                    f"the assembled pieces do not match the hash {piece.digest.hex()}"
+                ) from None
         else:
             if piece.is_last:
                 self._unfinished.on_finished(piece.digest)
