@@ -35,7 +35,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has damaged or lost uploads, and no peer has a good copy"
-          action: "a running node asks its peers; if none has the files, stop the node, run `facechain db restore BACKUP --uploads-only`, and start it again; if no backup has them, `facechain doctor` says how to put a copy back"
+          action: "while the node is running, it requests the files from its peers; if no peer has the files, stop the node, run `facechain db restore BACKUP --uploads-only`, and start it again; if no backup has them, `facechain doctor` explains how to upload a copy again"
       - alert: FacechainFinalBlocksLost
         expr: facechain_final_blocks_lost == 1
         for: 5m
@@ -95,7 +95,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "a registration on {{ $labels.instance }} has waited too long for a checkpoint, so its proofs do not verify on other machines"
+          summary: "a registration on {{ $labels.instance }} has waited too long for a checkpoint, so its proofs cannot be verified on other machines"
           action: "facechain doctor gives the cause"
       - alert: FacechainEquivocation
         expr: increase(facechain_equivocations_total[1h]) > 0

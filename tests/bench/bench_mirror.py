@@ -100,7 +100,7 @@ def measure(work, images, mebibytes):
             with named_only(NodeProcess(*joining)) as mirror:
                 began, before, stop = time.monotonic(), processor_seconds(lab.pid), threading.Event()
                 (registering := threading.Thread(target=keep_registering, args=(lab, work, stop))).start()
-                log, done = mirror.data_dir / "output.log", f"files of the data set {receipt['batches'][0]}"
+                log, done = mirror.data_dir / "output.log", f"files of data set {receipt['batches'][0]}"
                 delays = block_delays(
                     lab, mirror, lambda: done in log.read_text() or time.monotonic() > began + 1800
                 )

@@ -187,12 +187,12 @@ SCENARIOS: Final = {
     "backup": Scenario(
         line=f"db backup --with-keys --out out/today {ON_NODE}",
         check=check_backup,
-        refusal="has a finished backup",
+        refusal="a finished backup",
     ),
     "backup-fuse": Scenario(
         line=f"db backup --with-keys --out ../share/out/today {ON_NODE}",
         check=check_backup,
-        refusal="has a finished backup",
+        refusal="a finished backup",
         on_fuse=True,
     ),
     "fetch-fuse": Scenario(

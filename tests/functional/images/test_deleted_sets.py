@@ -71,7 +71,7 @@ async def test_restored_node_deletes_only_after_it_has_caught_up(start, monkeypa
     absent = Endpoint(host="127.0.0.1", port=free_ports(1)[0])
     async with start(absent, name="lab", mirror=False) as lab:
         assert await left_after_deleting(lab) == {OWN, SHARED, LATER}
-        assert "stay until this node has caught up" in caplog.text
+        assert "until this node has caught up" in caplog.text
     async with start() as library, start(library, name="lab", mirror=False) as lab:
         await lab.until(lambda: lab.tip == library.tip and not lab.node.status().syncing)
         assert await left_after_deleting(lab) == {SHARED, LATER}
@@ -112,7 +112,7 @@ async def test_set_whose_authors_role_was_rolled_back_keeps_its_images(tmp_path,
     async with start(name="lab", mirror=False) as lab:
         assert lab.node.pool.get_by_id(later.id) is None
         assert await left_after_deleting(lab) == {SHARED}
-    assert f"the waiting batch {later.id.hex()}" in caplog.text
+    assert f"pending batch {later.id.hex()}" in caplog.text
     await command("db", "rollback", "--to", 1, "--drop", later.id.hex(), "--data-dir", tmp_path / "lab")
     async with start(name="lab", mirror=False) as lab:
         assert await left_after_deleting(lab) == set()

@@ -213,7 +213,7 @@ async def test_full_mirror_stops_warns_and_deletes_nothing(lab, authors, start, 
             assert (kept(library), cache.count) == (before, 2)
             (warning,) = (item for item in await findings(library) if item.cure)
             assert late.id.hex() in warning.found
-            assert f"no room for the data set {late.id.hex()}" in caplog.text
+            assert f"no room for data set {late.id.hex()}" in caplog.text
         await library.until(lambda: library.node.status().data_sets.incomplete == 0)
         assert b"late" in kept(library).values()
 
@@ -410,11 +410,15 @@ async def test_mirror_warns_of_each_set_that_an_erasure_empties(lab, authors, st
 @pytest.mark.parametrize(
     "settings, audience, warns",
     [
-        ({}, "as a peer, anybody on this machine", False),
-        ({"api_read_token": True}, "through the API, anybody with a token", True),
-        ({"api_detect_only": True}, "through the API, nobody", True),
+        ({}, "peer protocol by anybody on this machine", False),
+        ({"api_read_token": True}, "API by anybody with a token", True),
+        ({"api_detect_only": True}, "API by nobody", True),
         ({"api_read_token": True, "allow": (PeerPattern.parse("127.0.0.1"),)}, "only the nodes in", False),
-        ({"api_read_token": True, "max_inbound": 0}, "as a peer, the nodes that this one connects to", False),
+        (
+            {"api_read_token": True, "max_inbound": 0},
+            "peer protocol by the nodes that this one connects to",
+            False,
+        ),
     ],
 )
 async def test_node_says_who_gets_its_files_and_warns_of_an_open_peer_port(
@@ -424,7 +428,7 @@ async def test_node_says_who_gets_its_files_and_warns_of_an_open_peer_port(
         async with start(**settings) as node:
             rows = [item.name for item in examine_files(node.node.config)]
     assert audience in caplog.text
-    assert ("closes only the API" in caplog.text, "access" in rows) == (warns, warns)
+    assert ("only restricts the API" in caplog.text, "access" in rows) == (warns, warns)
 
 
 async def test_shared_files_do_not_make_a_set_that_is_hosted_elsewhere_incomplete(lab, authors, start):

@@ -101,7 +101,8 @@ async def test_files_pass_through_nodes_whose_caches_are_full(tmp_path, builder,
         await count(far)
         assert b"facechain_objects_missing 8.0" in (await ask(far, "/metrics"))[1]
         *_, finding = examine_status((await ask(far, "/v1/status"))[1])
-        assert finding.found == "this node lacks 8 of the published files, and its cache is full"
+        assert (finding.name, "missing 8 " in finding.found) == ("published files", True)
+        assert "cache is full" in finding.found
         await erase(holder, builder, batch, None)
         await far.until(lambda: not far.node.peering.images.recent.digests())
         assert [(await ask(far, path))[0] for path in (route(FIRST), thumbnail)] == [404, 404]

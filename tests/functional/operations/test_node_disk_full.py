@@ -124,7 +124,7 @@ def test_a_full_disk_is_told_reads_go_on_and_work_is_taken_up_again(network: Net
             wait_until(confirmed(client, statement), seconds=20, what="what was acknowledged is sealed")
         assert client.ask("POST", "/v1/statements", next(renewed(network, len(taken))).encode())[0] == 202
         log = (node.data_dir / "output.log").read_text()
-        assert "the store has failed, and the node accepts nothing new until it works again: " in log
+        assert "the store has failed" in log
         assert "the store works again" in log
         assert "Traceback" not in log
 

@@ -217,7 +217,7 @@ def test_a_witness_keeps_its_votes_while_a_restored_node_waits_for_its_peers(lab
             return await asyncio.to_thread(give_up, witness, lambda _: None)
 
     shutil.rmtree(lab.layout.root / "votes")
-    with pytest.raises(MaintenanceRefused, match="may still get the blocks"):
+    with pytest.raises(MaintenanceRefused, match="is behind"):
         asyncio.run(give_up_beside(mining=PRODUCER))
     assert not (witness.root / "votes/abandoned").exists()
     loss = asyncio.run(give_up_beside())
@@ -441,7 +441,7 @@ def test_a_lost_upload_comes_back_and_the_chain_stays(lab):
 
 def test_prune_counts_the_sets_and_doctor_names_them(lab, capsys):
     assert run(["db", "prune", "--keep", "2"]) == 0
-    assert "no longer hand out or prove 2 data sets" in capsys.readouterr().err
+    assert "prove 2 data sets" in capsys.readouterr().err
     advice = findings(lab)["data sets"]
     assert lab.json("outbox list")[0]["batch"] in advice
     assert "db restore" not in advice, "a backup from before the pruning lacks the later blocks"

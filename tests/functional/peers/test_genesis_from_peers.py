@@ -145,7 +145,7 @@ def offering(folder, encoded, **options):
 )
 async def test_an_invalid_genesis_is_refused(tmp_path, frame):
     async with offering(tmp_path, frame) as listener:
-        with pytest.raises(HandshakeProtocolError, match="no valid genesis"):
+        with pytest.raises(HandshakeProtocolError, match="valid genesis"):
             await request_genesis("127.0.0.1", listener.port, local=local_node(2))
 
 

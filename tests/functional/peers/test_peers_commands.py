@@ -84,7 +84,7 @@ def test_a_peer_is_named_banned_pardoned_and_removed_on_a_running_node(network: 
 
 def test_commands_say_what_is_wrong(network: NetworkRecord, silent: str) -> None:
     with make_node(network, 1, listen="127.0.0.11:0") as node:
-        assert "HOST:PORT, not 'host:'; it has no port" in peers(node, "add", "host:", code=5)
+        assert "HOST:PORT, not 'host:'; the port is missing" in peers(node, "add", "host:", code=5)
         assert "peer-not-found" in peers(node, "remove", "192.0.2.1:1", code=1)
         assert "ban-not-found" in peers(node, "unban", "192.0.2.1", code=1)
         assert "a number followed by s, m, h or d" in peers(node, "ban", "192.0.2.1", "--for", "soon", code=3)

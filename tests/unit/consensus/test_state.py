@@ -187,9 +187,9 @@ def test_administrators_follow_their_role() -> None:
 
 def test_views_take_no_writes() -> None:
     reader: Any = prove_entry.__globals__["_BucketReader"](DictState(), Bucket.ROLES)
-    with pytest.raises(TypeError, match="takes no writes"):
+    with pytest.raises(TypeError, match="cannot write"):
         reader.put(b"k", b"v")
-    with pytest.raises(TypeError, match="takes no writes"):
+    with pytest.raises(TypeError, match="cannot write"):
         reader.delete(b"k")
 
 

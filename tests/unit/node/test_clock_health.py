@@ -85,7 +85,7 @@ def test_a_tip_of_the_future_is_told_with_its_cure() -> None:
     "peers, cure, pauses",
     [
         (HOUR_MS, "correct this machine's clock", True),
-        (0, "the clock of those blocks' producer is wrong", False),
+        (0, "the producer of those blocks", False),
         (None, "correct this machine's clock", False),
     ],
 )

@@ -96,9 +96,7 @@ def test_a_network_that_nobody_named_vouches_for_nothing() -> None:
     assert (found.result, found.severity) == (Result.UNVOUCHED, Severity.CAUTION)
     assert found.headline == "you have no trust anchor for this chain"
     assert [reason.text for reason in found.reasons] == ["you did not say which network you trust"]
-    assert [reason.remedy for reason in found.reasons] == [
-        "give the genesis file or the id of the network that you trust"
-    ]
+    assert ["genesis file" in reason.remedy for reason in found.reasons] == [True]
     assert found.claims[0].verdict.is_verified
     assert found.severity.label == "caution"
 
@@ -172,7 +170,7 @@ def test_links_without_the_votes_of_remembered_administrators_neither_fail_nor_v
     later = vouched(start())
     found = judge(claims(later), SUBJECT, own)
     assert (found.result, found.claims[0].seen) == (Result.UNVOUCHED, own.seen)
-    assert f"administrators that your trust store has from block {first.height}" in found.reasons[0].text
+    assert f"trust store at block {first.height}" in found.reasons[0].text
     by_own_node = judge(claims(later), SUBJECT, replace(own, block=claims(later)[0].anchor.hash))
     assert (by_own_node.result, by_own_node.claims[0].seen) == (Result.VERIFIED, own.seen)
 

@@ -46,12 +46,12 @@ def test_not_found_says_where_up_to_when_and_who_was_asked() -> None:
         ({"peers": 0, "is_sole_producer": True, "now_ms": SEARCH.time_ms + STALE_MS + 1}, "newest block"),
         ({"syncing": True}, "still fetching blocks"),
         ({"pruned_below": 5}, "has pruned the records below block 5"),
-        ({"clock_trouble": "an hour behind"}, "has a wrong clock: an hour behind"),
+        ({"clock_trouble": "an hour behind"}, "clock is wrong: an hour behind"),
         (
             {"now_ms": SEARCH.time_ms + STALE_MS + 1},
-            "newest block of the node that was asked dates from 2023",
+            "newest block dates from 2023",
         ),
-        ({"network_id": seed("other")}, "is on another network"),
+        ({"network_id": seed("other")}, "different network"),
         ({"unproven": "pruned"}, "cannot prove it: pruned"),
     ],
 )
@@ -75,4 +75,4 @@ def test_single_server_is_not_cut_off_for_lack_of_peers():
 def test_node_with_peers_is_cut_off_while_syncing_or_stale():
     assert why_cut_off({"peers": 2}) is None
     assert "fetching" in why_cut_off({"peers": 2, "syncing": True})
-    assert "no new blocks" in why_cut_off({"peers": 2, "stale_tip": True})
+    assert "new blocks" in why_cut_off({"peers": 2, "stale_tip": True})

@@ -29,7 +29,7 @@ def test_what_cannot_be_opened_is_an_error_of_the_library(tmp_path: Path) -> Non
         ("closed", "wrong", RefusedError, "wrong passphrase"),
         ("node", None, RefusedError, "a ledger key is needed"),
         ("open", None, RefusedError, "chmod 600"),
-        ("other", None, UsageError, "lacks the lines Facechain-Key"),
+        ("other", None, UsageError, "Facechain-Key and Facechain-Public"),
     ]
     for name, passphrase, error, text in cases:
         with pytest.raises(error, match=text):

@@ -118,7 +118,7 @@ def test_unusable_file_is_replaced(fault, tmp_path, caplog):
         with pytest.raises(IndexIncomplete):
             catalogue.members(chain, GROUP)
         assert answers(catalogue, chain, model) == answers(state.catalogue, chain, model)
-    assert ("kept in memory" if fault == "no folder" else "built again") in caplog.text
+    assert ("kept in memory" if fault == "no folder" else "rebuilt") in caplog.text
 
 
 def test_file_of_the_earlier_format_is_upgraded_and_keeps_its_rows(tmp_path):

@@ -164,7 +164,7 @@ def test_damaged_key_file_is_named_as_such(keystore: Keystore, change: object) -
     path = keystore.new("alice", PASSPHRASE).path
     assert callable(change)
     path.write_text(change(path.read_text()))
-    reasons = "the kind must be ledger or node|is not a (complete )?key file|lacks the lines|as an Ed25519 private key"
+    reasons = "the kind must be ledger or node|is not a (complete )?key file|Facechain-Public lines|as an Ed25519 private key"
     with pytest.raises(KeyFileInvalid, match=rf"alice\.pem.* ({reasons})"):
         keystore.open("alice", ask)
 
@@ -201,7 +201,7 @@ def test_key_of_another_type_is_refused(keystore: Keystore, tmp_path: Path) -> N
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
     create_private_file(elliptic, content)
-    with pytest.raises(KeyFileInvalid, match="a key of another type"):
+    with pytest.raises(KeyFileInvalid, match="wrong key type"):
         keystore.import_file("mine", elliptic, ask=ask_nothing, passphrase=None)
 
 

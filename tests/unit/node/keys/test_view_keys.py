@@ -104,7 +104,7 @@ def test_a_key_file_keeps_the_key(tmp_path: Path) -> None:
 def test_what_is_no_view_key_is_refused(tmp_path: Path) -> None:
     other = tmp_path / "other.pem"
     create_private_file(other, pkcs8.encode_pem(Ed25519PrivateKey.generate(), None).encode())
-    with pytest.raises(KeyFileInvalid, match="a key of another type"):
+    with pytest.raises(KeyFileInvalid, match="wrong key type"):
         read_view_key(other, nobody)
     text = tmp_path / "text.pem"
     create_private_file(text, b"\xff nothing")

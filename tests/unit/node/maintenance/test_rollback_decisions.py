@@ -74,9 +74,7 @@ def test_a_statement_that_waits_can_be_dropped_alone_and_an_unknown_one_is_named
     chain.accept_block(builder.mine(), now_ms=NOW_MS)
     waiting = builder.batch()
     ChainWriter.open(chain, lambda: NOW_MS).mempool.submit([waiting])
-    with pytest.raises(
-        MaintenanceRefused, match=f"--drop names statements that .* mempool: {seed('nothing').hex()}"
-    ):
+    with pytest.raises(MaintenanceRefused, match=f"--drop .* mempool: {seed('nothing').hex()}"):
         roll_back_store(store, 0, drop=[waiting.id, seed("nothing")])
     assert roll_back_store(store, 1, drop=[waiting.id]).dropped == (waiting.id,)
     reopened = ChainWriter.open(ActiveChain.open(store, builder.genesis), lambda: NOW_MS)

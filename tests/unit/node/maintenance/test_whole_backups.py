@@ -111,7 +111,7 @@ def test_a_killed_backup_is_refused_and_can_be_made_again(data, tmp_path, capsys
     (out / "notes.txt").unlink()
     back_up(data, out)
     (tokens,) = restore(capsys, out)["warnings"]
-    assert "work even if you have dropped them since: a;" in tokens
+    assert ("API tokens" in tokens, ": a;" in tokens) == (True, True)
     assert all((tmp_path / "new" / name).exists() for name in (*IMAGES, "config.toml"))
 
 

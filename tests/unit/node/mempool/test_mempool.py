@@ -276,7 +276,7 @@ def test_a_statement_waits_for_the_one_it_names_however_the_turns_fall(ledger: L
 def test_one_author_has_a_bound(ledger: Ledger) -> None:
     pool = limited(ledger, author_statements=2)
     fill(pool, ledger, ledger.note(A, 0), ledger.note(A, 1))
-    with pytest.raises(MempoolFull, match="limit of 2 statements of one author") as refused:
+    with pytest.raises(MempoolFull, match="limit of 2 statements per author") as refused:
         pool.add(ledger.note(A, 2), ledger.tip())
     assert refused.value.retry_after_seconds == 10
 

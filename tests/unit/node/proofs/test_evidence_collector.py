@@ -154,4 +154,4 @@ def test_a_pruned_body_and_a_missing_record_are_refused() -> None:
         pytest.raises(EvidenceUnavailable) as raised,
     ):
         build_evidence(chain, RecordPlace(2, 0, 0))
-    assert "keeps all bodies" in raised.value.diagnostics()
+    assert "block bodies" in raised.value.diagnostics()

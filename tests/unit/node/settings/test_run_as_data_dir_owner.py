@@ -131,7 +131,7 @@ def test_root_starts_no_node_with_a_signing_command_from_the_owners_settings(tmp
     give(settings)
     for option in (("--data-dir", str(tmp_path)), ("--config", str(settings))):
         assert run(["node", "start", *option]) != 0
-        assert "root does not run that command" in capsys.readouterr().err
+        assert "will not be run as root" in capsys.readouterr().err
     assert load_config(config_file=settings).mark_sign_command == "true", "as doctor reads it"
     own = {"FACECHAIN_NODE_MARK_SIGN_COMMAND": "sign"}
     assert load_config(config_file=settings, environment=own, runs_commands=True).mark_sign_command == "sign"

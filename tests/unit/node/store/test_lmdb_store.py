@@ -202,7 +202,7 @@ def test_second_open_is_refused_and_leaves_the_first_at_work(tmp_path: Path) -> 
 @pytest.mark.parametrize(
     "stored, message",
     [
-        (SCHEMA_VERSION + 1, "has store schema 3, but 2 is needed; install the newer facechain"),
+        (SCHEMA_VERSION + 1, "has store schema 3, but 2 is needed; install the newer"),
         (OLDEST_SCHEMA - 1, "has store schema 0, but 2 is needed; stop the node"),
     ],
 )

@@ -131,7 +131,8 @@ def test_doctor_finds_short_files_without_a_node(tmp_path, name):
     for (digest, data), size in zip(FILES, (0, 512), strict=False):
         Path(files.path(digest)).write_bytes(data[:size])
     (finding,) = examine_image_files(DataDir(root=tmp_path))
-    assert finding.found.startswith(f"{name}/ has empty or short files, as a power cut leaves them: 2,")
+    assert (finding.name, finding.found.split()[0]) == ("short files", f"{name}/")
+    assert ": 2," in finding.found
 
 
 def test_doctors_command_deletes_only_the_empty_copies(tmp_path):

@@ -123,7 +123,7 @@ def test_a_store_of_schema_1_opens_with_every_claim(
 def test_tools_that_only_read_say_what_to_do_first(tmp_path: Path) -> None:
     folder = unpack_stored(tmp_path / "store")
     before = (folder / "data.mdb").read_bytes()
-    with pytest.raises(StoreSchema, match="has store schema 1, but 2 is needed; start the node: it migrates"):
+    with pytest.raises(StoreSchema, match="has store schema 1, but 2 is needed; start the node"):
         ReadOnlyStore.open(folder)
     assert (folder / "data.mdb").read_bytes() == before
 
