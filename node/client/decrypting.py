@@ -126,7 +126,7 @@ class SavedImages:
             raise NotFoundError(f"the requested images of batch {self.batch.hex()} were withdrawn or erased")
         if self.missing:
             raise NotFoundError(
-                f"the node lacks {len(self.missing)} of the images of batch {self.batch.hex()}",
+                f"the node is missing {len(self.missing)} of the images in batch {self.batch.hex()}",
                 advice=(
                     "try another node with --api, or ask the author to submit the batch again with --encrypt"
                 ),
@@ -166,8 +166,7 @@ async def find_grant(client: NodeApi, grant_id: bytes, network_id: bytes, height
     if payload.has_ended(height):
         raise RefusedError(
             (
-                f"grant {grant_id.hex()} ended with block {payload.until_height}, so it is not valid at "
-                f"block {height}"
+                f"grant {grant_id.hex()} ended at block {payload.until_height}, so it is not valid at block {height}"
             ),
             advice="ask the author of the batch for another grant",
         )
@@ -195,7 +194,7 @@ async def _find_parts(
     origins = {(part.author, part.header.group, part.header.manifest_hash) for part in parts}
     if len(origins) > 1 or batch_id not in {first.id, first.header.group}:
         raise CheckFailedError(
-            f"the node lists parts that are not those of batch {batch_id.hex()}", advice="ask another node"
+            f"the node lists parts that do not belong to batch {batch_id.hex()}", advice="ask another node"
         )
     if [part.header.part_index for part in parts] != list(range(first.header.part_count)):
         raise NotFoundError(
@@ -254,7 +253,7 @@ async def granted_key(
     if ended is not None:
         raise ended
     raise NotFoundError(
-        f"this view key has no grant for batch {batch.hex()}",
+        f"no grant for batch {batch.hex()} was made to this view key",
         advice="ask the author of the batch to run `facechain view grant`",
     )
 
@@ -288,12 +287,12 @@ def _decrypt_and_check(number: int, record: Record, sealed: bytes, key: bytes) -
 
     failed = partial(DecryptedImage, number=number, record=record, data=None)
     if sha256(sealed) != record.file_hash:
-        return failed(fault=f"the node's file is not the registered one, {record.file_hash.hex()}")
+        return failed(fault=f"the node's file does not match the registered hash {record.file_hash.hex()}")
     try:
         data = decrypt_image(sealed, key)
         if pixel_hash(decode_image(data)) != record.pixel_hash:
             return failed(
-                fault=f"the decrypted pixels are not the registered ones, {record.pixel_hash.hex()}"
+                fault=f"the decrypted pixels do not match the registered hash {record.pixel_hash.hex()}"
             )
     except (EncryptedFileInvalid, ImageRejected) as error:
         return failed(fault=str(error))
@@ -316,7 +315,7 @@ async def authors_key(client: NodeApi, batch_id: bytes, author: LedgerKey, netwo
     if batch.author != author.public:
         raise RefusedError(
             f"batch {batch_id.hex()} was registered by another key, {batch.author.hex()}",
-            advice="name that key with --key",
+            advice="specify that key with --key",
         ).with_values(expected=f"its author's key {batch.author.hex()}", got=author.public.hex())
     key = content_key(author, batch.header.manifest_hash)
     if await _opens_any(client, batch, key, [0]):
@@ -331,7 +330,7 @@ async def authors_key(client: NodeApi, batch_id: bytes, author: LedgerKey, netwo
         raise NotFoundError(f"all images of batch {batch_id.hex()} were withdrawn or erased")
     raise NotFoundError(
         f"the node has no encrypted images of batch {batch_id.hex()}",
-        advice="submit it with --encrypt, or name the key that you encrypted it with (--content-key)",
+        advice="submit it with --encrypt, or specify the key that you encrypted it with (--content-key)",
     )
 
 
@@ -532,7 +531,7 @@ async def _resolve_subject(
                 if found.record < len(batch.payload.records):
                     batches.append((batch, range(found.record, found.record + 1)))
     if not batches:
-        raise NotFoundError(f"{digest.hex()} is neither a private batch nor an image of one")
+        raise NotFoundError(f"{digest.hex()} is neither a private batch nor an image in one")
     return batches
 
 
@@ -567,7 +566,7 @@ def _write(folder: Path, image: DecryptedImage, data: bytes) -> str:
     except FileExistsError:
         if path.read_bytes() != data:
             raise UsageError(
-                f"{path} already exists and has other content", advice="choose another folder"
+                f"{path} already exists with different contents", advice="choose another folder"
             ) from None
     return path.name
 
@@ -595,7 +594,7 @@ async def draft_grant(
     encryption_key = await client.encryption_key(viewer)
     if encryption_key is None:
         raise NotFoundError(
-            f"key {viewer.hex()} does not have the role viewer",
+            f"key {viewer.hex()} does not have the viewer role",
             advice=Step(
                 grant_advice("viewer", viewer),
                 ", where HEX is what ",

@@ -49,9 +49,9 @@ def obtain_genesis(config: NodeConfig, *, approves: Callable[[Genesis], bool] = 
     url = config.genesis if isinstance(config.genesis, str) else None
     if url is not None and not config.network_id:
         raise UsageError(
-            "--genesis with a URL needs --network-id, against which the download is checked",
+            "--genesis with a URL requires --network-id, which is used to check the download",
             advice=Step(
-                "ask a member whom you trust for the id, which ", Command("facechain node status"), " shows"
+                "ask a member you trust for the id, which ", Command("facechain node status"), " shows"
             ),
         )
     if config.genesis_file.exists():
@@ -63,7 +63,7 @@ def obtain_genesis(config: NodeConfig, *, approves: Callable[[Genesis], bool] = 
     else:
         raise UsageError(
             f"the genesis file {config.genesis_file} does not exist"
-            + ("" if config.genesis else ", and neither --peers nor --genesis URL --network-id ID is given"),
+            + ("" if config.genesis else ", and neither --peers nor --genesis URL --network-id ID was given"),
             advice=missing_genesis_advice(config.genesis_file),
         )
     if config.network_id and genesis.network_id.hex() != config.network_id:
@@ -105,8 +105,8 @@ def _genesis_of_peers(config: NodeConfig, approves: Callable[[Genesis], bool]) -
         raise RefusedError(
             f"the peer {next(iter(answers))} is on network {network_id.hex()}, but its release is too old to send "
             "the genesis",
-            advice="add --genesis URL --network-id ID, with the URL of that node's explorer and the id that its "
-            "operator confirms",
+            advice="add --genesis URL --network-id ID, using the URL of that node's explorer and the id that "
+            "its operator confirms",
         )
     _check_storable(genesis)
     if config.network_id:
@@ -114,7 +114,7 @@ def _genesis_of_peers(config: NodeConfig, approves: Callable[[Genesis], bool]) -
     if not approves(genesis):
         raise RefusedError(
             f"the node has not joined network {network_id.hex()}",
-            advice="ask a member whom you trust for the network's id, and give it with --network-id",
+            advice="ask a member you trust for the network's id, and pass it with --network-id",
         )
     return genesis
 
@@ -168,14 +168,14 @@ def _no_answer(errors: Mapping[Endpoint, WireError], node_key: bytes) -> ClientE
     for peer, error in errors.items():
         if error.reason == DisconnectReason.BANNED:
             return RefusedError(
-                f"{peer} does not give its genesis to this node: {error.message}", advice=admission
+                f"{peer} refused to send its genesis to this node: {error.message}", advice=admission
             )
     peer, error = next(iter(errors.items()))
     cause = error.message if str(peer) in error.message else f"{peer}: {error.message}"
     return UnreachableError(
-        f"no peer has sent the genesis: {cause}",
-        advice=f"check that the peer runs, and that --peers names its port for peers ({PEER_PORT} by default); "
-        f"if it admits only certain nodes, {admission}",
+        f"no peer sent the genesis: {cause}",
+        advice=f"check that the peer is running and that --peers specifies its peer port ({PEER_PORT} by "
+        f"default); if it admits only certain nodes, {admission}",
     )
 
 

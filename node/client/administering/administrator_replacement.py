@@ -75,7 +75,7 @@ async def replacement_advice(
         Step(
             "keep the old key's witness running until ",
             names.command("checkpoint", "show"),
-            " names a block that is at least as high as the last grant",
+            " reports a block at least as high as the last grant",
         ),
         _switch_witness(names, is_in_node=has_own_witness),
         _switch_miner(names) if Role.PRODUCER.label in roles else None,
@@ -86,12 +86,15 @@ async def replacement_advice(
 def _switch_witness(names: RotationNames, *, is_in_node: bool) -> Step:
     if is_in_node:
         return Step(
-            f'switch the witness to the new key: set witness_key = "{names.new}" in config.toml, and restart the node. '
-            "A service needs the same passphrase for its witness key and its mining key"
+            f'switch the witness to the new key: set witness_key = "{names.new}" in config.toml, and '
+            "restart the node. If the node runs as a service, its witness key and mining key must have the "
+            "same passphrase"
         )
     start = names.command("checkpoint", "witness", "--key", names.new)
     return Step("switch the witness to the new key: stop it, and start ", start)
 
 
 def _switch_miner(names: RotationNames) -> Step:
-    return Step(f'if a node mines with the old key, set its mining_key = "{names.new}", and restart it')
+    return Step(
+        f'if a node mines with the old key, set mining_key = "{names.new}" on that node and restart it'
+    )

@@ -70,7 +70,7 @@ async def _is_served(client: NodeApi, digest: bytes) -> bool:
 def hash_of_file(path: Path) -> bytes:
     """Return the SHA-256 of a regular file. Raises UsageError for a folder, a pipe or a device."""
     if not path.is_file():
-        raise UsageError(f"{path} is not a regular file", advice="name an image or an attachment")
+        raise UsageError(f"{path} is not a regular file", advice="specify an image or an attachment")
     with path.open("rb") as file:
         return hashlib.file_digest(file, "sha256").digest()
 
@@ -99,16 +99,14 @@ async def find_target(client: NodeApi, digest: bytes) -> HidingTarget:
         except NotFoundError:
             raise NotFoundError(
                 f"no registered image, batch or statement has the hash {digest.hex()}",
-                advice="if a batch lacks parts on the chain, give the id of each part that is there",
+                advice="if some parts of the batch are not on the chain, pass the id of each part that is",
             ) from None
     header = status.content.get("batch")
     if not isinstance(header, dict) or header["part_count"] == 1:  # a pruned batch has no header here
         return HidingTarget(statements=tuple(dict.fromkeys((digest, *parts))))
     if not parts:
         part = f"part {header['part_index'] + 1} of {header['part_count']}"
-        warning = (
-            f"not all parts of this batch are on the chain, so this covers only {part}; name the others too"
-        )
+        warning = f"not all parts of this batch are on the chain, so this covers only {part}; specify the other parts too"
         return HidingTarget(statements=(digest,), warning=warning)
     group = bytes.fromhex(header["group"])
     # The group's id leads to the oldest registration of these images, which may be another one.
@@ -146,11 +144,11 @@ async def thinned_sets(client: NodeApi, target: HidingTarget, hidden: Collection
     for part in losses.keys() - {*hidden, *target.statements}:
         by_set[(await all_parts(client, part) or (part,))[0]] += losses[part]
     warnings = [
-        f"batch {batch.hex()} loses {count:,} of its files on this node, and is no longer whole here"
+        f"batch {batch.hex()} loses {count:,} of its files on this node and is no longer complete here"
         for batch, count in by_set.most_common(BATCHES_NAMED_MAX)
     ]
     return (
         warnings
         if len(warnings) == len(by_set)
-        else [*warnings, f"{len(by_set):,} batches lose files in all"]
+        else [*warnings, f"in total, {len(by_set):,} batches lose files"]
     )

@@ -58,7 +58,7 @@ class LostDecision:
     def describe(self) -> tuple[str, str]:
         """Return the finding and its advice."""
         first = (
-            "if no peer or backup has the lost final blocks, give them up; then " if self.may_return else ""
+            "if no peer or backup has the lost final blocks, abandon them; then " if self.may_return else ""
         )
         advice = Step(
             first, "repeat it with ", Command(self.repeat), ", or dismiss it with ", Command(self.dismiss)
@@ -149,12 +149,12 @@ def describe_unstored_decisions(data_dir: DataDir, chain: StoredStatements) -> l
             ):
                 continue
         advice = Step(
-            "start the node, and ",
+            "start the node; ",
             command_in(data_dir.root, "submit", "--resume"),
-            " prints the command that repeats it, unless others have repeated it; to dismiss it, run ",
+            " then prints the command to repeat it, unless someone else already has. To dismiss it, run ",
             _dismissal(item, data_dir),
         )
-        found.append((f"the store lacks {_what(item)}", advice))
+        found.append((f"the store is missing {_what(item)}", advice))
     return found
 
 
@@ -332,7 +332,7 @@ def _proposal_command(proposal: RoleProposal) -> tuple[str, list[str]]:
     words += _option("--suspect-since", proposal.suspect_since)
     words += _option("--encryption-key", proposal.encryption_key and proposal.encryption_key.hex())
     action = "grant" if proposal.action is RoleAction.GRANT else "revocation"
-    return f"the {action} of the role {role} for key {key}", words
+    return f"the {action} of the {role} role for key {key}", words
 
 
 def _option(name: str, value: object) -> list[str]:

@@ -90,7 +90,7 @@ async def check_proof_reach(
         )
     text = f"do not verify on other machines for images above block {height}"
     if height < status.height:
-        text += ", because this node lacks the data of older blocks"
+        text += ", because this node does not have the data for older blocks"
         advice = await _lacking_data_advice(client, checkpoints, genesis, data_dir)
     elif status.count == MAX_LINKS:
         text, advice = f"{text}: {limit}", LIMIT_ADVICE
@@ -112,7 +112,7 @@ async def _lacking_data_advice(
         is_pruned = bool((await client.status()).content.get("pruned_below"))
         return old_checkpoints_advice(data_dir, is_pruned=is_pruned, is_running=True)
     command = Command("facechain checkpoint create --key ADMIN --wait 1")
-    return Step("wait for the next checkpoint, or let a quorum of administrators run ", command)
+    return Step("wait for the next checkpoint, or have a quorum of administrators run ", command)
 
 
 def _votes_advice(checkpoints: Checkpoints, stolen: set[bytes]) -> Step:
@@ -121,13 +121,14 @@ def _votes_advice(checkpoints: Checkpoints, stolen: set[bytes]) -> Step:
         voters = item.administrators - stolen
         if len(voters) < item.needed:
             return Step(
-                f"block {item.height} lacks the vote of a stolen key, which must not get its role again, so give auditors ",
+                f"block {item.height} is missing the vote of a stolen key, which must not get its role "
+                "back, so give auditors ",
                 _HEADER_FILE,
             )
         in_office = voters & checkpoints.administrators
         is_enough = len(in_office) >= item.needed
         keys = ", ".join(sorted(key.hex() for key in (in_office if is_enough else voters)))
-        regain = "" if is_enough else "hold the role admin again and "
+        regain = "" if is_enough else "regain the admin role and "
         kind = StepKind.PLAIN if is_enough else StepKind.GRANTS_ROLE
         steps.append(
             Step(f"{item.needed} of the keys {keys} must {regain}run ", vote_command(item.height), kind=kind)

@@ -32,11 +32,11 @@ async def check_can_reinstate(client: NodeApi) -> None:
     upgrades = await client.upgrades()
     if has_v3_rules(upgrades.block_version):
         return
-    advice: str = Step("schedule it with ", UPGRADE, ", and earlier withdrawals can then be undone")
+    advice: str = Step("schedule it with ", UPGRADE, "; earlier withdrawals can then be undone")
     if upgrades.scheduled is not None and has_v3_rules(upgrades.scheduled[0]):
-        advice = f"it is scheduled, so wait for block {upgrades.scheduled[1]}"
+        advice = f"the upgrade is already scheduled; wait for block {upgrades.scheduled[1]}"
     raise RefusedError(
-        f"reinstating needs protocol version 3, and the network is at version {upgrades.block_version}",
+        f"reinstating requires protocol version 3, but the network is at version {upgrades.block_version}",
         advice=advice,
     )
 
@@ -65,7 +65,7 @@ async def choose_targets(
     for item in excepted:
         matches = await _withdrawn(client, item)
         if chosen.keys().isdisjoint(matches):
-            raise UsageError(f"{matches[0]} cannot be excepted, because it is not among the targets")
+            raise UsageError(f"cannot exclude {matches[0]}: it is not one of the targets")
         left_out.update(matches)
     return [target for target in chosen if target not in left_out]
 
@@ -110,7 +110,7 @@ async def _withdrawn(client: NodeApi, named: Target | WithdrawalTarget) -> list[
     first = candidates[0]
     if await _is_withdrawn(client, Target(statement=first.statement)):
         raise RefusedError(
-            f"record {first.record} is withdrawn only with its whole batch {first.statement.hex()}",
+            f"record {first.record} was not withdrawn individually, only as part of batch {first.statement.hex()}",
             advice=Step(
                 "reinstate that batch, after running ",
                 Command("facechain retract"),
@@ -118,7 +118,7 @@ async def _withdrawn(client: NodeApi, named: Target | WithdrawalTarget) -> list[
             ),
         )
     raise RefusedError(
-        f"{first} is not withdrawn itself",
+        f"{first} has not itself been withdrawn",
         advice=Step(
             Command("facechain audit"), " shows whether an image, its batch or one of its stages is withdrawn"
         ),

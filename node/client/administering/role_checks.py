@@ -99,11 +99,11 @@ async def check_proposer(client: NodeApi, proposal: bytes, *, force: bool) -> li
     if asked is None or not asked.is_open or asked.proposer is None:
         return []
     text = (
-        f"proposal {proposal.hex()} may be a thief's: its proposer {asked.proposer.hex()}, "
-        "or a key that was rotated to it, is "
+        f"proposal {proposal.hex()} may have been made with a stolen key: its proposer "
+        f"{asked.proposer.hex()}, or a key that was rotated to it, is "
     )
     if asked.is_disputed:
-        text, advice = f"{text}revoked as stolen", "if the change is wanted, propose it again"
+        text, advice = f"{text}revoked as stolen", "if you still want the change, propose it again"
     elif asked.reported_stolen_in:
         text += f"reported as stolen in proposal {asked.reported_stolen_in[0].hex()}"
         advice = Step(
@@ -127,7 +127,8 @@ async def check_proposal(client: NodeApi, payload: RoleProposal) -> list[Concern
     if equal is not None and not equal.reported_stolen_in:
         warnings.append(
             Concern(
-                f"proposal {equal.id.hex()} is open and asks for the same, and approvals of the two do not add up",
+                f"proposal {equal.id.hex()} is already open for the same change, and approvals are counted "
+                "separately for each proposal",
                 Step("approve that one with ", approve_command([equal.id.hex()])),
             )
         )
@@ -143,8 +144,8 @@ async def check_approval(client: NodeApi, proposal: bytes) -> list[Concern]:
     warnings = await _consequences(client, asked.action, asked.role, asked.subject, asked.suspect_since)
     if later := _later_decision(proposals, asked):
         overtaken = (
-            f"this proposal from block {asked.height} is older than the decision in block {later.effective_height} "
-            f"to {later.action} the role {later.role} of key {later.subject.hex()}"
+            f"this proposal from block {asked.height} is older than the decision in block "
+            f"{later.effective_height} to {later.action} the {later.role} role of key {later.subject.hex()}"
         )
         if later.action == asked.action:
             warnings.append(Concern(overtaken))
@@ -186,12 +187,15 @@ async def check_quorum(
         previous, board = board, board.after(change)
         count = len(board.keys)
         if board.quorum > count:
-            text = f"the chain refuses this change, because a quorum of {board.quorum} needs more administrators than {count}"
+            text = (
+                f"the chain will reject this change, because a quorum of {board.quorum} is larger than the "
+                f"number of administrators ({count})"
+            )
             return [Concern(text, Step("first ", ADD_ADMINISTRATOR))]
         if board.quorum > previous.quorum and lacks_spare_key(board.quorum, count):
             text = (
-                f"a quorum of {board.quorum} of {count} leaves no key to spare. If a key is lost, now or later, "
-                "that ends all grants and checkpoints for good"
+                f"a quorum of {board.quorum} of {count} leaves no key to spare. If a key is lost, now or "
+                "later, no role can be granted and no checkpoint can be made ever again"
             )
             return [Concern(text, Step("before this change is approved, ", ADD_ADMINISTRATOR))]
     found = quorum_concern(board.quorum, len(board.keys), (await client.upgrades()).block_version)
@@ -225,7 +229,7 @@ async def check_rotation(
             Concern(
                 "this key has the producer role, so any node that mines with it will stop mining until it is given "
                 "the new key",
-                f'after the rotation is in a block, set mining_key = "{names.new}" on such a node, and restart it',
+                f'once the rotation is in a block, set mining_key = "{names.new}" on each such node and restart it',
             )
         )
     checkpoints = await _checkpoints(client)
@@ -245,17 +249,19 @@ def check_version(version: int, height: int) -> list[Concern]:
     if version <= newest:
         return []
     text = (
-        f"this release knows protocol versions up to {newest}, and not {version}. Once that is scheduled, every node "
-        f"of this release stops before block {height}. If all miners stop, it can no longer be cancelled"
+        f"this release supports protocol versions up to {newest}, not {version}. Once that upgrade is "
+        f"scheduled, every node running this release will stop before block {height}. If all miners stop, "
+        "the upgrade can no longer be cancelled"
     )
     cancel = Command("facechain network upgrade cancel --key ADMIN --wait 1")
     return [
         Concern(
             text,
             Plan(
-                f"if {version} is right, install a release that knows it on every node before that block",
+                f"if {version} is right, install a release that supports it on every node before that block",
                 Step(
-                    "otherwise, let no other administrator propose it. If it is scheduled already, a quorum runs ",
+                    "otherwise, make sure that no other administrator proposes it. If it is already "
+                    "scheduled, have a quorum run ",
                     cancel,
                 ),
             ),
@@ -294,7 +300,7 @@ async def _consequences(
     elif suspect:
         warnings.append(
             Concern(
-                f"this key is disputed from height {min(suspect.values())} on, and a grant does not change that",
+                f"this key is disputed from height {min(suspect.values())} onwards, and a grant does not change that",
                 Step("grant the role to a new key", kind=StepKind.GRANTS_ROLE),
             )
         )
@@ -313,8 +319,8 @@ async def _lifted_dispute(client: NodeApi, before: int | None, since: int | None
     if before is None or (await _has_v3_rules(client) if since is None else since <= before):
         return []
     images = "all its images" if since is None else f"its images below height {since}"
-    text = f"this key is disputed from height {before} on, and this revocation lifts the dispute of {images}"
-    return [Concern(text, f"to keep it, propose the revocation with --suspect-since {before}")]
+    text = f"this key is disputed from height {before} onwards, and this revocation lifts the dispute on {images}"
+    return [Concern(text, f"to keep the dispute, propose the revocation with --suspect-since {before}")]
 
 
 async def _spare_grants(client: NodeApi, role: str, key: bytes) -> list[Concern]:
@@ -348,12 +354,13 @@ async def _roles_left(client: NodeApi, role: str, key: bytes, since: int | None)
         if item.is_open and not item.is_disputed and item.action == RoleAction.REVOKE.label
     }
     left = [
-        f"{entry.role} of " + ("the same key" if entry.key == key else f"its successor {entry.key.hex()}")
+        f"{entry.role} role of "
+        + ("the same key" if entry.key == key else f"its successor {entry.key.hex()}")
         for entry in entries
         if (entry.role, entry.key) not in {(role, key), *covered}
     ]
     command = revoke_stolen_command(key.hex(), "HEIGHT" if since is None else since)
-    text = f"this revocation does not reach the role {', or '.join(left)}"
+    text = f"this revocation does not cover the {', or '.join(left)}"
     return [Concern(text, Step("if the key was stolen, run ", command))] if left else []
 
 
@@ -370,14 +377,15 @@ def _departure(checkpoints: Checkpoints, key: bytes) -> tuple[Concern, bool]:
     remaining = (known.administrators & checkpoints.administrators) - {key}
     if len(remaining) < known.quorum:
         return Concern(
-            "without this key, no new proof file would verify on other machines: of the administrators whom "
-            f"auditors know, {known.quorum} must vote for a checkpoint, and {len(remaining)} would be left"
+            f"without this key, no new proof file would verify on other machines: {known.quorum} of the "
+            f"administrators known to auditors must vote for a checkpoint, but only {len(remaining)} would "
+            "be left"
         ), True
     keys = ", ".join(sorted(item.hex() for item in remaining))
     return Concern(
-        f"new proof files verify on other machines only after {known.quorum} of the administrators {keys} have voted "
-        "for the next checkpoint. The new key's vote does not count for that",
-        Step("check that they have voted with ", Command("facechain doctor")),
+        f"new proof files will verify on other machines only after {known.quorum} of the administrators "
+        f"{keys} have voted for the next checkpoint. The new key's vote does not count",
+        Step("to check that they have voted, run ", Command("facechain doctor")),
     ), False
 
 

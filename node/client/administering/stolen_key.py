@@ -159,7 +159,7 @@ async def trace_theft(client: NodeApi, key: bytes, since: int) -> Theft:
         roles += own
     if not roles:
         raise NotFoundError(
-            f"key {key.hex()} has had no role since block {since}",
+            f"key {key.hex()} has not held a role since block {since}",
             advice=Step("check the key and the height with ", Command(f"facechain role list --at {since}")),
         )
     statements.sort(key=lambda item: item.height)

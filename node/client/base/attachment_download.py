@@ -30,12 +30,12 @@ async def download_pieces(
 async def download_list(client: NodeApi, batch: bytes, recorded: RecordedFile) -> bytes:
     """Return a batch's file list. Raise CheckFailedError if it is too large, or if the node sends another file."""
     if recorded.size_bytes > LIST_BYTES_MAX:
-        raise CheckFailedError(f"the batch's file list has more than the limit of {LIST_BYTES_MAX:,} bytes")
+        raise CheckFailedError(f"the batch's file list is larger than the limit of {LIST_BYTES_MAX:,} bytes")
     received = io.BytesIO()
     async for piece in download_pieces(client, batch, recorded):
         received.write(piece)
     if RecordedFile.of(data := received.getvalue()) != recorded:
         raise CheckFailedError(
-            "the node sent another file list than the registered one", advice="ask another node"
+            "the node sent a file list that does not match the registered one", advice="ask another node"
         )
     return data

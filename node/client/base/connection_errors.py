@@ -70,11 +70,11 @@ def unreachable(api: str, error: Exception, *, was_reached: bool) -> Unreachable
     elif isinstance(error, Stalled):
         message = (
             f"the connection to the node at {api} timed out: it stalled, or is slower than "
-            f"{LOWEST_BYTES_PER_SECOND // 1024} KiB a second"
+            f"{LOWEST_BYTES_PER_SECOND // 1024} KiB per second"
         )
         advice = CHECK_THE_LINE
     elif was_reached and not _is_refused(error):
-        message, advice = f"the connection to the node at {api} broke: {reason}", CHECK_THE_LINE
+        message, advice = f"the connection to the node at {api} was interrupted: {reason}", CHECK_THE_LINE
     else:
         message, advice = message + _proxy_note(api), START_THE_NODE
     failure = UnreachableError(message, advice=advice).with_values(expected="an answer", got=reason)
@@ -132,7 +132,7 @@ def _proxy_note(api: str) -> str:
     if not names or is_local_link(api):
         return ""
     rule = "only HTTPS_PROXY is used, for https addresses that are not in NO_PROXY"
-    return f"; {', '.join(names)} had no effect, because {rule}"
+    return f"; {', '.join(names)} had no effect because {rule}"
 
 
 def _reason(error: BaseException) -> str:

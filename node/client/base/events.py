@@ -109,7 +109,7 @@ async def follow(
         else:
             if lost_at is not None and clock() + pause > lost_at + patience_seconds:
                 raise UnreachableError(
-                    f"the node at {api.api} keeps ending its stream without an event",
+                    f"the node at {api.api} keeps closing its event stream without sending an event",
                     advice="ask another node",
                 )
         lost_at = lost_at or clock()

@@ -32,9 +32,9 @@ class ForbiddenFileError(_InputError, PermissionError):
 
 _REPLACEMENTS: Final[dict[type[OSError], tuple[type[_InputError], str]]] = {
     FileNotFoundError: (MissingFileError, "check the path"),
-    IsADirectoryError: (FolderInsteadOfFileError, "name a file, not a folder"),
+    IsADirectoryError: (FolderInsteadOfFileError, "specify a file, not a folder"),
     NotADirectoryError: (FileInsteadOfFolderError, "check the path"),
-    PermissionError: (ForbiddenFileError, "check the owner and mode of the file"),
+    PermissionError: (ForbiddenFileError, "check the file's owner and permissions"),
 }
 
 

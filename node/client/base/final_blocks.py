@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 RESUME_AFTER_REPAIR: Final = Command("facechain submit --resume")
 _HIDE: Final = Step(
-    "in an emergency, the node's operator can stop serving an image at once with ",
+    "in an emergency, the node's operator can stop serving an image immediately with ",
     Command("facechain node picture hide IMAGE"),
 )
 _RESUME_FIRST: Final = Step(
@@ -37,10 +37,12 @@ class FinalBlocksLost(NodeBusy):
     code = "final-blocks-lost"
 
     def __init__(self, height: int, *, is_removal: bool = False) -> None:
-        super().__init__(f"nothing new was signed, because the node has lost final blocks up to {height}")
+        super().__init__(
+            f"nothing new was signed because the node has lost final blocks up to height {height}"
+        )
         self.advice = Plan(
             _HIDE if is_removal else None,
-            Step("run ", DOCTOR, " on the node, which says how to get the blocks back or give them up"),
+            Step("run ", DOCTOR, " on the node to find out how to recover or abandon the blocks"),
             _RESUME_FIRST,
             Step("only then repeat your command", kind=StepKind.REPEATS),
         )

@@ -35,7 +35,7 @@ def read_digest(text: str) -> bytes:
     if found is None:
         raise UsageError(
             f"{text!r} is not a hash of {HASH_DIGITS} hex digits",
-            advice="to name a file, pass a pathlib.Path",
+            advice="to specify a file, pass a pathlib.Path",
         ).with_values(expected=f"{HASH_DIGITS} hex digits", got=repr(text))
     return found
 

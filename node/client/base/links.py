@@ -42,8 +42,8 @@ def read_link(text: str) -> BatchLink:
         return parse_link(text)
     except ValueError as error:
         raise UsageError(
-            f"{without_credentials(text)[:300]!r} is not the link to a batch: {error}",
-            advice="copy the whole link from the batch's page",
+            f"{without_credentials(text)[:300]!r} is not a link to a batch: {error}",
+            advice="copy the full link from the batch's page",
         ) from error
 
 
@@ -57,7 +57,7 @@ async def linked_batch_id(client: NodeApi, link: BatchLink) -> bytes:
     if link.network is not None and link.network != found:
         raise UsageError(
             f"the link is for network {link.network.hex()}, but the node at {client.api} is on {found.hex()}",
-            advice="name your own node on the link's network with --api",
+            advice="use --api to choose your own node on the link's network",
         )
     return link.batch
 
@@ -74,27 +74,26 @@ async def read_batch_id(client: NodeApi, given: bytes | str) -> bytes:
         return whole
     if is_web_address(text):
         raise UsageError(
-            f"{without_credentials(text)[:80]!r} is not the id of a batch, but an address",
+            f"{without_credentials(text)[:80]!r} is an address, not a batch id",
             advice="to follow a link that you trust, pass read_link(text)",
         ).with_values(expected=f"{HASH_DIGITS} hex digits", got=repr(text))
     if (start := parse_short_id(text)) is None:
         search = join_words(["facechain", "list", *text.replace("-", " ").split()])
         is_title = text.isprintable() and not re.search(r"/|[0-9a-fA-F]{8}|^[0-9a-fA-F ]*$", text)
         raise UsageError(
-            f"{text[:80]!r} is not the id of a batch, of {SHORT_ID_DIGITS} to {HASH_DIGITS} hex digits: "
-            f"{hash_fault(text)}",
+            f"{text[:80]!r} is not a batch id of {SHORT_ID_DIGITS} to {HASH_DIGITS} hex digits: {hash_fault(text)}",
             advice=Step("to find its id, run ", Command(search if is_title else "facechain list")),
         ).with_values(expected=f"{HASH_DIGITS} hex digits", got=repr(text))
     ids = sorted(set(await client.batch_ids(start)))
     if not ids:
         raise NotFoundError(
             f"the node at {client.api} has no batch whose id starts with {start}",
-            advice=f"check the id and the node; for an image, give all {HASH_DIGITS} digits of its hash",
+            advice=f"check the id and the node; for an image, pass all {HASH_DIGITS} digits of its hash",
         )
     if len(ids) > 1:
         raise UsageError(
             f"several batches start with {start}, such as {ids[0].hex()} and {ids[1].hex()}",
-            advice="give the whole id or the link",
+            advice="pass the full id or the link",
         )
     return ids[0]
 
@@ -110,6 +109,6 @@ async def complete_pixel_hash(client: NodeApi, start: str) -> bytes | None:
     found = {digest for digest in listed if digest.hex().startswith(start)}
     if len(found) > 1:
         raise UsageError(
-            f"the hashes of several images start with {start}", advice="give the whole hash, or the file"
+            f"the hashes of several images start with {start}", advice="pass the full hash or the file"
         )
     return found.pop() if found else None

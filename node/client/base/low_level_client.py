@@ -200,7 +200,8 @@ class NodeApi(NodeSession):
                 raise RefusedError(f"statement {statement_id.hex()} was dropped: {found.refusal}")
             if loop.time() + poll_seconds > deadline:
                 raise CheckFailedError(
-                    f"statement {statement_id.hex()} has {found.confirmations} of {confirmations} confirmations after {timeout_seconds:g} s",
+                    f"statement {statement_id.hex()} has only {found.confirmations} of {confirmations} "
+                    f"confirmations after {timeout_seconds:g} s",
                     advice="the node still has the statement; check again later",
                 ).with_values(
                     expected=f"{confirmations} confirmations within {timeout_seconds:g} s",
@@ -228,7 +229,7 @@ class NodeApi(NodeSession):
 
         Raises RefusedError if the node runs release 0.6.0 or an earlier one.
         """
-        with needs_newer_node(self.api, "complete a short id", advice="give all 64 digits of the id"):
+        with needs_newer_node(self.api, "complete a short id", advice="pass all 64 digits of the id"):
             answer = await self.get("/v1/batch-ids", {"prefix": prefix})
         ids = list(dict.fromkeys(Fields.of("batch ids", answer).hashes("ids")))
         if others := [found.hex() for found in ids if not found.hex().startswith(prefix.lower())]:

@@ -91,7 +91,7 @@ class NodeBusy(UnreachableError):
 
     def __init__(self, message: str, *, retry_after_seconds: float | None = None) -> None:
         """`retry_after_seconds` is the node's `Retry-After` delay, if it sent one."""
-        super().__init__(message, advice="try again, because the node is starting, stopping or busy")
+        super().__init__(message, advice="the node is starting, stopping or busy; try again")
         self.retry_after_seconds = retry_after_seconds
 
 
@@ -351,8 +351,8 @@ class NodeSession:
         if error is not None:
             if answer.status == _UNAUTHORIZED and self._reads_without_token and error.code != ADMIN_CODE:
                 error.advice = (
-                    f"give that node's token in {TOKEN_VARIABLE}; reads carry the data directory's token only to "
-                    "its own node"
+                    f"set {TOKEN_VARIABLE} to that node's token; for reads, the data directory's token is "
+                    "only sent to its own node"
                 )
             raise error
 
@@ -464,7 +464,9 @@ def _node_error(status: int, code: str, message: str, seconds: float | None) -> 
             f"admin token in {ADMIN_TOKEN_VARIABLE}" if code == ADMIN_CODE else f"token in {TOKEN_VARIABLE}"
         )
         cause = message.partition(";")[0]  # the rest is for programs that send headers
-        return RefusedError(f"{code}: {cause}", advice=f"give the node's {what}, or its data directory")
+        return RefusedError(
+            f"{code}: {cause}", advice=f"provide the node's {what}, or specify its data directory"
+        )
     if status == _NOT_FOUND:
         return NotFoundError(f"{code}: {message}")
     if status == _UNAVAILABLE:
@@ -478,14 +480,14 @@ def _node_error(status: int, code: str, message: str, seconds: float | None) -> 
 def _proxy_error(request: str, status: int, headers: Mapping[str, str]) -> UnreachableError:
     """Return the error for a failure response that did not come from a node, such as one from a reverse proxy."""
     if (code := _PROXY_CODES.get(status)) in {"proxy-busy", "bad-gateway"}:
-        message = f"{request}: a server in front of the node answered with status {status}"
+        message = f"{request}: a server in front of the node responded with status {status}"
         busy = ProxyBusy(message, retry_after_seconds=_retry_after(status, headers))
         busy.code = code
         return busy
     advice = "check the address, and the configuration of any reverse proxy in front of the node"
     if 300 <= status < 400 and "Location" in headers:
         target = without_credentials(headers["Location"])[:LOCATION_CHARACTERS]
-        advice = f"redirects are not followed; if you trust {target!r}, name the node by its address there"
+        advice = f"redirects are not followed; if you trust {target!r}, use the node's address there"
     return NotANode(request, status=status, advice=Step(advice, kind=StepKind.CHANGES_NODE))
 
 

@@ -27,7 +27,7 @@ def base_url(api: str) -> str:
         # The cause may be a password with an unescaped slash, so hide everything that could be a password.
         shown = re.sub(r"^(\w+:/+)?.*@", r"\1", api, flags=re.DOTALL)
         raise UsageError(
-            f"the node's address {shown!r} is not valid", advice=f"give a URL such as {DEFAULT_API}"
+            f"the node's address {shown!r} is not valid", advice=f"use a URL such as {DEFAULT_API}"
         ).with_values(expected="a URL such as http://127.0.0.1:7441", got=repr(shown))
     return text.rstrip("/")
 

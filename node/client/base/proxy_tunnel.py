@@ -85,11 +85,11 @@ async def open_tunnel(
             if answer is h11.NEED_DATA:
                 protocol.receive_data(await reader.read(_ANSWER_BYTES))
     except h11.ProtocolError:
-        raise ConnectionAbortedError("it gave no answer in HTTP") from None
+        raise ConnectionAbortedError("it did not send an HTTP response") from None
     status = answer.status_code
     if status in {HTTPStatus.PROXY_AUTHENTICATION_REQUIRED, HTTPStatus.UNAUTHORIZED}:
         raise ProxyRefusal(
-            f"it demands a valid user name and password (status {status})",
+            f"it requires a valid user name and password (status {status})",
             "set HTTPS_PROXY to http://USER:PASSWORD@HOST:PORT, with a percent-encoded password",
         )
     if status >= HTTPStatus.INTERNAL_SERVER_ERROR:

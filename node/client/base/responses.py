@@ -35,7 +35,7 @@ class AnswerError(CheckFailedError):
             expected=expected,
             got=truncate(repr(got), SHOWN_CHARACTERS),
             advice=Step(
-                "check that the address is that of a facechain node of this version",
+                "check that the address belongs to a facechain node running this version",
                 kind=StepKind.CHANGES_NODE,
             ),
         )
@@ -48,7 +48,7 @@ class NoProgressError(AnswerError):
         """`what` names the listing that the node at `api` was asked for."""
         CheckFailedError.__init__(
             self,
-            f"the node at {api} does not advance in its list of {what}",
+            f"the node at {api} is not making progress through its list of {what}",
             expected=expected,
             got=got,
             advice="ask another node",

@@ -134,7 +134,7 @@ class Download:
             self._tag = headers.get("Etag", "")
         elif not headers.get("Content-Range", "").startswith(f"bytes {len(self.content)}-"):
             self.content.clear()
-            raise ConnectionAbortedError("the server sent another range than the requested one")
+            raise ConnectionAbortedError("the server sent a different range from the one requested")
 
     def has_advanced(self) -> bool:
         """Return whether the download has grown by `PROGRESS_BYTES` since this method last returned True."""

@@ -16,13 +16,13 @@ if TYPE_CHECKING:
     from .batch_reader import BatchFolder
 
 DISCLOSED: Final = (
-    "every node will publish the {what} in these files: {names}. "
-    "Remove that metadata first, or submit with --unpublished to keep files off the nodes. `facechain erase` deletes "
-    "files that are there, but this key can then never publish their pixels again, even without the metadata"
+    "every node will publish the {what} in these files: {names}. Remove that metadata first, or submit with "
+    "--unpublished to keep files off the nodes. `facechain erase` deletes files that are already on the "
+    "nodes, but this key can then never publish their pixels again, even without the metadata"
 )
 GUESSABLE_SEED: Final = (
     "{cause}, it can be guessed. The chain shows a hash of the seed, so anyone can test guesses, and then generate "
-    "these private images if they have the generator. Make them without --seed to get a random one"
+    "these private images if they have the generator. To get a random seed, generate them without --seed"
 )
 
 
@@ -54,7 +54,7 @@ def apply_publication(folder: BatchFolder, *, private: bool, unpublished: bool, 
         raise BatchRejected(NOT_FOR_PRIVATE, advice=f"produce {folder.path} again without that option")
     if publication is Publication.UNPUBLISHED and folder.micro_batch:
         raise BatchRejected(
-            f"{folder.path} is a produced batch, whose seed would be public and lets anyone generate its images",
+            f"{folder.path} is a produced batch, whose seed would be public and would let anyone generate its images",
             advice="submit it with --private",
         )
     if (
@@ -62,7 +62,7 @@ def apply_publication(folder: BatchFolder, *, private: bool, unpublished: bool, 
         and not folder.is_seed_random
         and any("seed_commitment" in dict(stage.details) for stage in folder.stages)
     ):
-        cause = f"{'if' if folder.is_seed_random is None else 'since'} the seed of {folder.path} was typed"
+        cause = f"{'if' if folder.is_seed_random is None else 'since'} the seed of {folder.path} was chosen by hand"
         folder = replace(folder, warnings=(*folder.warnings, GUESSABLE_SEED.format(cause=cause)))
     if not folder.has_indices_from_names:
         return folder

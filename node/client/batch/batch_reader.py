@@ -318,7 +318,7 @@ def _with_marked_model(folder: BatchFolder, models: set[Model | None]) -> BatchF
         return folder
     if len(models) > 1:
         warning = (
-            "the images' manifests do not all name the same model; submit each model's images separately"
+            "the images' manifests do not all specify the same model; submit each model's images separately"
         )
         return replace(folder, warnings=(*folder.warnings, warning))
     return replace(folder, stages=(model_stage(model),), model=MODEL_LABEL, marked_model=model)
@@ -351,8 +351,8 @@ def _check_none_produced(source: Source) -> None:
         if batch.is_produced:
             folder = source.describe(batch.prefix + BATCH_FILE).removesuffix(f"/{BATCH_FILE}")
             raise BatchRejected(
-                f"{folder} is a produced batch among other files",
-                advice="name that folder with --batch, or its images/ to register them as plain files",
+                f"{folder} is a produced batch mixed in with other files",
+                advice="pass that folder to --batch, or pass its images/ folder to register the images as plain files",
             ).with_values(expected="a produced batch by itself", got="one among other files")
 
 
@@ -440,7 +440,8 @@ def _check_not_emptied(source: Source) -> None:
     files = {RECORDS_FILE: RECORD_BYTES * IMAGES_MAX, MANIFEST_FILE: MANIFEST_BYTES_MAX}
     if all(name in source.names and not source.read(name, max_bytes=most) for name, most in files.items()):
         raise BatchRejected(
-            f"{source.describe(RECORDS_FILE)} and other files of the batch are empty, as after a power cut",
+            f"{source.describe(RECORDS_FILE)} and other files in the batch are empty, which is typical "
+            "after a power cut",
             advice=REPAIR_ADVICE,
         )
 
@@ -454,7 +455,8 @@ def _records(source: Source, facts: BatchFields) -> Records:
     )
     if len(packed) != count * RECORD_BYTES or not count:
         raise BatchRejected(
-            f"{source.describe(RECORDS_FILE)} has {len(packed)} bytes, but must have {RECORD_BYTES} for each of the batch's {count} images, and at least one image"
+            f"{source.describe(RECORDS_FILE)} has {len(packed)} bytes, but must have {RECORD_BYTES} for "
+            f"each of the batch's {count} images, and a batch needs at least one image"
         ).with_values(
             expected=f"{count} records, {count * RECORD_BYTES} bytes, at least one record",
             got=f"{len(packed)} bytes",
@@ -512,12 +514,12 @@ def _check_perceptual_hashes(source: Source, looks: bytes, *, public: bool) -> N
     if is_there and column != looks:
         raise BatchRejected(
             f"{source.describe(PERCEPTUAL_FILE)} does not match the images",
-            advice="it was written by another version of facechain: produce the batch again",
+            advice="it was written by another version of facechain; produce the batch again",
         ).with_values(expected="the perceptual hashes of these images", got="others")
     if public and not is_there:
         raise BatchRejected(
             f"{source.describe(PERCEPTUAL_FILE)} is missing, and a public batch needs it",
-            advice="copy the folder again, or submit its images/ as plain files",
+            advice="copy the folder again, or submit its images/ folder as plain files",
         ).with_values(expected=f"the perceptual hashes of a public batch, {len(looks)} bytes", got="nothing")
 
 

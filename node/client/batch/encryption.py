@@ -40,8 +40,9 @@ def encrypted_records(
         if encrypted_image_size(len(data)) > max_bytes:
             file = folder.names[folder.records.file_hashes().index(digest)]
             raise BatchRejected(
-                f"{folder.path}: {file} has {encrypted_image_size(len(data)):,} bytes once it is encrypted, and the limit is {max_bytes:,}",
-                advice="store it as a smaller file, or have the node's setting max_image_mib raised",
+                f"{folder.path}: {file} would be {encrypted_image_size(len(data)):,} bytes once encrypted, "
+                f"but the limit is {max_bytes:,}",
+                advice="save it as a smaller file, or ask the node's operator to raise the max_image_mib setting",
             ).with_values(
                 expected=f"at most {max_bytes:,} bytes once it is encrypted",
                 got=f"{encrypted_image_size(len(data)):,}",

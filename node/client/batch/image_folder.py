@@ -149,7 +149,9 @@ def _combined_error(damaged: Sequence[BatchRejected], count: int, patterns: Sequ
     if len(damaged) < count:
         if patterns and not has_links:
             options = join_words([word for pattern in patterns for word in ("--attach", pattern)])
-            steps.append(f"to publish them unregistered, use --publish-folder --ask with {options}")
+            steps.append(
+                f"to publish them without registering them, use --publish-folder --ask with {options}"
+            )
         steps.append(SKIPPED)
     if len(damaged) == 1:
         (only,) = damaged

@@ -31,7 +31,7 @@ def open_source(path: Path, *, keep_broken: bool = False) -> Iterator[Source]:
         return
     if not path.is_file():
         raise BatchRejected(
-            f"{path} does not exist or is not a regular file", advice=f"name {EXPECTED}"
+            f"{path} does not exist or is not a regular file", advice=f"specify {EXPECTED}"
         ).with_values(expected=EXPECTED, got="nothing there")
     with path.open("rb") as file:
         head = file.read(HEAD_BYTES)

@@ -97,7 +97,8 @@ def examine_each(
         )
     if len(names) > IMAGES_MAX:
         raise BatchRejected(
-            f"{path} has {len(names)} images, and the limit is {IMAGES_MAX}", advice="split it"
+            f"{path} has {len(names)} images, but the limit is {IMAGES_MAX}",
+            advice="split it into smaller batches",
         ).with_values(expected=f"at most {IMAGES_MAX} images", got=str(len(names)))
     size = max(1, min(GROUP_IMAGES, len(names) // (GROUPS_EACH * DECODERS)))
     groups = (names[start : start + size] for start in range(0, len(names), size))
@@ -194,7 +195,7 @@ def _check_size(source: Source, first: ImageFacts, image: ImageFacts) -> None:
     if (image.width, image.height) != (first.width, first.height):
         raise BatchRejected(
             f"{source.describe(image.name)} is {image.width} x {image.height} pixels, but {first.name} is {first.width} x {first.height}",
-            advice="submit images of each size as a batch of its own",
+            advice="submit a separate batch for each image size",
         ).with_values(
             expected=f"{first.width} x {first.height} pixels as {first.name}",
             got=f"{image.width} x {image.height}",

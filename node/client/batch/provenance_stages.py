@@ -185,7 +185,7 @@ def read_stage_list(value: object, what: str) -> tuple[StageDraft, ...]:
         draft = _read(item, where)
         if not draft.label or draft.label in found or is_statement_id(draft.label):
             raise BatchRejected(
-                f"{where} needs a label of its own that is not 64 hex digits, not {draft.label[:80]!r}"
+                f"{where} needs a unique label that is not 64 hex digits, not {draft.label[:80]!r}"
             ).with_values(expected="a label of its own, not 64 hex digits", got=draft.label)
         unknown = [name for name in draft.inputs if name not in found and not is_statement_id(name)]
         if unknown:
@@ -218,7 +218,8 @@ def _read(item: Any, where: str) -> StageDraft:
     except (KeyError, TypeError, ValueError) as error:
         raise BatchRejected(
             f"{where} is not a valid stage record: {repr(error)[:120]}",
-            advice="a stage needs label, stage_type, artifact (a hash in hex), inputs, name and details (pairs of texts)",
+            advice="a stage needs label, stage_type, artifact (a hash in hex), inputs, name and details (pairs "
+            "of strings)",
         ).with_values(expected="a stage record", got=f"{error!r}"[:120]) from error
     return draft
 

@@ -133,7 +133,7 @@ def _read_images(
     if batch.damaged and not skip_damaged:  # other batches leave out such a GIF by themselves
         raise BatchRejected(
             join_names([item.message for item in batch.damaged]),
-            advice="publish such a file with --attach, or leave it out with --skip-damaged",
+            advice="publish the file with --attach, or leave it out with --skip-damaged",
         )
     return batch
 
@@ -155,7 +155,9 @@ def _check_shards(path: Path, sharded: ShardedFolder) -> None:
         _check_not_produced(path / name, archive)
     _check_paths(path, list(sharded.packed))
     if len(sharded.names) > FILES_MAX:
-        raise BatchRejected(f"{path} has more than {FILES_MAX:,} files and images", advice="split it")
+        raise BatchRejected(
+            f"{path} has more than {FILES_MAX:,} files and images", advice="split it into smaller batches"
+        )
 
 
 @contextmanager
@@ -168,7 +170,10 @@ def _advising_on_shards(tree: FolderSource | ZipSource, names: Sequence[str]) ->
         yield
     except BatchRejected as error:
         if find_shards(tree, names):
-            advice = "nodes keep no shards: if you host the set elsewhere, add --no-objects to publish them as they are"
+            advice = (
+                "nodes do not store shards; if you host the data set elsewhere, add --no-objects to publish "
+                "them as they are"
+            )
             error.advice = joined("; ", advice_of(error), advice)
         raise
 
@@ -187,16 +192,16 @@ def _hash_shards(
 def _shard_warnings(sharded: ShardedFolder) -> Iterator[str]:
     if opaque := [name for name, form in sharded.shards.items() if form is ShardForm.OPAQUE]:
         yield (
-            "these RecordIO or LMDB files are signed by hash and not looked into, so no image in them is "
-            f"registered: {join_names(opaque)}"
+            "these RecordIO or LMDB files are signed by their hash without being opened, so the images in "
+            f"them are not registered: {join_names(opaque)}"
         )
 
 
 def _check_not_produced(path: Path, source: Source) -> None:
     if any(batch.is_produced and batch.is_certain for batch in find_batches(source)):
         raise BatchRejected(
-            f"{path} has a batch from `facechain produce`, whose own files may hold private labels and seeds",
-            advice="submit that batch without --publish-folder; `produce --publish-labels` publishes its labels",
+            f"{path} contains a batch from `facechain produce`, whose own files may include private labels and seeds",
+            advice="submit that batch without --publish-folder; to publish its labels, use `produce --publish-labels`",
         )
 
 
@@ -226,8 +231,8 @@ def matching_names(
     for pattern in patterns:
         if not (matches := paths_matching(names, pattern)):
             raise BatchRejected(
-                f"{option} {pattern!r} matches no file in {path}",
-                advice="give a path inside that folder, in quotes, such as 'masks' or '*_seg.png'",
+                f"{option} {pattern!r} does not match any file in {path}",
+                advice="specify a path inside that folder, in quotes, such as 'masks' or '*_seg.png'",
             )
         found.update(matches)
     return found
@@ -284,18 +289,18 @@ def _disclosures(source: FolderSource | ZipSource, names: Sequence[str]) -> list
 def _warnings(path: Path, names: Sequence[str], withheld: Sequence[str]) -> Iterator[str]:
     for text, found in (
         (
-            "these files are left out, because they have the plain digest of faces that may be private",
+            "these files are left out, because they contain the plain digest of faces that may be private",
             withheld,
         ),
         (
-            "Windows does not allow these names, so readers there will lack the files",
+            "Windows does not allow these names, so Windows users will not get these files",
             illegal_on_windows(names),
         ),
         (
-            "these names are the same on Windows or macOS, so readers there get only one of each",
+            "these names are the same on Windows or macOS, so users of those systems will get only one of each",
             clashing(names),
         ),
-        ("these folders have no file to publish, and are left out", _empty_folders(path, names)),
+        ("these folders are left out because they contain no files to publish", _empty_folders(path, names)),
     ):
         if found:
             yield f"{text}: {join_names(found)}"

@@ -58,7 +58,7 @@ def select_anonymized(
     folder holds no such output.
 
     Raises:
-        BatchRejected: the output has no replaced face, or is mixed with other images.
+        BatchRejected: the output has no replaced face, or is mixed in with other images.
     """
     record = _record_of(path, source, found)
     if record is None:
@@ -73,7 +73,7 @@ def select_anonymized(
     )
     if not images:
         raise BatchRejected(
-            f"{path} has no image in which facechain anonymize replaced a face",
+            f"{path} does not contain any image in which `facechain anonymize` replaced a face",
             advice="images without a face, and those that were changed afterwards, are not registered",
         )
     others = {*found.left_out, *(image.name for image in found.images if image.file_hash not in results)}
@@ -124,8 +124,8 @@ def _record_of(path: Path, source: Source, found: PlainImages) -> AnonymizationR
     name, folder = inside[0], inside[0].removesuffix(RECORD_FILE)
     if len(inside) > 1 or not all(image.name.startswith(folder) for image in found.images):
         raise BatchRejected(
-            f"{source.describe(name)} shows that {path} has anonymised photographs among other images",
-            advice="submit each folder of results by itself",
+            f"{source.describe(name)} shows that {path} has anonymised photographs mixed in with other images",
+            advice="submit each folder of results separately",
         )
     return AnonymizationRecord.decode(
         source.read(name, max_bytes=RECORD_BYTES_MAX), source.describe(name), BatchRejected
@@ -141,8 +141,8 @@ def _record_above(path: Path, source: Source) -> AnonymizationRecord | None:
     files = {record_above(item) if isinstance(item, Path) else None for item in given}
     if len(files) > 1:
         raise BatchRejected(
-            "the list has anonymised photographs among other images",
-            advice="submit each folder of results by itself",
+            "the list has anonymised photographs mixed in with other images",
+            advice="submit each folder of results separately",
         )
     file = next(iter(files), None)
     if file is None:
@@ -162,8 +162,8 @@ def _by_manifests(path: Path, found: PlainImages) -> tuple[PlainImages, tuple[St
         return None
     if len(marked) < len(found.images):
         raise BatchRejected(
-            f"{path} has photographs with replaced faces among other images",
-            advice="submit those by themselves",
+            f"{path} has photographs with replaced faces mixed in with other images",
+            advice="submit those photographs separately",
         )
     stages = []
     for group in _by_kind(marked):
@@ -189,7 +189,7 @@ def _stage(
     """
     if len(counts) > METHODS_MAX:
         raise BatchRejected(
-            f"{path} has results of more than {METHODS_MAX} models or sets of stand-ins",
+            f"{path} contains results from more than {METHODS_MAX} models or sets of stand-ins",
             advice="submit its subfolders or files in smaller groups",
         )
     if len(counts) > 1:

@@ -42,4 +42,4 @@ def check_plain_folder(batch: BatchFolder) -> None:
 def refuse_files(refused: list[str]) -> None:
     """Raise BatchRejected unless the list, of files with their reasons, is empty."""
     if refused:
-        raise BatchRejected(f"nothing is published, because of {join_names(refused)}")
+        raise BatchRejected(f"nothing was published because of {join_names(refused)}")

@@ -131,8 +131,8 @@ class ShardedFolder:
         """Check a non-image file inside a shard against the rules for attachments. Raises BatchRejected."""
         if (reason := why_not_attached(name, file, self.secrets)) is not None:
             raise BatchRejected(
-                f"nothing is published, because of {self.describe(name)} ({reason})",
-                advice="then pack that shard again",
+                f"nothing was published because of {self.describe(name)} ({reason})",
+                advice="fix the problem and pack that shard again",
             )
 
     def _locate(self, name: str) -> tuple[str, str]:
@@ -156,7 +156,7 @@ class ShardedFolder:
                 return self._copy_of(shard).read(inside)
             except (FileRejected, KeyError) as error:
                 raise BatchRejected(
-                    f"{self.describe(shard)} cannot be read a second time: {error}", advice="submit it again"
+                    f"cannot read {self.describe(shard)} a second time: {error}", advice="submit it again"
                 ) from error
 
     def _copy_of(self, shard: str) -> _TableCopy:

@@ -91,13 +91,13 @@ def with_model(folder: BatchFolder, model: Model | None) -> BatchFolder:
         model = _completed(model, marked)
         if model != _completed(marked, model):
             raise BatchRejected(
-                f"the manifests in {folder.path} name another model, version or weights ({marked.label})",
+                f"the manifests in {folder.path} specify a different model, version or weights ({marked.label})",
                 advice="leave out --model, or mark the images again",
             )
     elif folder.stages:
         raise BatchRejected(
-            f"{folder.path} has stage records of its own",
-            advice="name the model there, and leave out --model",
+            f"{folder.path} has its own stage records",
+            advice="specify the model in those records and leave out --model",
         )
     return replace(folder, stages=(model_stage(model),), model=MODEL_LABEL)
 
@@ -123,7 +123,7 @@ def with_terms(folder: BatchFolder, terms: str | None) -> BatchFolder:
     if has_fixed_terms(folder):
         raise BatchRejected(
             f"{folder.path} is a produced batch, whose terms are fixed",
-            advice=Step("give --terms to ", Command("facechain produce"), kind=StepKind.REPEATS),
+            advice=Step("pass --terms to ", Command("facechain produce"), kind=StepKind.REPEATS),
         )
     stages, model = folder.stages, folder.model
     for label in dict.fromkeys((folder.model, *(label for _, label in folder.models))):

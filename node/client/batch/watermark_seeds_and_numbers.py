@@ -34,16 +34,16 @@ from .image_list_as_folder import ListedImages
 from .watermark_reading import read_code
 
 NO_SEED: Final = (
-    "the watermark will not lead to this registration, because its seed is missing: {names}. "
-    f"Put the {NUMBERING_FILE} of their output folder beside these files and submit them again; "
-    "if `facechain produce` made them, submit its whole folder"
+    "the watermark will not resolve to this registration, because its seed is missing: {names}. Put the "
+    f"{NUMBERING_FILE} from their output folder next to these files and submit them again; if `facechain "
+    "produce` made them, submit the entire batch folder"
 )
 NOT_CONFIRMED: Final = (
-    f"a manifest or {NUMBERING_FILE} names a watermark that was not found in the pixels, "
-    "so no watermark will lead to this registration: {names}. Submit the files as `facechain mark` wrote them"
+    f"a manifest or {NUMBERING_FILE} refers to a watermark that was not found in the pixels, so no "
+    "watermark will resolve to this registration: {names}. Submit the files as `facechain mark` wrote them"
 )
 CHANGED: Final = (
-    "the manifest does not fit the image, so its number was taken from the watermark in the pixels: {names}"
+    "the manifest does not match the image, so its number was taken from the watermark in the pixels: {names}"
 )
 
 

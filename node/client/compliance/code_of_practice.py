@@ -91,7 +91,10 @@ def _rate_share(number: int, batch: ComplianceFacts, what: str) -> tuple[Measure
     """
     total = len(batch.images)
     if not total:
-        return MeasureState.UNKNOWN, "The node does not serve these images. Name their folder with --images."
+        return (
+            MeasureState.UNKNOWN,
+            "The node does not serve these images. Specify their folder with --images.",
+        )
     state = (
         MeasureState.DONE if number == total else MeasureState.IN_PART if number else MeasureState.NOT_DONE
     )
@@ -118,7 +121,7 @@ def _marking(batch: ComplianceFacts) -> Iterator[Measure]:
     provenance, images = batch.story, batch.images
     marked = [item for item in images if item.is_marked]
     is_stamped = all(item.manifest and item.manifest["time"] for item in marked)
-    time = "" if not marked else ", with a time stamp" if is_stamped else ", dated by the registration"
+    time = "" if not marked else ", with a timestamp" if is_stamped else ", dated by the registration"
     state, explanation = _rate_share(len(marked), batch, f"have a valid C2PA manifest{time}")
     yield Measure(
         number="1.1.1",
@@ -133,7 +136,9 @@ def _marking(batch: ComplianceFacts) -> Iterator[Measure]:
     )
     side = min(provenance.header.width, provenance.header.height)
     if state is MeasureState.NOT_DONE and 0 < side < LEAST_SIDE:
-        explanation = f"A watermark needs {LEAST_SIDE} pixels a side; images of {side} pixels are too small."
+        explanation = (
+            f"A watermark needs at least {LEAST_SIDE} pixels per side; images of {side} pixels are too small."
+        )
     yield Measure(number="1.1.2", name="imperceptible watermark", state=state, by=explanation, command=DETECT)
     audit = f"facechain audit {provenance.record.pixel_hash.hex()}"
     yield Measure(
@@ -150,7 +155,9 @@ def _marking(batch: ComplianceFacts) -> Iterator[Measure]:
         number="1.3",
         name="richer provenance",
         state=MeasureState.DONE if stages else MeasureState.NOT_DONE,
-        by=f"Signed stages: {stages}." if stages else "The batch names no model, data set or filter.",
+        by=f"Signed stages: {stages}."
+        if stages
+        else "The batch does not specify a model, data set or filter.",
         command=audit,
         is_optional=True,
     )
@@ -161,7 +168,7 @@ def _registered(batch: ComplianceFacts) -> str:
     provenance = batch.story
     text = f"Registered in block {provenance.height} by {provenance.author_name or provenance.author.hex()}."
     if batch.withdrawn:
-        text += f" These images were withdrawn, and were not examined: {join_names(batch.withdrawn)}."
+        text += f" These images were withdrawn, so they were not examined: {join_names(batch.withdrawn)}."
     return text
 
 
@@ -175,7 +182,7 @@ def _earlier_marks(batch: ComplianceFacts) -> Measure:
         explanation += (
             f"Compared with their originals: {compared}."
             if compared
-            else "To find manifests that were removed before marking, give --originals."
+            else "To find manifests that were removed before marking, pass --originals."
         )
     return Measure(
         number="1.2",
@@ -188,15 +195,15 @@ def _earlier_marks(batch: ComplianceFacts) -> Measure:
 
 def _detection(batch: ComplianceFacts) -> Iterator[Measure]:
     signed = (
-        "Its results can be downloaded, signed (2.1.2)."
+        "Its results can be downloaded with a signature (2.1.2)."
         if batch.signs_results
-        else "It gave no signed result (2.1.2): upgrade the node, and let POST /v1/detect through."
+        else "It did not return a signed result (2.1.2). Upgrade the node and allow requests to POST /v1/detect."
     )
     yield Measure(
         number="2.1",
         name="a detector, free of charge",
         state=MeasureState.DONE if batch.signs_results else MeasureState.IN_PART,
-        by=f"The node's page {batch.api}/detect needs no account. {signed}",
+        by=f"The node's page at {batch.api}/detect does not require an account. {signed}",
         command=DETECT,
         trial=_address_trial(batch),
     )
@@ -207,7 +214,7 @@ def _detection(batch: ComplianceFacts) -> Iterator[Measure]:
         by="Images that are neither marked nor registered are not detected.",
         is_optional=True,
     )
-    explanation = "Each result names the signals that were found, and their confidence."
+    explanation = "Each result lists the signals that were found, and their confidence."
     yield Measure(
         number="2.3",
         name="results that people understand",
@@ -229,16 +236,14 @@ def _quality(batch: ComplianceFacts) -> Iterator[Measure]:
         command="facechain read IMAGE --trust ROOTS",
         trial=_certificate_trial(batch, state),
     )
-    explanation = (
-        "In facechain's own measurements, changed files were noticed and no unmarked image was claimed."
-    )
+    explanation = "In facechain's own measurements, changed files were detected and no unmarked image was reported as marked."
     yield Measure(
         number="3.2", name="reliable", state=MeasureState.DONE, by=explanation, command="make check-marks"
     )
     target = "manifest" if batch.is_published else "registration"
     recovered = sum(item.is_recovered for item in batch.images)
     state, explanation = _rate_share(
-        recovered, batch, f"lead back to their {target} from a JPEG copy without metadata"
+        recovered, batch, f"can be traced to their {target} from a JPEG copy without metadata"
     )
     yield Measure(number="3.3", name="robust", state=state, by=explanation, command="facechain detect COPY")
     yield Measure(
@@ -258,7 +263,7 @@ def _organisation(batch: ComplianceFacts) -> Iterator[Measure]:
         number="4.1",
         name="a documented process",
         state=MeasureState.DONE if has_stages else MeasureState.YOURS,
-        by="The batch has signed stages." if has_stages else "The batch names no stages.",
+        by="The batch has signed stages." if has_stages else "The batch has no stages.",
         command=f"facechain audit {provenance.record.pixel_hash.hex()}",
     )
     yield Measure(

@@ -218,8 +218,8 @@ def _originals(folder: Path, names: Sequence[str]) -> dict[str, frozenset[str]]:
     found = manifests_of_originals(folder, names)
     if names and not found:
         raise UsageError(
-            f"{folder} has no original of the images that were examined",
-            advice=f"an original has the name of its marked file, such as {names[0]}",
+            f"{folder} does not contain the original of any of the images that were examined",
+            advice=f"each original must have the same name as its marked file, such as {names[0]}",
         )
     return found
 

@@ -115,7 +115,7 @@ async def check_compliance(
             expected="at least one image", got=sample
         )
     if originals is not None and images is None:
-        raise UsageError("originals are matched by name with the marked images", advice="give --images, too")
+        raise UsageError("originals are matched to the marked images by name", advice="pass --images as well")
     registered = await read_registered_batch(client, batch, trusted=trusted, trust_store=trust_store)
     members = await in_thread(lambda: list(registered.images()))
     withdrawn = tuple(member.stem for member in members if member.is_withdrawn)
@@ -171,7 +171,7 @@ def _objections(batch: RegisteredBatch, withdrawn: int) -> str:
     """Say what is wrong with a batch's registration, or return "" if it stands."""
     if batch.result is not Result.VERIFIED:
         return "; ".join(reason.text for reason in batch.reasons)
-    return "every image of the batch was withdrawn" if withdrawn == len(batch) else ""
+    return "every image in the batch was withdrawn" if withdrawn == len(batch) else ""
 
 
 def _sample(images: Sequence[BatchMember], size: int) -> list[BatchMember]:

@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from .written_files import WrittenFiles
 
 _OTHER_SHARD: Final = (
-    "this shard differs from the listed one; get it again from where the author hosts the set"
+    "this shard differs from the listed one; download it again from where the author hosts the data set"
 )
 _NUMBERED: Final = f"so the images are numbered in {IMAGES}/, without the author's paths and attachments"
 
@@ -91,7 +91,7 @@ async def find_authors_folder(
     if (recorded := recorded_list(batch.provenance)) is None:
         return NoList()
     if len(batch.parts) != batch.provenance.header.part_count:
-        return NoList(warning=f"this is only a part of a published folder, {_NUMBERED}")
+        return NoList(warning=f"this is only part of a published folder, {_NUMBERED}")
     data = await in_thread(_earlier_list, folder / OWN_LIST, recorded) or await nodes.download(
         recorded.digest, lambda client: download_list(client, batch.parts[0].id, recorded)
     )
@@ -100,12 +100,12 @@ async def find_authors_folder(
             raise data
         if is_gone(data):
             return NoList(warning=f"the batch's file list was {data.code}, {_NUMBERED}")
-        advice = "For those, fetch from the author's node into a new folder"
+        advice = "To get them, fetch from the author's node into a new folder"
         return NoList(
-            warning=f"this node lacks the batch's file list, {_NUMBERED}. {advice}", is_missing=True
+            warning=f"this node does not have the batch's file list, {_NUMBERED}. {advice}", is_missing=True
         )
     if await in_thread(_names_batch, folder, batch, REGISTRATION_FILE):
-        advice = "For those, fetch into a new folder"
+        advice = "To get them, fetch into a new folder"
         return NoList(
             warning=f"{folder} was first fetched without the file list, {_NUMBERED}. {advice}",
             is_missing=True,
@@ -113,9 +113,7 @@ async def find_authors_folder(
     try:
         return await in_thread(AuthorsFolder, folder, batch, data, written)
     except FileRejected as error:
-        raise CheckFailedError(
-            f"nothing is fetched, because {error.message}", advice=advice_of(error)
-        ) from error
+        raise CheckFailedError(f"cannot fetch the batch: {error.message}", advice=advice_of(error)) from error
 
 
 def holds_tree(folder: Path, batch: RegisteredBatch) -> bool:
@@ -169,8 +167,9 @@ class AuthorsFolder:
             if not (matches := paths_matching((file.path for file in self._files), pattern)):
                 tops = sorted({file.path.partition("/")[0] for file in self._files})
                 raise UsageError(
-                    f"--only {pattern!r} matches no file of the batch, whose top folder has {join_names(tops)}",
-                    advice="give a path inside the author's folder, in quotes, such as 'masks' or '*.csv'",
+                    f"--only {pattern!r} does not match any file in the batch, whose top-level folder "
+                    f"contains {join_names(tops)}",
+                    advice="specify a path inside the author's folder, in quotes, such as 'masks' or '*.csv'",
                 )
             self._chosen.update(matches)
 
@@ -216,13 +215,13 @@ class AuthorsFolder:
                 changed.append(file.path)
             others.difference_update((file.path, self._tree.name_on_disk(file.path)))
             on_progress("compare", total - len(others), total)
-        unlisted = f"it has files that are not on the batch's list: {join_names(sorted(others))}"
+        unlisted = f"it contains files that are not on the batch's list: {join_names(sorted(others))}"
         if changed:
-            raise self._refusal(f"these files differ from the batch's: {join_names(changed)}")
+            raise self._refusal(f"these files differ from those in the batch: {join_names(changed)}")
         if others and lacking:
-            raise self._refusal(f"it lacks {lacking:,} of the batch's files, and {unlisted}")
+            raise self._refusal(f"it is missing {lacking:,} of the batch's files, and {unlisted}")
         if not total:
-            raise self._refusal("it is not empty, and has no file of the batch")
+            raise self._refusal("it is not empty and contains none of the batch's files")
         if others:
             self._warnings.append(f"{self._folder} will not verify while {unlisted}")
 
@@ -239,7 +238,7 @@ class AuthorsFolder:
 
     def _refusal(self, reason: str) -> RefusedError:
         return RefusedError(
-            f"{self._folder} is left as it is, because {reason}", advice="choose another folder"
+            f"{self._folder} was left unchanged because {reason}", advice="choose another folder"
         )
 
     def image_files(
@@ -283,13 +282,13 @@ class AuthorsFolder:
         )
         if images.not_written:
             self._warnings.append(
-                "these images were withdrawn or erased. Their files are yours and were not deleted, so delete them "
-                f"before you pass the folder on: {join_names(sorted(images.not_written))}"
+                "these images were withdrawn or erased. The files were kept because they are your own; "
+                f"delete them before you share the folder: {join_names(sorted(images.not_written))}"
             )
         if images.shards_with_gone:
             self._warnings.append(
-                "these shards have withdrawn or erased images, so leave them out when you pass the folder on, or get "
-                f"the author's new version: {join_names(sorted(images.shards_with_gone))}"
+                "these shards contain withdrawn or erased images, so leave them out when you share the "
+                f"folder, or get the author's new version: {join_names(sorted(images.shards_with_gone))}"
             )
         if gone:
             self._warnings.append(
@@ -311,8 +310,9 @@ class AuthorsFolder:
         lacking = (file.size_bytes for file in self._wanted_attachments() if not self._tree.exists(file.path))
         if free is not None and total > free and (needed := sum(lacking)) > free:
             raise RefusedError(
-                f"the batch's attachments need {needed:,} bytes, and the disk of {self._folder} has {free:,} free",
-                advice="free some space, or choose another disk",
+                f"the batch's attachments need {needed:,} bytes, but the disk that holds {self._folder} has "
+                f"only {free:,} bytes free",
+                advice="free up some space, or choose another disk",
             )
         return total
 
@@ -332,8 +332,8 @@ class AuthorsFolder:
         others = [path for path in lacking if path not in failed and path not in with_images]
         if absent := [path for path in lacking if path not in failed and path in needed] + others:
             self._warnings.append(
-                "nodes keep no shards, so get these from where the author hosts the set, put them into "
-                f"{self._folder}, and run `facechain verify` on it: {join_names(absent)}"
+                "nodes do not store shards. Download these from where the author hosts the data set, put "
+                f"them in {self._folder}, and run `facechain verify` on that folder: {join_names(absent)}"
             )
         return replace(
             found,

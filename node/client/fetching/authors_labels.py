@@ -21,7 +21,10 @@ from .fetch_nodes import FetchNodes, is_gone
 if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import RegisteredBatch
 
-_ASK_AUTHOR: Final = "fetch again from the author's node, with --api; if this is that node, ask the author, for whom `facechain doctor` names the repair"
+_ASK_AUTHOR: Final = (
+    "use --api to fetch again from the author's node; if this is that node, ask the author to run "
+    "`facechain doctor`, which explains how to repair it"
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,12 +47,15 @@ async def gather_labels(nodes: FetchNodes | None, batch: RegisteredBatch, folder
     data = await in_thread(_earlier_file, path, recorded)
     if data is None:
         if nodes is None:
-            return AuthorsLabels(warning="a proof file lacks the published labels; fetch them from a node")
+            return AuthorsLabels(
+                warning="a proof file does not include the published labels; fetch them from a node"
+            )
         sent = await nodes.download(recorded.digest, lambda client: client.batch_labels(batch.parts[0].id))
         if isinstance(sent, ClientError):
             remark = sent.message if is_gone(sent) else _ASK_AUTHOR
             return AuthorsLabels(
-                warning=f"this node lacks the published labels ({remark})", is_missing=not is_gone(sent)
+                warning=f"this node does not have the published labels ({remark})",
+                is_missing=not is_gone(sent),
             )
         if (data := recorded.original(sent)) is None:
             nodes.on_wrong_file()
@@ -57,11 +63,12 @@ async def gather_labels(nodes: FetchNodes | None, batch: RegisteredBatch, folder
     try:
         labels = await in_thread(PublishedLabels.parse, data, recorded)
     except FileRejected as error:
-        return AuthorsLabels(warning=f"the published labels are left out: {error.message}")
+        return AuthorsLabels(warning=f"the published labels were skipped: {error.message}")
     await in_thread(write_file, path, data)
     if any(part.erased for part in batch.parts):
         warning = (
-            f"{path} still has the labels of erased images. Audits need it, so do not pass the folder on"
+            f"{path} still contains the labels of erased images. Do not share the folder; the file is kept "
+            "because audits need it"
         )
         return AuthorsLabels(labels=labels, warning=warning)
     return AuthorsLabels(labels=labels)

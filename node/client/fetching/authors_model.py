@@ -42,7 +42,7 @@ async def with_model(
         await in_thread(sync_files, [fetched.path / model.name])
         return replace(fetched, model_file=model.name)
     if files.missing:
-        warning = "this node does not hand out the model; try the author's node with --api, or ask the author"
+        warning = "this node does not serve the model; try the author's node with --api, or ask the author"
         fetched = replace(fetched, warnings=(*fetched.warnings, warning))
     missing = (*fetched.missing_attachments, *files.missing)
     return replace(fetched, missing_attachments=missing, failed={**fetched.failed, **files.failed})

@@ -70,7 +70,7 @@ def claim_folder(folder: Path, registration: FolderRegistration) -> None:
     is_earlier = holds_fetched(folder, registration)
     if not is_earlier and (name := min(in_the_way, default=None)) is not None:
         raise RefusedError(
-            f"{folder} is not empty, since it has {name}, and this batch was not fetched into it",
+            f"{folder} already contains {name}, and is not a folder that this batch was fetched into",
             advice="choose another folder",
         )
     if not is_earlier:
@@ -111,7 +111,8 @@ def save_texts(folder: Path, texts: FetchedTexts) -> list[str]:
             write_file(path, renewed.encode(errors="replace"))
         else:
             warnings.append(
-                f"{path} has text of your own, so it was not updated. To get a new one, rename it and fetch again"
+                f"{path} was not updated because it contains your own text. To get a new copy, rename the "
+                "file and fetch again"
             )
     return warnings
 
@@ -135,7 +136,7 @@ def _renewed(path: Path, new: str, own: str, warnings: list[str]) -> str | None:
     if _has_other_lines(above, own):
         copy = next(filter(lambda item: not item.exists(), _copies_of(path)))
         write_file(copy, path.read_bytes(), replace=False)
-        warnings.append(f"{path} was renewed, and the card with your changes is now {copy}")
+        warnings.append(f"{path} was regenerated; the card with your changes was saved as {copy}")
     return new.rstrip("\n") + (below or "\n")
 
 

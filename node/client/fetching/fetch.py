@@ -81,7 +81,9 @@ if TYPE_CHECKING:
     from facechain.node.client.auditing.trust.fetched_batches import BatchSource
     from facechain.node.client.submitting.delivery import Progress
 
-_NAME_THE_NETWORK: Final = "give --trust-network the batch's whole link, or the network's genesis file or id"
+_NAME_THE_NETWORK: Final = (
+    "pass --trust-network with the batch's full link, or with the network's genesis file or id"
+)
 _CONTINUE: Final = Step("run the command again to continue", kind=StepKind.REPEATS)
 
 
@@ -141,7 +143,7 @@ async def fetch_and_remember(
         if nodes.answered and has_local_remedy(error):
             error.advice = joined(", and ", advice_of(error), _CONTINUE)
         elif nodes.answered and type(error) is UnreachableError:
-            error.advice = Step(_CONTINUE, ", or name another node with --api")
+            error.advice = Step(_CONTINUE, ", or choose another node with --api")
         raise
     return replace(
         fetched,
@@ -201,8 +203,9 @@ async def _fetch(
             fetched = await with_model(nodes, fetched, written, on_progress)
     if written.error is not None:
         warnings.append(
-            f"cannot record which files were written ({written.error.strerror}), so a later fetch will take them "
-            "for yours, and will not delete withdrawn images; to avoid that, fetch into a new folder, with a writable --data-dir"
+            f"cannot record which files were written ({written.error.strerror}), so a later fetch will "
+            "treat them as your own and will not delete withdrawn images. To avoid this, fetch into a new "
+            "folder with a writable --data-dir"
         )
     newer = await newer_version(nodes.client, batch.parts[0].id)
     return replace(fetched, warnings=(*fetched.warnings, *warnings), newer_version=newer)
@@ -218,8 +221,8 @@ def _choose(tree: AuthorsFolder | NoList, patterns: Sequence[str]) -> None:
         )
     else:
         raise UsageError(
-            "--only chooses among the paths of a published folder, and this batch is fetched as numbered images",
-            advice="to take only some of them, use --count",
+            "--only selects paths in a published folder, but this batch is fetched as numbered images",
+            advice="to fetch only some of them, use --count",
         )
 
 
@@ -234,7 +237,7 @@ def _remember(trust: NodeAndNetwork, source: BatchSource) -> list[str]:
         trust.fetched.remember(source)
     except OSError as error:
         return [
-            f"cannot write to {error.filename} ({error.strerror}), so an audit needs --api and --trust-network"
+            f"cannot write to {error.filename} ({error.strerror}), so audits will need --api and --trust-network"
         ]
     return []
 
@@ -248,12 +251,12 @@ async def _refuse_withdrawn(folder: Path, batch: RegisteredBatch, nodes: FetchNo
         is_tree = await in_thread(holds_tree, folder, batch)
         if is_tree or await in_thread(holds_fetched, folder, registration_of(batch)):
             await _save_proof(folder / (OWN_PROOF if is_tree else PROOF_FILE), batch, nodes)
-            steps.append(f"the proof file in {folder} now shows that, and you should delete the images there")
+            steps.append(f"the proof file in {folder} now records this; delete the images in that folder")
     reasons = "; ".join(reason.text for reason in batch.reasons)
     if newer := await newer_version(None if nodes is None else nodes.client, batch.parts[0].id):
-        steps.append(f"the node names a newer version: {newer.link}")
+        steps.append(f"the node reports a newer version: {newer.link}")
     advice = Plan(*steps, None if nodes is None else nodes.disagreement()) or None
-    raise BatchWithdrawn(f"no image of batch {batch.id.hex()} is fetched, because {reasons}", advice=advice)
+    raise BatchWithdrawn(f"cannot fetch batch {batch.id.hex()}: {reasons}", advice=advice)
 
 
 def restore_batch(
@@ -290,7 +293,7 @@ def restore_batch(
             portrait_recipe(part.provenance, part.seed)
     except CannotRegenerate as error:
         raise RefusedError(
-            f"batch {batch.id.hex()} cannot be made from its proof: {error.message}",
+            f"cannot regenerate batch {batch.id.hex()} from its proof: {error.message}",
             advice="fetch it from a node",
         ) from error
     link = _link_in(batch, [folder] if isinstance(proof, bytes) else [Path(proof).parent, folder])
@@ -507,9 +510,9 @@ def _check_available(batch: RegisteredBatch, *, advice: str | None) -> None:
     for part in batch.parts:
         if (publication := part.provenance.publication) is not Publication.PUBLISHED:
             raise NotPublished(
-                f"batch {batch.id.hex()} is {publication}, so nodes do not hand out its images",
+                f"batch {batch.id.hex()} is {publication}, so nodes do not serve its images",
                 advice=Step(
-                    "ask its author, or, as a viewer of an encrypted batch, use ",
+                    "ask its author, or, if the batch is encrypted and you are one of its viewers, use ",
                     Command("facechain view show"),
                 ),
             )
@@ -534,22 +537,28 @@ def _warnings(batch: RegisteredBatch, files: ImageFiles, obstacles: Sequence[str
     yield from (reason.text for reason in batch.reasons)
     if len(batch.parts) < header.part_count:
         whole = "at its link" if batch.is_version else header.group.hex()
-        yield f"this is part {header.part_index + 1} of {header.part_count}; the whole batch is {whole}"
+        yield f"this is part {header.part_index + 1} of {header.part_count}; the complete batch is {whole}"
     for author in batch.authors[1:]:
         yield f"some parts were registered by another key: {author.hex()}"
     for names, text in (
-        (list(map(files.name_of, files.rejected)), "the node sent wrong files, which were discarded"),
-        (files.replaced, "these files were changed or damaged, and are now the registered ones again"),
-        (files.deleted, "these images were withdrawn or erased, and are now deleted from the folder"),
+        (list(map(files.name_of, files.rejected)), "the node sent incorrect files, which were discarded"),
+        (
+            files.replaced,
+            "these files were changed or damaged, and have been replaced with the registered ones",
+        ),
+        (files.deleted, "these images were withdrawn or erased, and have been deleted from the folder"),
         (
             files.undeleted,
             "the proof file lists these images as withdrawn or erased, so you should delete them",
         ),
         (
             files.spared,
-            "these files are named after withdrawn or erased images, but differ and were not deleted",
+            (
+                "these files are named after withdrawn or erased images, but were not deleted because their "
+                "contents differ"
+            ),
         ),
     ):
         if names:
             yield f"{text}: {join_names(sorted(names))}"
-    yield from (f"the missing portraits cannot be generated: {obstacle}" for obstacle in obstacles)
+    yield from (f"cannot generate the missing portraits: {obstacle}" for obstacle in obstacles)

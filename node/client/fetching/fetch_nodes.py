@@ -258,43 +258,47 @@ class FetchNodes:
                 return False
             if image.index not in own.withdrawn:
                 raise UnprovenErasure(
-                    f"the node says that image {image.stem} was erased, but does not prove it, so the fetch "
-                    "stopped. A restore or a fork can take an erasure off the chain",
-                    advice="ask another node, or fetch into a new folder to go on without the image",
+                    f"the fetch stopped because the node reports that image {image.stem} was erased, but "
+                    "did not prove it. A restore or a fork can remove an erasure from the chain",
+                    advice="ask another node, or fetch into a new folder to continue without the image",
                 )
             if any(claim.batch is None for claim in await client.registrations(image.record.pixel_hash)):
                 raise PrunedWithdrawal(
-                    f"the node says that image {image.stem} was withdrawn, but has pruned the proof, so the fetch stopped",
-                    advice="ask a node that keeps all blocks, or fetch into a new folder to go on without the image",
+                    f"the fetch stopped because the node reports that image {image.stem} was withdrawn, but "
+                    "has pruned the proof",
+                    advice="ask a node that keeps all blocks, or fetch into a new folder to continue without the image",
                 )
             raise CheckFailedError(
-                f"the node says that image {image.stem} was withdrawn or erased, but does not prove it",
+                f"the node reports that image {image.stem} was withdrawn or erased, but did not prove it",
                 advice="ask another node",
             )
         return True
 
     def warnings(self) -> list[str]:
         """Return warnings that say why other nodes were asked, and whether the result may be out of date."""
-        found = [*self._nodes.passed_over(), *(f"the node at {node} lacks files" for node in self._lacking)]
+        found = [
+            *self._nodes.passed_over(),
+            *(f"the node at {node} is missing some files" for node in self._lacking),
+        ]
         return [*found, *filter(None, (self.disagreement(), self._cut_off))]
 
     def disagreement(self) -> str | None:
         """Return a sentence on what counts against the batch although the current node does not show it."""
         if unknown := removed_in(self.batch) - removed_in(self._proven):
             what = (
-                "withdrawals or erasures that another node or the folder's earlier proof shows, "
-                "so those images were left out"
+                "withdrawals or erasures shown by another node or by the folder's earlier proof; those "
+                "images were left out"
             )
             if any(unknown & removed_in(earlier) for earlier in self._earlier):
                 what += ". If their author confirms that they may be used, fetch into a new folder"
         elif self.batch.result is Result.DISPUTED and self._proven.result is not Result.DISPUTED:
             what = (
-                "the dispute that another node or the folder's earlier proof shows. "
-                "If an administrator confirms that it no longer holds, fetch into a new folder"
+                "the dispute shown by another node or by the folder's earlier proof. If an administrator "
+                "confirms that it no longer applies, fetch into a new folder"
             )
         else:
             return None
-        return f"the node at {self._prover.node.api} does not know of {what}"
+        return f"the node at {self._prover.node.api} does not know about {what}"
 
 
 def is_gone(error: ClientError) -> bool:

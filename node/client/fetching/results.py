@@ -13,7 +13,7 @@ from facechain.consensus.base.short_repr import short_repr
 from facechain.node.client.base.errors import ExitCode
 from facechain.node.client.base.versions import NewerVersion
 
-WRONG_FILE: Final = "the node sent another file than the registered one"
+WRONG_FILE: Final = "the node sent a file that does not match the registered one"
 
 
 @short_repr("is_complete", "images", "registered", "missing", "failed", "path")

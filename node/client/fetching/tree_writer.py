@@ -40,8 +40,8 @@ from facechain.media.system.file_access import (
 from .written_files import WrittenFiles
 
 IN_THE_WAY: Final = (
-    "a changed file, a link or a name that clashes or is illegal here is in the way, and was left as it is; "
-    "move it away and fetch again"
+    "the path is blocked by a changed file, a link, or a conflicting or invalid name, which was left "
+    "untouched; move it away and fetch again"
 )
 
 _TEMPORARY_NAME_CHARACTERS: Final = 31
@@ -153,14 +153,14 @@ class TreeWriter:
         reasons = {}
         for path in paths:
             if any(valid_file_name(name) != name for name in path.split("/")):
-                reasons[path] = "Windows does not allow such a name"
+                reasons[path] = "Windows does not allow this name"
             elif self._is_too_long(path):
                 reasons[path] = (
                     "the path is too long; choose a shorter --out, or enable long paths in Windows"
                 )
             elif any(map(is_taken, with_folders([path]))):
                 reasons[path] = (
-                    "this disk takes the name for another one, which differs only in case or encoding"
+                    "this file system cannot distinguish the name from another that differs only in case or encoding"
                 )
         return reasons
 

@@ -295,7 +295,7 @@ class AsyncMarkingClient:
         marked = await in_thread(work)
         await parts.courier.sign_in_advance()
         if reason := parts.courier.missing_role or parts.courier.withdrawal_of(request.model):
-            return replace(marked, notes=(*marked.notes, f"Its registration waits: {reason}."))
+            return replace(marked, notes=(*marked.notes, f"Its registration is on hold: {reason}."))
         return marked
 
     async def receipt(
@@ -338,7 +338,7 @@ class AsyncMarkingClient:
                 )
             claim = next((item for item in claims if item.author in keys), None)
             if claim is None:
-                raise NotFoundError(f"This key has marked no file with the hash {digest.hex()}")
+                raise NotFoundError(f"This key has not marked a file with the hash {digest.hex()}")
             place = (claim.batch, claim.record)
         batch, record = place
         if batch is None or (status := await status_if_held(parts.api, batch)) is None:
@@ -366,7 +366,7 @@ class AsyncMarkingClient:
         parts = self._open
         if wait > self._confirmations:
             raise UsageError(
-                f"wait is {wait}, but images are followed for only {self._confirmations} confirmations"
+                f"wait is {wait}, but images are tracked for only {self._confirmations} confirmations"
             )
         newest: int | None = None
 
@@ -402,7 +402,7 @@ class AsyncMarkingClient:
         except TimeoutError:
             reason = "" if problem is None else f" ({problem})"
             raise CheckFailedError(
-                f"{failure} within {seconds:g} s{reason}", advice="delivery goes on in the background"
+                f"{failure} within {seconds:g} s{reason}", advice="delivery continues in the background"
             ) from problem
 
     async def backlog(self) -> int:

@@ -65,7 +65,7 @@ class RepeatableRequest:
             )
         except InvalidTag:
             raise IdempotencyKeyReusedError(
-                "This idempotency key was already used for another image or with other options",
+                "This idempotency key was already used for a different image or with different options",
                 advice="choose a new key for each image",
             ) from None
         media_type, pixel_hash, watermark, notes = json.loads(head)

@@ -65,9 +65,9 @@ async def describe_lost_images(api: NodeApi, data_dir: Path) -> tuple[str, str] 
     if not lost:
         return None
     return (
-        f"the node lacks {lost:,} of the marked images that were sent from here",
+        f"the node is missing {lost:,} of the marked images that were sent from here",
         Step(
-            "a running marking client sends them again; otherwise run ",
+            "a running marking client will send them again; otherwise run ",
             command_in(data_dir, "submit", "--resume"),
             kind=StepKind.RESUMES,
         ),
@@ -95,7 +95,7 @@ async def deliver_backlog(
             if least is not None:
                 if clock() + POLL_SECONDS > deadline:
                     raise CheckFailedError(
-                        f"the marked images have {least} of {wait} confirmations after {timeout_seconds:g} s",
+                        f"the marked images have only {least} of {wait} confirmations after {timeout_seconds:g} s",
                         advice=Step(
                             "the node has them; run the same command again to keep waiting",
                             kind=StepKind.REPEATS,

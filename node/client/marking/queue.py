@@ -260,15 +260,13 @@ class ImageQueue:
     def _check_limits(self, db: sqlite3.Connection, limits: BacklogLimits) -> None:
         images, file_bytes = db.execute("SELECT images, file_bytes FROM counter").fetchone()
         if images >= limits.images:
-            reached = f"{images} images wait for their registration, and the limit is {limits.images}"
+            reached = f"{images} images are waiting to be registered, and the limit is {limits.images}"
         elif file_bytes >= limits.file_bytes:
-            reached = (
-                f"{file_bytes} bytes of files wait for their upload, and the limit is {limits.file_bytes}"
-            )
+            reached = f"{file_bytes} bytes of files are waiting to be uploaded, and the limit is {limits.file_bytes}"
         else:
             return
         raise BacklogFullError(
-            f"The backlog is full: {reached}", advice="check that the node runs and accepts this key"
+            f"The backlog is full: {reached}", advice="check that the node is running and accepts this key"
         )
 
     def count(self) -> int:

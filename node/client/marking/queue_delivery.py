@@ -130,7 +130,9 @@ class QueueSender:
         None if the last attempt succeeded, or failed for another reason.
         """
         if isinstance(self.problem, NodeRefused) and self.problem.code == NO_ROLE:
-            return f"the key may not register images; {self.problem.advice or 'ask an administrator'}"
+            return (
+                f"the key is not allowed to register images; {self.problem.advice or 'ask an administrator'}"
+            )
         return None
 
     def withdrawal_of(self, model: Model) -> str | None:
@@ -192,7 +194,7 @@ class QueueSender:
         except UnreachableError:
             pass
         except Exception as error:  # noqa: BLE001 - it is tried again
-            _log.warning("Marked images of a rotated key could not be taken over: %s", error)
+            _log.warning("Cannot take over the marked images queued for a rotated key: %s", error)
             return REPORT_SECONDS
         return FIRST_RETRY_SECONDS
 

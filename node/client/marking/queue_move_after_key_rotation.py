@@ -104,7 +104,7 @@ async def take_over(queue: ImageQueue, lineage: KeyLineage) -> None:
                 if await in_thread(old.count):
                     async with delivery_lock(folder):
                         moved = await in_thread(_move, old, queue)
-                    _log.info("%d marked images of the rotated key %s are taken over", moved, folder.name)
+                    _log.info("Took over %d marked images from the rotated key %s", moved, folder.name)
 
 
 def _move(old: ImageQueue, new: ImageQueue) -> int:

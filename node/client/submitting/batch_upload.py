@@ -99,7 +99,7 @@ class BatchUpload:
         if listed is None:
             lost = FileChanged(
                 "the outbox has lost the file list",
-                advice=Step("repeat the first command, and add --upload-only", kind=StepKind.REPEATS),
+                advice=Step("repeat the original command with --upload-only", kind=StepKind.REPEATS),
             )
             await self._send_images_only(lost.message)
             self.result = replace(self.result, attachments_failed=True).after(lost)

@@ -28,7 +28,7 @@ async def note_with_key_name(client: NodeApi, name: str, note: str, *, role: str
     from facechain.consensus.audit.key_names import NAMED_ROLES, with_name
 
     if Role[role.upper()] not in NAMED_ROLES:
-        raise UsageError(f"--name applies only to the roles producer and submitter, not to {role}")
+        raise UsageError(f"--name applies only to the producer and submitter roles, not to {role}")
     try:
         found = with_name(name, note)
     except DecodeError as error:
@@ -38,8 +38,8 @@ async def note_with_key_name(client: NodeApi, name: str, note: str, *, role: str
     roles, proposals = await client.roles(None), await client.proposals()
     if any((entry.role, entry.key, entry.held) == (role, subject, True) for entry in roles.entries):
         raise UsageError(
-            f"--name applies only to a new role, and this key already has the role {role}",
-            advice="revoke its role submitter, and then grant that role again with --name",
+            f"--name applies only to a new role, and this key already has the {role} role",
+            advice="revoke its submitter role, and then grant that role again with --name",
         )
     if (other := _confusable_name(name, subject, roles, proposals)) is not None:
         raise UsageError(f"the name {name!r} could be confused with {other!r}", advice="choose another name")
@@ -71,7 +71,7 @@ async def check_proposed_name(client: NodeApi, proposal: bytes) -> None:
     if (other := _confusable_name(asked.name, asked.subject, roles, None)) is not None:
         raise CheckFailedError(
             f"the proposed name {asked.name!r} could be confused with {other!r}",
-            advice="approve a proposal with another name",
+            advice="approve a proposal with a different name",
         )
 
 

@@ -55,7 +55,10 @@ if TYPE_CHECKING:
 
 POLL_SECONDS: Final = 0.25
 
-OLDER_GROUP: Final = "the batch's id leads to an earlier registration of the same images, so fetch or audit this one by its link"
+OLDER_GROUP: Final = (
+    "the batch's id resolves to an earlier registration of the same images, so use the link to fetch or "
+    "audit this one"
+)
 
 KEPT_NOTE: Final = "the batch is kept in the outbox"
 RESUME_ADVICE: Final = Step("to send it, run ", RESUME_COMMAND, kind=StepKind.RESUMES)
@@ -191,7 +194,7 @@ class BatchDelivery:
             await sender.send_all(self._on_progress)
         except NodeRefused as error:
             if error.code == NO_ROLE:
-                error.message = f"{NO_ROLE}: the key has neither the role producer nor submitter"
+                error.message = f"{NO_ROLE}: the key does not have the producer or submitter role"
                 error.advice = await advice_without_role(client, batch.keys[0])
             raise
         for index, removed in progress.removed.items():
@@ -235,9 +238,9 @@ class BatchDelivery:
             self._on_progress("wait", done, wait)
             if not await sender.pause_in_time(POLL_SECONDS):
                 raise CheckFailedError(
-                    f"the batch has {done} of {wait} confirmations after {self._timeout_seconds:g} s",
+                    f"the batch has only {done} of {wait} confirmations after {self._timeout_seconds:g} s",
                     advice=Step(
-                        "run the same command again to keep waiting, because the node still has the batch",
+                        "the node still has the batch; run the same command again to keep waiting",
                         kind=StepKind.REPEATS,
                     ),
                 ).with_values(
@@ -269,8 +272,8 @@ def _new_link_warnings(batch: PreparedBatch, receipt: SubmissionReceipt) -> list
     if any(name and name.hex() in old for name in (receipt.batch, receipt.parts[0].id)):
         return []
     warning = (
-        f"a link has changed, because the batch from {batch.draft.source} had to be signed again: "
-        f"{old} no longer works, and the new link is {receipt.link or receipt.batch.hex()}"
+        f"the batch from {batch.draft.source} had to be signed again, so its link has changed: {old} no "
+        f"longer works, and the new link is {receipt.link or receipt.batch.hex()}"
     )
     return [warning]
 

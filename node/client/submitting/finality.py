@@ -79,7 +79,7 @@ async def wait_until_final(
                 else "there is no checkpoint yet"
             )
             raise CheckFailedError(
-                f"what you sent is on the chain, but not final after {waited}: {reach}",
+                f"your submission is on the chain, but is still not final after {waited}: {reach}",
                 advice=Plan(resume and Step("to keep waiting, ", resume), _SHOW_VOTES),
             ).with_values(expected=f"a checkpoint within {waited}", got=f"one at height {final}")
         await asyncio.sleep(POLL_SECONDS)
@@ -110,7 +110,7 @@ async def _is_covered(client: NodeApi, statement: bytes, final: int, resume: Ste
     status = await status_if_held(client, statement)
     if status is None:
         raise CheckFailedError(
-            f"the node has lost the statement {statement.hex()} before it was final",
+            f"the node lost statement {statement.hex()} before it became final",
             advice=Step("to send it again, ", resume or Step("repeat the command", kind=StepKind.REPEATS)),
         )
     return status.height is not None and status.height <= final

@@ -51,7 +51,7 @@ def note_registration(
         key = f"key {receipt.author.hex()}"
         set_title(folder, receipt.title, f"{receipt.author_name} ({key})" if receipt.author_name else key)
     except (OSError, FileRejected) as error:
-        return [f"the batch's id could not be written into {folder}: {error}"]
+        return [f"cannot write the batch's id to {folder}: {error}"]
     return warnings
 
 
@@ -64,8 +64,8 @@ def _write_unless_foreign(folder: Path, registration: FolderRegistration) -> lis
         found, is_foreign = None, not _is_damaged_registration(path)
     if is_foreign:
         warning = (
-            f"{path} is not a file of this facechain, and is left as it is. To have the batch's id written there "
-            "for its recipients, rename the file and submit the folder again"
+            f"{path} was left as it is because this version of facechain does not recognise it. To record "
+            "the batch's id there for recipients, rename the file and submit the folder again"
         )
         return [warning]
     if found != registration:

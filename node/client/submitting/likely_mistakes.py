@@ -97,10 +97,10 @@ class _EarlierVersion:
         """
         found, title = [], safe_title(title_in(self.details) or "")
         if title and not has_title:
-            warning = f'the earlier version has the title "{title}", and this one has none'
+            warning = f'the earlier version has the title "{title}", but this one has none'
             found.append(LikelyMistake(warning=warning, options=(("--title", title),)))
         if self.terms and not has_terms:
-            warning = f'the earlier version has the terms "{self.terms}", and this one has none'
+            warning = f'the earlier version has the terms "{self.terms}", but this one has none'
             options = (("--terms", self.terms),) if takes_terms else ()
             found.append(LikelyMistake(warning=warning, options=options))
         return found
@@ -146,8 +146,9 @@ async def likely_mistakes(
             )
         elif link := await _earlier_link(client, folder, draft, saved):
             warning = (
-                f"this folder was published before, as {link}. Without --replaces, that link does not lead to this "
-                "batch, and withdrawing the earlier one takes their common images from both"
+                f"this folder was published before, as {link}. Without --replaces, that link will not point "
+                "readers to this batch, and withdrawing the earlier batch will withdraw the images they "
+                "share from both"
             )
             found.append(LikelyMistake(warning=warning, options=(("--replaces", link),)))
     is_advised = any(name == "--attach" for mistake in found for name, _ in mistake.options)
@@ -215,11 +216,11 @@ def _described(groups: Sequence[ImageGroup]) -> str:
 
 def _unlike_groups(folder: BatchFolder) -> LikelyMistake:
     """Return the warning that a folder has dissimilar groups of images. Only its author knows which are faces."""
-    step = "To register only some and attach the others, give --register PATTERN"
+    step = "To register only some and attach the others, use --register PATTERN"
     if folder.file_list is None:
         step = "If some are not, leave them out of the batch"
     return LikelyMistake(
-        warning="the folder has unlike groups of images, and all of them are registered as AI-generated: "
+        warning="the folder contains dissimilar groups of images, all of which are registered as AI-generated: "
         f"{_described(folder.image_groups)}. {step}"
     )
 
@@ -249,7 +250,7 @@ def _known_origin(folder: BatchFolder) -> list[LikelyMistake]:
     found = []
     if folder.crop_folders:
         warning = (
-            f"`facechain crop` wrote {join_names(folder.crop_folders)}, so those images show real people"
+            f"{join_names(folder.crop_folders)} came from `facechain crop`, so those images show real people"
         )
         found.append(LikelyMistake(warning=warning, is_about_privacy=True))
     has_portraits = any(
@@ -257,7 +258,8 @@ def _known_origin(folder: BatchFolder) -> list[LikelyMistake]:
     )
     if has_portraits and folder.image_groups:
         warning = (
-            "these portraits are registered without their seed. Only `facechain produce` makes them provable"
+            "these portraits are registered without their seed. To be able to prove that they are "
+            "synthetic, make them with `facechain produce`"
         )
         found.append(LikelyMistake(warning=warning, is_asked_about=False))
     return found
@@ -271,17 +273,18 @@ def _more_public(
     if earlier is not None and planned.openness > earlier.openness:
         is_encrypted = saved is not None and saved.sealed
         was, option = ("encrypted", "--encrypt") if is_encrypted else (earlier.value, f"--{earlier.value}")
-        warning = f"the earlier version is {was}, and this one is more public: it is {planned.value}"
+        warning = f"the earlier version is {was}, but this one is {planned.value}, which makes it more public"
     elif saved is not None and not saved.with_objects and is_uploaded and planned is Publication.PUBLISHED:
         option = "--no-objects"
         warning = (
-            "the earlier version's files were kept off the node, and this one is more public: it uploads them"
+            "the earlier version's files were kept off the node, but this version uploads them, which makes "
+            "it more public"
         )
     else:
         return []
     return [
         LikelyMistake(
-            warning=f"{warning}. To prevent that, give {option}",
+            warning=f"{warning}. To prevent this, pass {option}",
             options=((option, None),),
             is_about_privacy=True,
         )
@@ -335,8 +338,9 @@ def _names_found_elsewhere(folder: BatchFolder, register: Sequence[str]) -> list
         groups = group_images(paths)
         if len({group.words for group in groups}) > 1:
             warning = (
-                f"--register {pattern!r} matches at any depth, so these unlike groups of images are all registered as "
-                f"AI-generated: {_described(groups)}. To keep some from being registered, add --attach PATTERN"
+                f"--register {pattern!r} matches at any depth, so these dissimilar groups of images are all "
+                f"registered as AI-generated: {_described(groups)}. To keep some from being registered, add "
+                "--attach PATTERN"
             )
             found.append(LikelyMistake(warning=warning))
     return found
@@ -411,7 +415,7 @@ def _formerly_attached(folder: BatchFolder, earlier: FileList) -> list[LikelyMis
     possible = set(_perhaps_repacked(folder, earlier, registered)) - certain
     return [
         LikelyMistake(
-            warning=f"the earlier version {did}, and this one registers them as AI-generated: {_described(groups)}",
+            warning=f"the earlier version {did}, but this one registers them as AI-generated: {_described(groups)}",
             options=_attach_options(folder, groups) if folder.file_list else (),
         )
         for did, names in (

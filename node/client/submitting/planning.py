@@ -107,12 +107,13 @@ def read_request(request: SubmitRequest, on_progress: Progress) -> BatchFolder:
         return images
     if (request.attach or request.register) and not request.publish_folder:
         raise UsageError(
-            f"{'--attach' if request.attach else '--register'} needs --publish-folder, which makes all paths and files of the folder public",
+            f"{'--attach' if request.attach else '--register'} requires --publish-folder, which makes all "
+            "of the folder's paths and files public",
             advice="add --publish-folder --ask",
         )
     if request.publish_folder:
         if not isinstance(images, Path):
-            raise UsageError("only the `Path` of a folder or a zip archive can be published as a folder")
+            raise UsageError("to publish a folder, pass the `Path` of a folder or a zip archive")
         attach, register = (
             [given] if isinstance(given, str) else given for given in (request.attach, request.register)
         )
@@ -202,7 +203,7 @@ def check_folder_is_public(*, publish_folder: bool, is_withheld: bool) -> None:
         raise UsageError(
             "--publish-folder makes all paths and files public, so it cannot be used for a private, unpublished "
             "or encrypted batch, or for anonymised photographs",
-            advice="leave it out",
+            advice="leave out --publish-folder",
         )
 
 

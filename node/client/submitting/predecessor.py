@@ -82,7 +82,7 @@ async def find_predecessor(client: NodeApi, outbox: Outbox, batch: bytes) -> Pre
     raise UnknownPredecessorError(
         f"the node at {client.api} has no batch {batch.hex()} to replace",
         advice=Step(
-            "give --replaces the link of the earlier version, which ", Command("facechain list"), " finds"
+            "pass the earlier version's link to --replaces; ", Command("facechain list"), " shows it"
         ),
     )
 
@@ -106,7 +106,7 @@ async def with_predecessor(
         for stage in draft.stages
     )
     warning = (
-        f"the batch that this one replaces was registered by another key, {found.author.hex()}, so it will not lead "
-        "to this one. Only that key or its successor can publish a newer version"
+        f"the batch that this one replaces was registered by another key, {found.author.hex()}, so it will "
+        "not point readers to this one. Only that key or its successor can publish a newer version"
     )
     return replace(draft, stages=stages), () if counts else (warning,)

@@ -224,9 +224,9 @@ async def _resend_in_order(
     finally:
         if skipped:
             warn(
-                f"{skipped:,} of the lost statements of key {author.hex()} cannot be sent again; "
-                "repeat any withdrawal, grant or other change that this key made between the lost batches; "
-                "if the outbox no longer had a batch from that time, its link stays dead"
+                f"{skipped:,} of the lost statements of key {author.hex()} cannot be sent again. Repeat any "
+                "withdrawal, grant or other change that this key made between the lost batches. If a batch "
+                "from that period was no longer in the outbox, its link will remain broken"
             )
 
 

@@ -60,7 +60,7 @@ async def check_really_lost(
         if await next_sequence(client, earlier.author) <= earlier.sequence:
             return False
         if not status.content.get("peers") or not await pause_in_time(POLL_SECONDS):
-            raise _refusal(client, batch, "has no block yet that rules out the earlier registration")
+            raise _refusal(client, batch, "does not yet have a block that rules out the earlier registration")
 
 
 async def check_in_step(client: NodeApi, batch: PreparedBatch, status: NodeStatus) -> None:
@@ -93,11 +93,9 @@ def _refusal(client: NodeApi, batch: PreparedBatch, reason: str) -> NodeMayBeBeh
         f"the node at {client.api} {reason}",
         advice=Plan(
             Step(
-                "repeat the command once that node is up to date, or name another with --api",
+                "repeat the command once that node is up to date, or choose another with --api",
                 kind=StepKind.REPEATS,
             ),
-            Step(
-                "only if no node has the batch and that cannot be done, run ", drop, ", and submit it again"
-            ),
+            Step("as a last resort, and only if no node has the batch, run ", drop, ", and submit it again"),
         ),
     )

@@ -347,14 +347,16 @@ class StatementSender:
             name = self.batch.draft.key or self.batch.draft.author.hex()
             raise RefusedError(
                 f"the batch from {self.batch.draft.source} belongs to key {name}, not to key {self._key.public.hex()}",
-                advice="name its own key with --key, or submit the images again with the other key",
+                advice="specify the batch's key with --key, or submit the images again with the other key",
             )
         return self._key
 
     async def _check_not_superseded(self, statement: Statement) -> None:
         """Refuse a saved statement whose number another has taken, for which the node would report equivocation."""
         if await is_superseded(self._client, statement):
-            raise NodeRefused("sequence-taken", f"another statement has the number {statement.sequence}")
+            raise NodeRefused(
+                "sequence-taken", f"another statement already has sequence number {statement.sequence}"
+            )
 
     async def _send(self, statement: Statement) -> StatementStatus:
         """Submit a statement. Repeat it after `Retry-After` until the deadline, and in pieces after a drop."""

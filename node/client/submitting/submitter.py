@@ -161,8 +161,8 @@ class Submitter:
             check_same_title(draft, group.draft().title)
         if request.model is not None and not _models(draft) <= _models(group.draft()):
             raise UsageError(
-                f"the images of {folder.path} were already submitted with another model or with none",
-                advice="a registration cannot be changed; leave out --model to get its receipt",
+                f"the images of {folder.path} were already submitted with a different model or without one",
+                advice="a registration cannot be changed; leave out --model to get the existing receipt",
             )
         return group
 
@@ -233,7 +233,7 @@ class Submitter:
                 resume = command_in(self.outbox.data_dir, "submit", "--resume")
                 kept = Step(f"the batch from {group.draft().source} is kept for ", resume)
                 error.advice = Plan(
-                    advice_of(error), Step(kept, "; to give it up or to change its model, ", drop)
+                    advice_of(error), Step(kept, "; to discard it or change its model, ", drop)
                 )
             raise
 

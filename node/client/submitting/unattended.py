@@ -113,7 +113,9 @@ class UnattendedSubmitter:
             raise
         upload = receipt.upload
         if upload.failed:
-            raise RefusedError(f"{upload.failed} files of {path} are not uploaded yet: {upload.skipped}")
+            raise RefusedError(
+                f"{upload.failed} files from {path} have not been uploaded yet: {upload.skipped}"
+            )
         if upload.attachments_failed and not upload.are_attachments_refused:  # else the receipt warns
             raise RefusedError(f"the model of {path} was {upload.attachments}")
         if upload.is_refusal_lasting:

@@ -172,8 +172,8 @@ class CheckpointSigner:
             votes.keep(missing[height])
         if missing:
             _log.warning(
-                "%s lacked this key's vote for block %d, which the node knows and which is now recorded; "
-                "unless that file was lost or restored, make sure that no second witness uses the key",
+                "%s was missing this key's vote for block %d, which has now been recorded from the node. "
+                "Unless that file was lost or restored, make sure that no other witness is using the key",
                 self._file.path,
                 max(missing),
             )
@@ -257,7 +257,7 @@ async def create_checkpoint(
             status = await _mined_vote(client, author.key.public, wanted, timeout_seconds if wait else 0)
             if status is None and wait:
                 raise CheckFailedError(
-                    f"this key's vote for block {wanted} is in no block after {timeout_seconds:g} seconds",
+                    f"this key's vote for block {wanted} is still not in a block after {timeout_seconds:g} seconds",
                     advice="check that a producer is mining",
                 ) from error
     if wait and status is not None:

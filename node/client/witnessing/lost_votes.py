@@ -44,8 +44,13 @@ def describe_lost_vote(
     found = f"signed block {vote.height} {vote.hash.hex()} as a checkpoint, but the node's chain {instead}"
     plan = lost_vote(data_dir.root, has_node=belongs_to_node(data_dir))
     if is_alone:
-        return f"{found}: votes/ is newer than the store, as after restoring an older backup", plan
-    ask = Step("after a partition, ask the other administrators to run ", vote_command(vote.height))
+        return (
+            f"{found}: votes/ is newer than the store, which happens when an older backup is restored",
+            plan,
+        )
+    ask = Step(
+        "if the network was partitioned, ask the other administrators to run ", vote_command(vote.height)
+    )
     return found, Plan(ask, plan)
 
 

@@ -129,7 +129,7 @@ async def _propose_name(client: NodeApi, admin: Author, key: bytes, name: str) -
     try:
         note = await note_with_key_name(client, name, "", role=Role.SUBMITTER.label, subject=key)
     except UsageError as error:
-        _log.warning("key %s cannot get the author_name: %s", key.hex(), error.diagnostics())
+        _log.warning("cannot set author_name for key %s: %s", key.hex(), error.diagnostics())
         return
     grant = RoleProposal(
         action=RoleAction.GRANT,

@@ -20,10 +20,12 @@ if TYPE_CHECKING:
 
 _START_WITNESS: Final = Command("facechain checkpoint witness --key NAME")
 FIRST_VOTE_ADVICE: Final = Step(
-    "proof files verify on other machines once the administrators have voted; where no witness runs yet, start ",
+    "proof files verify on other machines once the administrators have voted; if no witness is running yet, start ",
     _START_WITNESS,
 )
-_CHECK_WITNESS: Final = Step("a running witness prints why it waits; where none runs, start ", _START_WITNESS)
+_CHECK_WITNESS: Final = Step(
+    "a running witness prints why it is waiting; if none is running, start ", _START_WITNESS
+)
 
 
 async def explain_overdue(
@@ -47,7 +49,7 @@ async def explain_overdue(
 
 def _stopped_chain(status: Mapping[str, Any]) -> tuple[str, str] | None:
     if stopped := status.get("stale_tip") or status.get("mining_waits"):
-        return f"the chain does not grow: {stopped['reason']}", stopped["cure"]
+        return f"the chain is not growing: {stopped['reason']}", stopped["cure"]
     return None
 
 
@@ -58,13 +60,17 @@ def _waiting_witness(status: NodeStatus, checkpoints: Checkpoints) -> tuple[str,
         return "the node's witness refuses to vote", witness["text"]
     if checkpoints.quorum > 1 and may_be_cut_off(status):
         return (
-            "the node has no peers and has not mined the recent blocks, so witnesses beside it do not vote",
+            "the node has no peers and has not mined the recent blocks, so witnesses that use it do not vote",
             Step("add a peer with ", ADD_PEER),
         )
     if checkpoints.quorum > 1 and status.content.get("recent_peers") and not status.content.get("peers"):
         return (
-            "the node has lost its peers, so no vote from another machine reaches it",
-            Step("check that the other nodes run and can reach this one; ", ADD_PEER, " dials them"),
+            "the node has lost its peers, so votes from other machines cannot reach it",
+            Step(
+                "check that the other nodes are running and can reach this one; ",
+                ADD_PEER,
+                " connects to them",
+            ),
         )
     if witness and checkpoints.quorum == 1:
         return "the node's witness has not voted", f"it reports: {witness['text']}"
@@ -75,18 +81,21 @@ def _missing_votes(checkpoints: Checkpoints, height: int) -> tuple[str, str]:
     """Say who has not voted for the block at `height` or a later one."""
     voters = {key for at in checkpoints.blocks if at >= height for key in checkpoints.approvals(at)}
     if not voters:
-        return "no witness votes", _CHECK_WITNESS
+        return "no witness is voting", _CHECK_WITNESS
     if len(voters) >= checkpoints.quorum:
         return (
-            "the witnesses vote for different blocks",
+            "the witnesses are voting for different blocks",
             Step(
-                "give all of them the same --every and --depth; ",
+                "run them all with the same --every and --depth; ",
                 Command("facechain checkpoint show"),
                 " lists their votes",
             ),
         )
     missing = ", ".join(sorted(key.hex() for key in checkpoints.administrators - voters))
     return (
-        f"too few witnesses vote: {len(voters)} of the {checkpoints.quorum} needed, and none for {missing}",
+        (
+            f"too few witnesses are voting: {len(voters)} of the {checkpoints.quorum} required, with no vote "
+            f"from {missing}"
+        ),
         Step("ask those administrators to check their witnesses: ", _CHECK_WITNESS),
     )

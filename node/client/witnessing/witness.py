@@ -29,7 +29,7 @@ RETRY_SECONDS: Final = 1.0
 """The delay before reconnecting after the node's event stream ends or fails."""
 HASH_DIGITS: Final = 16
 CUT_OFF: Final = (
-    "the node has no peers and has not mined the recent blocks, so the others may be on another chain"
+    "the node has no peers and has not mined the recent blocks, so the other nodes may be on another chain"
 )
 
 
@@ -149,7 +149,7 @@ class Witness:
             following, tip = sooner[0], sooner[0] + self._depth
         if removals := [at for at in checkpoint_status.removals if deepest < at < following]:
             following, tip = min(removals), min(removals) + self._depth
-        plan = f"block {following} is next, when the tip is at {tip}"
+        plan = f"next vote: block {following}, once the tip reaches {tip}"
         mine = next((block for block in checkpoint_status.blocks.values() if key in block.approvals), None)
         if mine is None:
             return self._report("waiting", plan)

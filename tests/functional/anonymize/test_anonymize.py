@@ -184,10 +184,10 @@ def test_a_result_stays_private_however_it_is_submitted(
         found = output(capsys, *submit(batch, "--dry-run"))
         assert (found["public"], found["images"]) == (False, 1)
 
-    assert "has no image in which" in failure(capsys, *submit(tmp_path / "all" / "out" / "view.png"))[1]
+    assert "any image in which" in failure(capsys, *submit(tmp_path / "all" / "out" / "view.png"))[1]
     for folder in (tmp_path / "all", tmp_path / "moved"):
         (folder / "original.png").write_bytes(PHOTO)
-        assert "among other images" in failure(capsys, *submit(folder))[1]
+        assert "with other images" in failure(capsys, *submit(folder))[1]
 
 
 def test_mark_refuses_results_and_names_the_option_that_marks_them(photos, tmp_path, capsys: Capture) -> None:
@@ -254,5 +254,5 @@ def test_results_that_a_program_lists_stay_private(photos, tmp_path) -> None:
     result = tmp_path / "out" / "party.png"
     assert not read_images([result]).public
     for other in (photos / "party.png", PHOTO):
-        with pytest.raises(BatchRejected, match="among other images"):
+        with pytest.raises(BatchRejected, match="with other images"):
             read_images([result, other])

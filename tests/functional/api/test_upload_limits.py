@@ -88,7 +88,7 @@ def test_an_encrypted_file_beyond_the_limit_of_the_node_is_not_signed(start, tmp
     (tmp_path / "large.png").write_bytes(padded(20_000))
     with start(object_bytes_max=10_000):
         _, err = failure(capsys, *submit(tmp_path / "large.png", "--encrypt"))
-        assert "once it is encrypted, and the limit is 10,000" in err
+        assert all(fact in err for fact in ("encrypted", "limit is 10,000"))
         assert output(capsys, "submit", "--resume")["receipts"] == []
 
 

@@ -16,6 +16,7 @@ from facechain.media.regeneration import load_portraits
 from facechain.node.client import ClientError, NodeClient
 from facechain.node.client.auditing.data_set import batch_check
 from facechain.node.client.auditing.image import regenerator
+from facechain.node.client.auditing.image.regeneration_result import PROVEN, REFUTED
 from support.chain import PRODUCER
 from support.commands import failure, output
 from support.onnx_generators import write_generator
@@ -52,13 +53,13 @@ def table(name):
 def test_portrait_is_proven_and_smuggled_photograph_fails(node, capsys, command, result):
     face, smuggled = map(str, register(node, BATCH, 2, instead={1: photograph()}).files)
     text = said(capsys, command, face)
-    assert "same pixels from the registered seed, so they are no photograph" in text
+    assert PROVEN in text
     assert "does not prove that the claim" not in text
     assert "CC BY 4.0" in text
     assert output(capsys, command, face)["regenerated"] is True
     found = output(capsys, command, smuggled, code=2)
     assert (found["result"], found["regenerated"], found["proven"]) == (result, False, False)
-    assert "the registered model does not give this image" in found["headline"]
+    assert REFUTED in found["headline"]
     assert output(capsys, command, smuggled, "--no-regenerate")["regenerated"] is None
     assert [row["regenerated"] for row in lines(capsys, command, "batch/images", code=2)] == [True, False]
     assert failure(capsys, command, face, "--regenerate", "--no-regenerate")[0] == 3
@@ -77,7 +78,7 @@ def test_file_hash_is_proven_only_by_its_file(image_node, capsys):
     honest, false = (record.file_hash.hex() for record in batch.records)
     assert "was not compared" in said(capsys, "audit", false)
     assert "was not compared" in said(capsys, "audit", false, "--regenerate", code=8)
-    assert "does not have the pixels" in said(capsys, "attest", batch.files[1], "--key", "sam", code=2)
+    assert "do not match its record" in said(capsys, "attest", batch.files[1], "--key", "sam", code=2)
     with NodeClient() as client:
         client.ask(lambda api: api.put_objects([file.read_bytes() for file in batch.files]))
     assert output(capsys, "audit", honest)["regenerated"] is True
@@ -91,7 +92,7 @@ def test_file_hash_is_proven_only_by_its_file(image_node, capsys):
         ({"public": False}, "seed of the batch is not published"),
         ({"options": {}}, "does not show the options"),
         ({"options": {"sampling": "later", "per_person": 1}}, "does not know the sampling rules"),
-        ({"model": b"x" * 32}, "run only with --regenerate"),
+        ({"model": b"x" * 32}, "pass --regenerate"),
     ],
 )
 def test_image_that_cannot_be_tried_stays_a_claim(node, capsys, claims, why):

@@ -35,7 +35,7 @@ def detect(image_node, tmp_path, capsys):
         check_answer("POST", "/v1/detect", by_node)
         assert (by_node["headline"], by_node["match"]) == (found["headline"], found["match"])
         assert found["regenerated"] is None
-        assert "no photograph" not in json.dumps(found)
+        assert "not a photograph" not in json.dumps(found)
         assert "watermark" not in found["headline"]
         return found
 

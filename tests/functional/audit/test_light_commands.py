@@ -108,7 +108,7 @@ def test_what_a_stranger_forges_is_refused_with_headers(
     assert run(["verify", str(file)]) == 8
     assert "pass --headers" in report(capsys)
     code, err = failure(capsys, "verify", str(file), "--headers", str(chain))
-    assert (code, "role proof: block 1: expected" in err) == (2, True)
+    assert (code, "role proof" in err, "block 1: expected" in err) == (2, True, True)
 
 
 def test_bad_files_and_options_are_one_clear_line(
@@ -122,7 +122,7 @@ def test_bad_files_and_options_are_one_clear_line(
     cut = tmp_path / "cut.fcrole"
     cut.write_bytes(role.read_bytes()[:-1])
     for arguments, code, text in (
-        (("verify", str(other)), 3, "is not a role proof; to verify an image, give both"),
+        (("verify", str(other)), 3, "is not a role proof; to verify an image"),
         (("verify", str(cut)), 3, f"{cut}: "),
         (("verify", str(role), "--headers", str(other)), 3, "expected a facechain headers file"),
         (("verify", str(role), str(role), "--height", "1"), 3, "--height applies only to a role proof"),
@@ -257,7 +257,7 @@ def test_headers_that_make_no_progress_end_the_download(lie, monkeypatch):
     }
     node.items = shown[lie]
     with pytest.raises(
-        CheckFailedError, match="missing-parent" if lie == "another branch" else "does not advance"
+        CheckFailedError, match="missing-parent" if lie == "another branch" else "not making progress"
     ):
         follow(HeaderChain(builder.genesis), node)
     assert len(node.asked) <= 4

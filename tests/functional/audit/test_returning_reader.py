@@ -230,7 +230,7 @@ def test_every_answer_of_a_lagging_node_says_so(servers, lab, reader, command, b
 
 def test_detect_says_how_old_the_evidence_of_a_node_without_peers_is(lab, command):
     lab.node.connected.clear()
-    assert "its evidence is as of" in command(lab, "detect old.png")[1]
+    assert "evidence dates from" in command(lab, "detect old.png")[1]
     assert "has no peers" in json.loads(command(lab, "detect old.png --json")[1])["cut_off"]
 
 

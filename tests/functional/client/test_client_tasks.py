@@ -138,7 +138,7 @@ def test_a_viewer_saves_the_images_of_a_private_batch(client: NodeClient, tmp_pa
         lambda api: Author(key=ADMIN, network_id=None).say(api, Kind.ROLE_PROPOSAL, role, wait=1, timeout=60)
     )
     batch, folder = registered(client, IMAGES, encrypt=True), tmp_path / "seen"
-    with pytest.raises(NotFoundError, match="this view key has no grant for batch"):
+    with pytest.raises(NotFoundError, match="no grant for batch"):
         client.save_images(batch, folder, key=view_key)
 
     client.grant_view(batch, viewer.public, key=SUBMITTER, wait=1)

@@ -99,7 +99,7 @@ def test_produce_keeps_its_batch_after_a_stopped_wait_and_an_emptied_folder(node
     if options:  # the cut came before the delivery had ended
         Path("out/registration.json").unlink()
     run(["doctor", "--json"])
-    assert f"a power cut leaves them: {Path('out').absolute()}" in capsys.readouterr().out
+    assert f"power cut: {Path('out').absolute()}" in capsys.readouterr().out
     assert output(capsys, *PRODUCE, *options)["receipt"]["batches"] == batches
     assert (contents(Path("out")), contents(LAB / "objects")) == whole
 

@@ -40,7 +40,7 @@ def test_a_shown_short_hash_is_audited_and_found(image_node, tmp_path, capsys):
     for short in (shown, f"{whole[:HASH_DIGITS]}…"):
         assert output(capsys, "audit", short) == output(capsys, "audit", whole)
     assert run(["audit", shown, "--proof", "a.fcproof"]) == run(["audit", shown, "ours/0.png"]) == 0
-    assert " ".join(capsys.readouterr().err.split()).count(f"image with the pixel hash {whole}") == 2
+    assert " ".join(capsys.readouterr().err.split()).count(f"pixel hash is {whole}") == 2
     assert (tmp_path / "a.fcproof").exists()
     assert run(["audit", "0" * len(shown)]) == 3
 

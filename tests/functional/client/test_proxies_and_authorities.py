@@ -105,8 +105,8 @@ def test_client_connects_directly_if_the_proxy_refuses(secure, proxy, monkeypatc
 @pytest.mark.parametrize(
     "value,settings,expected",
     [
-        ("http://{proxy}", "", "demands a valid user name"),
-        ("http://ann:s3cret@{proxy}", "", "demands a valid user name"),
+        ("http://{proxy}", "", "valid user name"),
+        ("http://ann:s3cret@{proxy}", "", "valid user name"),
         ("http://ann:s3cret.x@{proxy}", "ConnectPort 443", "ask the proxy's administrator"),
         ("http://ann:s3cret.x@{proxy}", "", "it could not connect to the node"),
         ("http://ann:s3cret.x@{closed}", "", "check the host and the port in HTTPS_PROXY"),

@@ -74,7 +74,7 @@ def test_unanchored_proof_with_an_unconfirmed_statement_is_not_exact(image_node)
     fetch(batch.group)
     checkpoint(image_node, final)
     fetch(batch.group, "final")
-    assert "leads to no trust anchor" in verified(image_node, Path("final/batch.fcproof")).why_not_exact
+    assert "not linked to a trust anchor" in verified(image_node, Path("final/batch.fcproof")).why_not_exact
 
 
 def test_folder_with_an_image_in_its_signed_terms_is_not_exact(image_node, capsys):

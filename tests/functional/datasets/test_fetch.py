@@ -257,7 +257,7 @@ def test_withdrawn_and_erased_images_are_left_out_and_deleted(register, capsys):
 def test_invented_erasure_deletes_nothing(register, capsys):
     batch = register()
     fetch(capsys, batch)
-    with pytest.raises(CheckFailedError, match="does not prove"):
+    with pytest.raises(CheckFailedError, match="not prove"):
         fetch_through(lambda _, body: body.replace(b'"erased": []', b'"erased": [1]'), batch)
     assert files("faces") == files("batch")
 
@@ -268,7 +268,7 @@ def test_wrong_file_from_the_node_is_never_saved(register, source):
     expected = files("batch")
     true = expected["00000001.png"]
     found = fetch_through(lambda _, body: body.replace(true, true[::-1]), batch)
-    assert "wrong files" in found.warnings[0]
+    assert "discarded" in found.warnings[0]
     if source == "declared":
         del expected["00000001.png"]
     assert (found.exit_code, files("faces")) == (2 if source == "declared" else 0, expected)
@@ -287,7 +287,7 @@ def test_photograph_under_a_portraits_pixel_hash_fails(register, capsys, monkeyp
 def test_image_that_the_seed_does_not_give_fails(register, capsys, monkeypatch):
     forge_record(monkeypatch, pixel_hash=make_picture(1).pixel_hash)
     assert run(["fetch", register(upload=False), "--out", "faces"]) == 2
-    assert "00000001: the registered model does not give this image" in capsys.readouterr().out
+    assert "00000001: the registered model does not produce" in capsys.readouterr().out
 
 
 def test_portraits_are_missing_if_the_generator_cannot_run(register, capsys, monkeypatch):
@@ -335,8 +335,8 @@ def test_refusals_write_nothing(register, capsys, tmp_path):
         (("batch", "--out", "faces"), 3, "64 hex digits"),
         ((batch, "--out", "faces", "--data-dir", str(tmp_path / "stranger")), 8, "--trust-network"),
         ((batch, "--out", "faces", "--trust-network", "ab" * 32), 2, "network"),
-        ((batch, "--out", "secret"), 5, "not empty"),
-        ((batch, "--out", "batch"), 5, "not empty"),
+        ((batch, "--out", "secret"), 5, "already contains"),
+        ((batch, "--out", "batch"), 5, "already contains"),
     ):
         found, said = failure(capsys, "fetch", *arguments)
         assert (found, text in said, Path("faces").exists()) == (code, True, False), said

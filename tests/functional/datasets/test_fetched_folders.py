@@ -102,7 +102,7 @@ def test_withdrawal_of_a_strangers_registration_deletes_nothing(image_node, clie
         ):
             await liar.fetch(batch, FACES)
 
-    with pytest.raises(CheckFailedError, match="does not prove"):
+    with pytest.raises(CheckFailedError, match="not prove"):
         asyncio.run(fetch_from_a_liar())
     assert (FACES / "images/00000001.png").exists()
 
@@ -114,7 +114,7 @@ def test_second_fetch_keeps_added_rows_and_notes_and_names_replaced_files(image_
     card.write_bytes(card.read_bytes() + b"\n## Our notes\n")
     (FACES / "images/00000000.png").write_bytes(portrait(1))
     (warning,) = client.fetch(batch.group, FACES).warnings
-    assert warning.endswith("the registered ones again: 00000000.png")
+    assert warning.endswith("the registered ones: 00000000.png")
     assert list(read_metadata(FACES)) == rows
     assert card.read_bytes().endswith(b"-->\n\n## Our notes\n")
 
@@ -190,7 +190,7 @@ def test_withdrawal_on_a_chain_without_a_trust_anchor_deletes_and_excuses_nothin
     assert (
         asyncio.run(ask(lambda liar: liar.audit(digest.hex(), regenerate=False))).result is Result.UNVOUCHED
     )
-    with pytest.raises(CheckFailedError, match="does not prove"):
+    with pytest.raises(CheckFailedError, match="not prove"):
         asyncio.run(ask(lambda liar: liar.fetch(batch.group, FACES)))
     (FACES / "images/00000001.png").unlink()
     assert asyncio.run(ask(lambda liar: liar.audit_batch(FACES))).result is Result.NOT_FOUND
@@ -201,7 +201,7 @@ def test_folder_with_only_litter_is_accepted(image_node, client):
     (FACES / ".DS_Store").write_bytes(b"\0\0\0\1Bud1")
     (FACES / ".env").write_text("mine")
     batch = register(image_node, BATCH, 1)
-    with pytest.raises(RefusedError, match=r"since it has \.env"):
+    with pytest.raises(RefusedError, match=r"contains \.env"):
         client.fetch(batch.group, FACES)
     (FACES / ".env").unlink()
     assert client.fetch(batch.group, FACES).is_complete
@@ -320,7 +320,7 @@ def test_older_proof_restores_neither_an_erased_image_nor_a_withdrawn_batch(imag
     client.fetch(batch.group, FACES)
     assert (run(restore), (FACES / "images/00000001.png").exists()) == (0, False)
     put(image_node, Retract(target=batch.model, record=None, reason="it leaked"))
-    with pytest.raises(RefusedError, match="proof file in faces now shows"):
+    with pytest.raises(RefusedError, match="proof file in faces now records"):
         client.fetch(batch.group, FACES)
     assert (run(["verify", "faces"]), run(restore)) == (7, 7)
 

@@ -160,7 +160,7 @@ def test_a_link_must_agree_with_the_trusted_network_and_with_its_node(host, caps
     assert (code, "but you trust network abab" in error) == (5, True)
     code, error = failure(capsys, command, str(replace(link, network=bytes(32))))
     assert (code, f"is on network {link.network.hex()}" in error) == (2, True)
-    assert "copy the whole link" in failure(capsys, command, str(link)[:-1])[1]
+    assert "copy the full link" in failure(capsys, command, str(link)[:-1])[1]
     assert run([command, str(replace(link, network=None))]) == 8
     assert not Path("test-people").exists()
 
@@ -284,7 +284,7 @@ def test_a_title_or_an_address_in_the_wrong_place_leads_to_the_list(host, capsys
 
 def test_the_python_client_follows_no_link_in_a_string(host):
     link = publish(host)
-    with NodeClient() as node, pytest.raises(UsageError, match=r"is not the id of a batch.*read_link"):
+    with NodeClient() as node, pytest.raises(UsageError, match=r"not a batch id.*read_link"):
         node.fetch(str(link))
 
 
@@ -318,9 +318,7 @@ def test_remembered_network_holds_for_the_proof_file_when_the_node_is_gone(capsy
     assert run(["verify", "other", "--trust-network", str(other)]) == 0
     assert run(["verify", "test-people", "--trust-network", "ab" * 32]) == 2
     capsys.readouterr()
-    assert (
-        "cannot be made from its proof" in failure(capsys, "fetch", "--from", "test-people/batch.fcproof")[1]
-    )
+    assert "cannot regenerate batch" in failure(capsys, "fetch", "--from", "test-people/batch.fcproof")[1]
     assert "--trust-network" in failure(capsys, "fetch", "--from", "other/batch.fcproof")[1]
 
 

@@ -173,7 +173,7 @@ def test_lagging_node_brings_no_withdrawn_image(lab, capsys, reader, silent, lag
         result = fetch(capsys, link, *reader)
         assert result["withdrawn"] == ["bob/1.png"]
         assert read_tree("theirs").keys() == SET.keys() - {"bob/1.png"}
-    assert "does not know of withdrawals" in " ".join(result["warnings"])
+    assert "know about withdrawals" in " ".join(result["warnings"])
 
 
 @pytest.mark.parametrize(
@@ -245,7 +245,7 @@ def test_cut_off_node_says_how_old_its_evidence_is(lab, capsys, reader):
             lab.node.node.connected.clear()
         for command in commands:
             text = said(capsys, *command, *ask)
-            assert ("has no peers, so its evidence is as of 2023-11-14 " in text) == is_cut_off, command
+            assert ("has no peers, so its evidence dates from 2023-11-14 " in text) == is_cut_off, command
         with NodeClient(lab.node.url, network=lab.link.network.hex()) as node:
             assert bool(node.audit(Path("ours/ann/1.png")).cut_off) == is_cut_off
         with urllib.request.urlopen(str(lab.link)) as page:
@@ -267,7 +267,7 @@ def test_set_without_its_list_gets_no_zip_and_does_not_verify_as_whole(lab, caps
     with pytest.raises(urllib.error.HTTPError) as refused:
         download_zip(lab.link.batch.hex())
     with refused.value as answer:
-        assert b"lacks the batch's file list" in answer.read()
+        assert b"not have the batch's file list" in answer.read()
     with urllib.request.urlopen(str(lab.link)) as page:
         assert b"missing some of the files" in page.read()
     fetch(capsys, str(lab.link), *reader, code=1)

@@ -160,7 +160,7 @@ def test_read_only_home_gives_the_verdict_and_a_warning(capsys, monkeypatch, cap
         )
         assert run(["audit", "theirs", "--trust-network", link, *home]) == 0
         assert "VERIFIED" in capsys.readouterr().out
-    assert "is not remembered" in caplog.text
+    assert "not be remembered" in caplog.text
 
 
 def decompose(folder):

@@ -218,7 +218,7 @@ def test_only_copy_is_adopted_and_never_changed(capsys):
 )
 def test_folder_that_does_not_match_is_left_alone(capsys, files):
     link = publish(capsys)["link"]
-    assert "is left as it is" in said(capsys, "fetch", link, "--out", str(write_tree("mine", files)), code=5)
+    assert "left unchanged" in said(capsys, "fetch", link, "--out", str(write_tree("mine", files)), code=5)
     assert read_tree("mine", with_own=True) == files
 
 
@@ -250,7 +250,7 @@ def test_signed_but_invalid_list_gives_no_folder_and_no_zip(capsys, monkeypatch,
         dishonest.setattr("facechain.media.dataset.file_list.why_unsafe", lambda _: None)
         dishonest.setattr(stored_list, "_OVERVIEWS", SizedCache(0))
         receipt = publish(capsys, FACES | {"README.md": b"text"}, code=2 if b".." in new else 0)
-    assert "nothing is fetched" in said(capsys, "fetch", receipt["link"], "--out", "deep/theirs", code=2)
+    assert "cannot fetch the batch" in said(capsys, "fetch", receipt["link"], "--out", "deep/theirs", code=2)
     assert not Path("deep").exists()
     assert zip_refusal(receipt) == "bad-file-list"
 
@@ -310,7 +310,7 @@ def test_wrong_files_from_a_node_are_not_saved(capsys):
         async with relay(os.environ["FACECHAIN_API"], change) as url, AsyncNodeClient(url) as node:
             return await node.fetch(batch, Path("theirs"))
 
-    with pytest.raises(CheckFailedError, match="another file list"):
+    with pytest.raises(CheckFailedError, match="file list that does not match"):
         asyncio.run(fetch_with(lambda _, body: body.replace(b" a.txt", b" b.txt")))
     ends = ("attachments/download", sha256(LARGE).hex())
     found = asyncio.run(fetch_with(lambda path, body: body.upper() if path.endswith(ends) else body))
@@ -442,7 +442,7 @@ def test_mistakes_are_refused_before_anything_is_signed(capsys, data_dir):
             for option in ("--private", "--unpublished", "--encrypt")
         ),
         ({"a.gif": b"GIF89a"}, [], "with --attach"),
-        ({}, ["--attach", "typo"], "matches no file"),
+        ({}, ["--attach", "typo"], "'typo' does not match"),
         ({}, ["--terms", "a\nb"], "one line"),
         ({"notes/a.txt": key}, ["--skip-damaged"], "notes/a.txt (it holds a private key"),
         ({"more.zip": zipped(FACES)}, [], "more.zip (it holds images"),
@@ -454,7 +454,7 @@ def test_mistakes_are_refused_before_anything_is_signed(capsys, data_dir):
     produced(Path("ours"))
     for options in (["--publish-folder"], ["--terms", "CC0"]):
         assert "facechain produce" in said(capsys, *SUBMIT, *options, code=3)
-    assert "needs --publish-folder" in said(capsys, *SUBMIT, "--attach", "images", code=3)
+    assert "requires --publish-folder" in said(capsys, *SUBMIT, "--attach", "images", code=3)
     assert not (data_dir / "outbox").exists()
 
 
@@ -481,7 +481,7 @@ def test_terms_alone_publish_no_names_and_cannot_be_changed(capsys, data_dir):
     assert fetch(capsys, receipt)["terms"] == "CC0"
     assert not any(b"ann/" in data for data in read_tree("theirs").values())
     for _ in ("with the outbox", "without it"):
-        assert "other terms" in said(capsys, *SUBMIT, "--terms", "mine", code=3)
+        assert "different terms" in said(capsys, *SUBMIT, "--terms", "mine", code=3)
         shutil.rmtree(data_dir / "outbox")
     assert output(capsys, *SUBMIT, "--terms", "CC0")["link"] == receipt["link"]
 

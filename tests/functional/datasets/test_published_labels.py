@@ -239,7 +239,7 @@ def test_missing_file_is_reported_by_submit_and_by_fetch(batch, capsys):
     receipt = submit(batch)
     assert "missing or changed" in receipt.warnings[-1]
     result = output(capsys, "fetch", receipt.link, "--out", "faces", code=1)
-    assert "this node lacks the published labels" in result["warnings"][0]
+    assert "not have the published labels" in result["warnings"][0]
     assert "person" in result["missing_labels"]
     assert result["missing_attachments"] == [FILE]
     for command in ("audit", "verify"):
@@ -266,7 +266,7 @@ def test_wrong_file_from_a_node_fails_and_an_older_node_has_none(batch):
     assert (list(forged.failed), forged.labels, Path("faces", FILE).exists()) == ([FILE], ("cluster",), False)
     older = fetched(lambda _: refusal(404, "no-such-path"))
     assert older.missing_attachments == (FILE,)
-    assert "lacks the published labels" in older.warnings[0]
+    assert "not have the published labels" in older.warnings[0]
 
 
 def test_submit_to_an_older_node_registers_the_images_and_warns(batch, monkeypatch):

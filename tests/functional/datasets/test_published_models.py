@@ -139,14 +139,14 @@ def test_model_is_stored_once_and_can_be_added_to_registered_images(said):
     assert plain != first == link_in(said(f"submit --batch one {SIGNED}"))
     assert Path.samefile(*stored())
     assert Path("one/generator.onnx").samefile("two/generator.onnx")
-    assert "can redraw" in said(f"erase two/images/00000002.png {SIGNED}")
+    assert "regenerate an erased image" in said(f"erase two/images/00000002.png {SIGNED}")
     said(f"erase {first} --attachments {SIGNED}")
     assert "does not serve it" in page(first)
-    assert "does not hand out the model" in said(f"fetch {first} --out erased --include-model", 1)
+    assert "not serve the model" in said(f"fetch {first} --out erased --include-model", 1)
     said(f"fetch {second} --out got --include-model")
     assert Path("got/generator.onnx").read_bytes() == Path("own.onnx").read_bytes()
     assert "needs a node" in said("fetch --from one.zip --include-model", 3)
-    assert "can redraw the erased images" in said(f"erase {second} {SIGNED}")
+    assert "regenerate the erased images" in said(f"erase {second} {SIGNED}")
 
 
 def test_only_a_public_batch_of_an_own_generator_publishes_its_model(said):
@@ -174,7 +174,7 @@ def test_lost_model_keeps_the_folder_and_is_uploaded_again(said, data_dir):
 
     said(f"{OWN} --publish-model --out batch")
     stored()[0].write_bytes(b"short")
-    assert "model's weights are missing on the node" in asyncio.run(reasons())
+    assert "model's weights are missing from the node" in asyncio.run(reasons())
     said("submit --resume")
     assert not asyncio.run(reasons())
     stored()[0].unlink()
@@ -191,10 +191,10 @@ def test_fetch_neither_saves_a_wrong_model_nor_replaces_a_file_of_the_user(said,
 
     with monkeypatch.context() as patch:
         patch.setattr(NodeApi, "attachments", lie)
-        assert "another file than the registered one" in said(fetch, 2)
+        assert "does not match the registered one" in said(fetch, 2)
     assert not Path("got/generator.onnx").exists()
     Path("got/generator.onnx").write_bytes(b"\0mine")
-    assert "in the way" in said(fetch, 2)
+    assert "path is blocked" in said(fetch, 2)
     assert "Not checked: generator.onnx" in said("audit got")
 
 
@@ -312,7 +312,7 @@ def test_published_model_needs_a_statement_with_its_hash(said, capsys):
     receipt = output(capsys, *f"{PRODUCE} --images photos --model portraits --out named".split())["receipt"]
     assert "portraits (as its author calls it)" in page(receipt["link"])
     line = f"{OWN} --model-statement {receipt['stages'][0]['id']} --publish-model --out batch"
-    assert "no hash of its weights" in said(line, 3)
+    assert "hash of its weights" in said(line, 3)
     assert not stored()
 
 

@@ -40,7 +40,7 @@ def test_true_copy_in_a_subfolder_does_not_cover_the_files_around_it(verify):
     assert verify("outer")[0] == 0
     write_tree("outer", {"female/a.png": image(1), "LICENSE": b"Any use"})
     code, text = verify("outer")
-    assert (code, "name outer/copy itself" in text) == (2, True)
+    assert (code, "pass outer/copy directly" in text) == (2, True)
 
 
 def test_set_whose_list_is_proven_erased_passes_and_says_so(verify, link, capsys):

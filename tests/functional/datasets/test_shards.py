@@ -73,7 +73,7 @@ def read(files, **options):
 def test_hosted_folder_its_archive_and_one_shard_verify(image_node, capsys):
     receipt = host(capsys, image_node, SET)
     assert (read_tree("ours"), receipt["folder"]["shards"]) == (SET, 4)
-    assert any("not looked into" in text and "train.rec" in text for text in receipt["warnings"])
+    assert any("without being opened" in text and "train.rec" in text for text in receipt["warnings"])
     assert output(capsys, *SUBMIT, "--no-objects")["link"] == receipt["link"]
     for command, form in (
         ("audit", "ours"),
@@ -127,7 +127,7 @@ def test_nothing_brings_a_shard_to_a_node_or_from_one(image_node, capsys):
     receipt = host(capsys, image_node, SET)
     assert "again later" in said(capsys, "fetch", receipt["link"], "--out", "early", code=1)  # for the README
     assert "add --no-objects" in said(capsys, *SUBMIT, code=3)
-    assert "nodes keep no shards" in said(capsys, "submit", "--batch", "ours", "--upload-only")
+    assert "do not store shards" in said(capsys, "submit", "--batch", "ours", "--upload-only")
     stored = set(read_tree("objects").values())
     assert stored & {*SET.values(), *FACES} == {b"Faces", b"{}"}
     text = said(capsys, "fetch", receipt["link"], "--out", "theirs", code=1)
@@ -173,7 +173,7 @@ def test_signed_shard_must_hold_its_listed_images(image_node, capsys, monkeypatc
 
     monkeypatch.setattr(published_folder, "encode_list", with_other_shard)
     host(capsys, image_node, {"a.zip": SET["a.zip"]})
-    assert "lacks images" in said(capsys, "verify", "ours/a.zip", code=2)
+    assert "images listed for it are missing" in said(capsys, "verify", "ours/a.zip", code=2)
 
 
 def test_folder_without_shards_keeps_the_first_format():
@@ -230,5 +230,5 @@ def test_fetch_of_a_sample_needs_only_the_shard_that_holds_it(image_node, capsys
     for name in ("a.zip", "b.tar"):
         write_tree(f"with-{name}", {name: SET[name]})
         code = run(["fetch", link, "--out", f"with-{name}", "--count", "1"])
-        outcomes.add((code, "nodes keep no shards" in " ".join(" ".join(capsys.readouterr()).split())))
+        outcomes.add((code, "do not store shards" in " ".join(" ".join(capsys.readouterr()).split())))
     assert outcomes == {(0, False), (1, True)}

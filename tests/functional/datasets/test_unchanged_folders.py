@@ -50,7 +50,7 @@ def test_another_batch_than_the_links_is_named_first_or_fails(link, capsys, data
     options = ("--key", "sam", "--replaces", link) if is_version else ("--key", "other")
     other = publish(capsys, "changed", SET | {"LICENSE": b"Public domain."}, *options)
     output(capsys, "fetch", other, "--out", "copy")
-    caution = f"copy is not the link's batch {read_link(link).batch.hex()[:12]}"
+    caution = f"copy is not the linked batch {read_link(link).batch.hex()[:12]}"
     for command in ("verify", "audit"):
         text = said(capsys, command, "copy", "--trust-network", link)
         assert text.startswith(f"Caution: {caution}")
@@ -60,7 +60,7 @@ def test_another_batch_than_the_links_is_named_first_or_fails(link, capsys, data
     assert caution in said(capsys, "verify", "copy", "--batch", link, code=2)
     said(capsys, "verify", "copy/ann", "copy/facechain.fcproof", "--batch", link, code=2)
     said(capsys, "verify", "copy", "set/facechain.fcproof", "--batch", link, code=2)
-    with pytest.raises(CheckFailedError, match="not the link's batch"):
+    with pytest.raises(CheckFailedError, match="not the linked batch"):
         verify_data_set(Path("copy"), batch=read_link(link), data_dir=data_dir)
 
 

@@ -326,4 +326,4 @@ def test_image_is_erased_while_the_node_cannot_name_other_batches(publish, capsy
     publish(faces(1, 10), "One")
     monkeypatch.setattr(chain_snapshot, "INDEX_WAIT_SECONDS", 0)
     monkeypatch.setattr(chain_snapshot.Catalogue, "members", indexing)
-    assert "not known whether" in output(capsys, *ERASE, "faces-1-10/01.png", *AS_AUTHOR)["warnings"][0]
+    assert "cannot tell whether" in output(capsys, *ERASE, "faces-1-10/01.png", *AS_AUTHOR)["warnings"][0]

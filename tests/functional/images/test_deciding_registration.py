@@ -149,7 +149,7 @@ def test_withdrawing_a_later_batch_names_the_images_that_stay_valid(net):
     line, pixels = f"retract {publish(net, 'one')} --reason wrong --key lab", make_picture(1).pixel_hash.hex()
     assert [net.run(f"{line} --record {record}")[0] for record in (0, 1)] == [0, 5]
     assert net.json(line)["still_valid"] == [{"pixel_hash": pixels, "batch": older}]
-    assert re.search(f"1 image stays valid.*{older}.*{pixels}", net.run(line)[1], re.DOTALL)
+    assert re.search(f"1 image remains valid.*{older}.*{pixels}", net.run(line)[1], re.DOTALL)
 
 
 @any_quorum
@@ -179,7 +179,7 @@ def test_a_dispute_brings_nothing_back_and_submit_warns(net, is_mined):
     net.node.node.blocks_after_submit = int(is_mined)
     code, text = net.run("submit --batch one --key new --wait 0")
     assert code == 0
-    assert re.search(r"had been withdrawn.*: 0\.png\.", text)
+    assert re.search(r"were withdrawn.*: 0\.png\.", text)
     net.node.seal()
     assert {fate(net, path) for path in ("one/0.png", "two/0.png", "one/1.png")} == {("verified", False)}
 
@@ -219,7 +219,7 @@ def test_a_match_of_pixels_deletes_nothing_and_spares_older_files(net):
     assert [fate(net, f"{name}/0.png")[1] for name in ("one", "two", "three")] == [True, False, False]
     with net.node.node.chain.snapshot() as chain:
         assert not FileStates().must_delete(chain, digest("three/0.png"))
-    assert "does not prove" not in net.run(f"fetch {third} --out copy")[1]
+    assert "not prove" not in net.run(f"fetch {third} --out copy")[1]
     assert len(list(Path("copy").rglob("*.png"))) == 3
 
 
@@ -253,7 +253,7 @@ def test_a_batch_is_withdrawn_at_a_node_that_has_pruned_its_earlier_version(net)
     assert [net.run(f"{line} --record {record}")[0] for record in (0, 1)] == [0, 5]
     assert [item["batch"] for item in net.json(line)["still_valid"]] == [first, first]
     code, text = retract(net, first)
-    assert (code, "not known whether images stay valid" in text) == (0, True)
+    assert (code, "whether any images remain valid" in text) == (0, True)
 
 
 def test_a_pruned_registration_does_not_stop_the_withdrawal_of_other_files(net):
@@ -323,4 +323,4 @@ def test_both_keys_of_a_rotation_are_sent_to_an_administrator(net):
     batch = publish(net, "one")
     net.json("key rotate new --key lab --wait 1")
     for code, text in (retract(net, "one/0.png"), retract(net, batch, "new")):
-        assert (code, "An administrator always can" in text) == (5, True)
+        assert (code, "An administrator can always" in text) == (5, True)

@@ -101,7 +101,7 @@ def test_a_grant_opens_up_to_its_last_block(
     assert receipt["height"] == last
     output(capsys, *opened(ready, receipt["id"]))
     image_node.seal()
-    ended = f"ended with block {last}, so it is not valid at block {last + 1}"
+    ended = f"ended at block {last}, so it is not valid at block {last + 1}"
     refused(capsys, 5, ended, *opened(ready, receipt["id"], out="late.key"))
     assert not (ready["folder"] / "late.key").exists()
 
@@ -113,7 +113,7 @@ def test_a_grant_needs_the_author_a_viewer_and_a_key(ready: dict[str, Any], caps
     (folder / "open.key").write_bytes(SECRET)
     (folder / "open.key").chmod(0o644)
     refused(capsys, 5, "unauthorized-author", *grant(ready, "carol"))
-    refused(capsys, 1, "does not have the role viewer", *grant(ready, viewer="carol"))
+    refused(capsys, 1, "does not have the viewer role", *grant(ready, viewer="carol"))
     refused(capsys, 5, "unknown-reference", *grant(ready, batch="ab" * 32))
     refused(capsys, 3, "BATCH must be 64 hex digits", *grant(ready, batch="ab"))
     refused(capsys, 3, "must have 32 bytes, not 31", *grant(ready, content=str(folder / "short.key")))

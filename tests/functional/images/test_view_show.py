@@ -188,13 +188,13 @@ def test_a_grant_with_a_wrong_key_does_not_hide_one_that_works(
 
 def test_who_has_no_grant_sees_nothing(private: Private, image_node: ApiThread, capsys: Capture) -> None:
     code, error = failure(capsys, *private.shown())
-    assert (code, "this view key has no grant for batch" in error) == (1, True)
+    assert (code, "no grant for batch" in error) == (1, True)
     last = len(image_node.node.chain.tree.active)
     grant(capsys, private, "--until", str(last))
     assert output(capsys, *private.shown())["images"] == 3
     image_node.seal()
     code, error = failure(capsys, *private.shown(out="late"))
-    assert (code, f"ended with block {last}, so it is not valid" in error) == (5, True)
+    assert (code, f"ended at block {last}, so it is not valid" in error) == (5, True)
     assert not private.out.with_name("late").exists()
 
 
@@ -220,7 +220,7 @@ def test_a_node_that_sends_other_files_is_found_out(
     assert run([*private.shown(), "--json"]) == 2
     out, err = capsys.readouterr()
     assert (json.loads(out)["images"], json.loads(out)["damaged"]) == (0, [0, 1, 2])
-    assert "the node's file is not the registered one" in err
+    assert "file does not match the registered hash" in err
 
 
 def test_the_author_opens_the_batch_and_others_do_not(private: Private, capsys: Capture) -> None:

@@ -60,8 +60,8 @@ def test_look_alikes_and_misplaced_names_are_refused(named: ApiThread, capsys: C
     for arguments, text in (
         (("submitter", other, "--grant", "--name", "Ex\u0430mple-Lab"), "could be confused with"),
         (("submitter", other, "--grant", "--name", "a;b"), "--name must be 1 to 64 letters"),
-        (("submitter", "stranger", "--grant", "--name", "Other"), "this key already has the role submitter"),
-        (("admin", other, "--grant", "--name", "Other"), "only to the roles producer and submitter"),
+        (("submitter", "stranger", "--grant", "--name", "Other"), "already has the submitter role"),
+        (("admin", other, "--grant", "--name", "Other"), "producer and submitter roles"),
         (("submitter", "stranger", "--revoke", "--name", "Other"), "only with --grant, not with --revoke"),
     ):
         code, line = failure(capsys, *PROPOSE, *arguments)
@@ -81,7 +81,7 @@ def test_a_founder_gets_a_name_with_the_role_submitter(named, capsys):
 def test_a_submitter_of_the_genesis_gets_a_name_as_the_error_advises(named, capsys):
     founder = SUBMITTER.public.hex()
     naming = (*PROPOSE, "submitter", founder, "--grant", "--name", "Founding Lab")
-    assert "revoke its role submitter, and then grant" in failure(capsys, *naming)[1]
+    assert "revoke its submitter role" in failure(capsys, *naming)[1]
     output(capsys, *PROPOSE, "submitter", founder, "--revoke")
     output(capsys, *naming)
     (entry,) = (entry for entry in output(capsys, "role", "list")["entries"] if entry["key"] == founder)

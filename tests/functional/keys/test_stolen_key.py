@@ -60,7 +60,7 @@ def test_image_withdrawn_by_a_thief_is_verified_after_upgrade_and_reinstatement(
     assert net.result(f"audit {image}") == "withdrawn"
     reinstate = f"reinstate --withdrawn-by lab --suspect-since {since}"
     code, text = net.run(f"{reinstate} --key alice")
-    assert (code, "needs protocol version 3" in text) == (5, True)
+    assert (code, "requires protocol version 3" in text) == (5, True)
     assert "--version 3" in doctor(net)["protocol"].cure
     net.upgrade()
     (proposal,) = net.decide(reinstate)
@@ -90,7 +90,7 @@ def test_revocation_reaches_every_role_of_every_successor(start, version, monkey
     forged = net.register(NEW, 1)
     net.put(NEW, rotation(NEW, NEWER, net.node.genesis.network_id))
     text = net.run("role propose --revoke submitter carol --suspect-since 1 --key alice")[1]
-    assert f"admin of its successor {NEWER.public.hex()}" in text
+    assert f"admin role of its successor {NEWER.public.hex()}" in text
     text = net.run("role trace carol --suspect-since 1")[1]
     assert (text.count("STILL HELD"), text.count(forged.id.hex()), text.count("key-rotate")) == (2, 1, 2)
     for name in ("alice", "alice", "bob"):
@@ -203,7 +203,7 @@ def test_doctor_never_asks_to_restore_a_stolen_administrator(start):
     for name in ("alice", "carol"):
         net.json(f"role revoke-stolen bob --suspect-since 1 --key {name} --wait 1")
     net.checkpoint(ALICE, CAROL)
-    assert "must not get its role again" in doctor(net)["proofs"].cure
+    assert "must not get its role back" in doctor(net)["proofs"].cure
 
 
 def test_refused_revocation_does_not_stop_the_others(start):
@@ -236,10 +236,10 @@ def test_administrators_choose_what_to_reinstate(start, monkeypatch):
     read = ask(net, lambda client: read_registered_batch(client, batch, trusted=net.node.genesis.network_id))
     assert ([item.index for item in read.images() if item.is_withdrawn], read.reasons) == ([1, 2, 3], ())
     for arguments, message in (
-        ("0.png", "not withdrawn"),
-        ("5.png", "only with its whole batch"),
+        ("0.png", "not itself been withdrawn"),
+        ("5.png", "only as part of batch"),
         ("ab" * 32, "not a batch or stage"),
-        ("1.png --except 2.png", "not among the targets"),
+        ("1.png --except 2.png", "not one of the targets"),
         ("--withdrawn-by lab", "--suspect-since"),
     ):
         code, text = net.run(f"reinstate {arguments} --key alice")
@@ -264,7 +264,7 @@ def test_second_revocation_keeps_the_dispute_or_warns(start, version, result):
 def test_spare_grant_cannot_be_approved_after_a_revocation(start, version):
     net = start(version=version)
     spare = net.put(BOB, grant(Role.SUBMITTER, NEW)).id.hex()
-    assert f"proposal {spare} is open" in net.run("role propose --grant submitter new --key alice")[1]
+    assert f"proposal {spare} is already open" in net.run("role propose --grant submitter new --key alice")[1]
     net.decide("role propose --grant submitter new")
     net.decide("role propose --revoke submitter new")
     code, text = net.run(f"role approve {spare} --key carol")
@@ -323,7 +323,7 @@ def test_former_key_repairs_proofs_after_a_sole_administrator_rotated(start):
     net.json("key rotate new --key alice")
     net.register(LAB, 1)
     net.checkpoint(NEW)
-    assert "admin again and run `facechain checkpoint create 1" in doctor(net)["proofs"].cure
+    assert "regain the admin role and run `facechain checkpoint create 1" in doctor(net)["proofs"].cure
     net.json("role propose --grant admin alice --key new")
     net.json("checkpoint create 1 --key alice")
     assert net.audit_and_verify("1.png") == VERIFIED

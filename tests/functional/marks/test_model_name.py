@@ -99,7 +99,7 @@ def test_a_model_that_would_not_be_registered_is_refused(
         (submit(plain, "--model", "sdxl"), "already submitted"),
         (submit(out, "--model", "flux"), "(sdxl, version 1)"),
         (submit(out, "--model", "sdxl", "--model-version", "2"), "(sdxl, version 1)"),
-        (submit(produced(tmp_path / "produced"), "--model", "flux"), "stage records of its own"),
+        (submit(produced(tmp_path / "produced"), "--model", "flux"), "own stage records"),
         (submit(plain, "--model-version", "1"), "add --model NAME"),
         (submit(plain, "--model", "x" * 129), "128 bytes"),
         (submit(plain, "--model", "sdxl", "--model-weights", "nowhere"), "an existing file or a SHA-256"),
@@ -111,7 +111,7 @@ def test_a_model_that_would_not_be_registered_is_refused(
     marked(capsys, images(tmp_path / "more", start=3), out, "--model", "flux")
     mixed = output(capsys, "submit", "--batch", str(out), "--dry-run")
     assert mixed["model"] is None
-    assert "do not all name the same model" in mixed["warnings"][0]
+    assert "the same model" in mixed["warnings"][0]
 
 
 @pytest.mark.parametrize(

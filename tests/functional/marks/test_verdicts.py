@@ -243,7 +243,7 @@ def test_a_later_withdrawal_does_not_decide_once_the_oldest_registration_is_prun
     assert run(["audit", picture.pixel_hash.hex()]) == 8
     for found in answers(image_node, capsys, path):
         assert found["result"] == "cannot-tell"
-        assert "names a registration but cannot prove it" in found["headline"]
+        assert "registration but cannot prove it" in found["headline"]
 
 
 def test_a_broken_signature_without_an_origin_is_in_the_headline_of_a_node_without_peers(

@@ -303,7 +303,7 @@ def test_a_node_that_ignores_unpublished_batches_and_erasures_is_named(
 
         monkeypatch.setattr(read_handlers.web, "json_response", as_old_node)
     receipt = output(capsys, *submit(images(tmp_path / "images"), "--unpublished"))
-    assert any("without unpublished batches" in text for text in receipt["warnings"]) == is_old
+    assert any("not support unpublished batches" in text for text in receipt["warnings"]) == is_old
     for target in (str(tmp_path / "images/00000000.png"), receipt["batches"][0]):
         warnings = output(capsys, "erase", target, "--key", "sam")["warnings"]
-        assert any("without erasure" in text for text in warnings) == is_old
+        assert any("not support erasure" in text for text in warnings) == is_old

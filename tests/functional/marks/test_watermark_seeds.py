@@ -126,7 +126,7 @@ async def test_posted_bytes_keep_their_number_or_get_a_warning(tmp_path):
     [
         (lambda: portrait_file(9), (None, 0), "not found in the pixels"),
         (lambda: marked(OTHER, 5), (None, 0), "seed is missing"),
-        (lambda: marked(ONE, 2), (ONE, 2), "does not fit"),
+        (lambda: marked(ONE, 2), (ONE, 2), "does not match the image"),
     ],
     ids=["no watermark", "another seed", "another number"],
 )

@@ -83,7 +83,7 @@ def test_each_lost_decision_is_named_in_order_until_its_command_has_run(lab):
     stopped = [row.found for row in named_while_stopped(lab)]
     with lab.running():
         lost = named(lab)
-        assert stopped == [f"the store lacks {item['what']}" for item in lost]
+        assert stopped == [f"the store is missing {item['what']}" for item in lost]
         kinds = "withdrawal reinstatement withdrawal erasure grant rotation revocation"
         assert " ".join(item["what"].split()[1] for item in lost) == kinds
         assert lab.result("audit set/00000000.png", "reader") == "verified", "nothing is sent unasked"
@@ -127,7 +127,7 @@ def test_a_withdrawal_is_named_while_the_node_waits_for_its_final_blocks(lab):
 
     lab.monkeypatch.delenv("FACECHAIN_API_TOKEN")
     (row,) = asyncio.run(examine())
-    assert row.cure.index("give them up") < row.cure.index(f"facechain retract {lab.batch}")
+    assert row.cure.index("abandon") < row.cure.index(f"facechain retract {lab.batch}")
 
 
 @pytest.mark.parametrize("end", ["dismissed", "repeated elsewhere"])

@@ -55,12 +55,12 @@ def test_only_a_waiting_registration_is_overdue(net):
     assert complaint(net) is None
     net.register(LAB, 2)
     assert f"block {2 * OVERDUE_BLOCKS + 1} is still not final" in complaint(net)
-    assert "because no witness votes" in complaint(net)
+    assert "no witness is voting" in complaint(net)
     net.checkpoint(ALICE)
     missing = ", ".join(sorted(key.public.hex() for key in (BOB, CAROL)))
-    assert f"1 of the 2 needed, and none for {missing}" in complaint(net)
+    assert f"1 of the 2 required, with no vote from {missing}" in complaint(net)
     net.checkpoint(BOB)
-    assert "vote for different blocks" in complaint(net)
+    assert "different blocks" in complaint(net)
     net.checkpoint()
     assert complaint(net) is None
 
@@ -84,7 +84,7 @@ def test_a_burst_is_not_overdue(net, monkeypatch):
     "case, cause",
     [
         ("no peers", "has no peers and has not mined the recent blocks"),
-        ("stopped", "the chain does not grow"),
+        ("stopped", "not growing"),
         ("stale vote", "refuses to vote: it signed block 90"),
         ("own witness", "the node's witness refuses to vote; cannot vote: the disk is full"),
     ],
@@ -133,4 +133,4 @@ def test_wait_final_says_once_that_nobody_votes_and_goes_on(net, tmp_path, monke
     images(tmp_path / "faces", 1)
     net.node.node.blocks_after_submit = OVERDUE_BLOCKS + 1
     code, text = net.run("submit --batch faces --key lab --wait final --timeout 1")
-    assert (code, text.count("because no witness votes")) == (2, 1), text
+    assert (code, text.count("no witness is voting")) == (2, 1), text

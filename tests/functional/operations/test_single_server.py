@@ -164,7 +164,7 @@ def test_a_key_without_the_role_producer_is_not_named(lab, capsys, monkeypatch):
     output(capsys, "key", "new", "stranger", "--no-passphrase")
     with node_of(lab, "--mining-key", "stranger") as node:
         wait_until(
-            lambda: "is next" in node.status().content["witness"]["text"],
+            lambda: "next vote" in node.status().content["witness"]["text"],
             seconds=SECONDS,
             what="the witness looks",
         )

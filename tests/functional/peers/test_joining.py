@@ -25,7 +25,7 @@ def test_the_genesis_is_downloaded_once(node, tmp_path, silent, path):
 def test_a_genesis_without_the_right_id_is_not_saved(node, tmp_path, capsys, silent):
     start, other = ("node", "start", "--data-dir", str(tmp_path / "new")), ("--network-id", "ab" * 32)
     assert "--genesis URL --network-id ID" in failure(capsys, *start)[1]
-    assert "needs --network-id" in failure(capsys, *start, "--genesis", node.url)[1]
+    assert "requires --network-id" in failure(capsys, *start, "--genesis", node.url)[1]
     assert f"not to {'ab' * 32}" in failure(capsys, *start, "--genesis", node.url, *other)[1]
     assert "64 hex digits" in failure(capsys, *start, "--genesis", node.url, "--network-id", "abcd")[1]
     assert "URL of a node's explorer" in failure(capsys, *start, "--genesis", silent, *other)[1]

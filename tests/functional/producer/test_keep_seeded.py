@@ -246,7 +246,7 @@ def test_keep_deletes_all_that_others_have_and_nothing_else(world, seed):
 @pytest.mark.parametrize(
     "made, node, loses_outbox, reason",
     [
-        (f"portraits.onnx {LABELS} --no-objects", "sound", False, "labels are missing on the node"),
+        (f"portraits.onnx {LABELS} --no-objects", "sound", False, "labels are missing from the node"),
         (
             f"portraits.onnx {LABELS} --keep 0",
             "takes no labels",
@@ -258,7 +258,7 @@ def test_keep_deletes_all_that_others_have_and_nothing_else(world, seed):
             f"portraits.onnx {LABELS} --keep 0",
             "takes only small labels",
             False,
-            "labels are missing on the node",
+            "labels are missing from the node",
         ),
         ("other.onnx --keep 0", "takes no files", False, "files are not accepted by this node"),
         ("other.onnx --encrypt --no-objects", "sound", True, "submit --encrypt"),
@@ -302,7 +302,7 @@ def test_a_withdrawal_frees_no_only_copy_because_it_can_be_undone(world, capsys,
         )
     world.produce("--batches 1 --generator other.onnx --keep 0", "sound")
     assert list(OUT.glob("batch-*")) == [OUT / "batch-000001"]
-    assert "withdrawn, which administrators can undo" in capsys.readouterr().err
+    assert "can still reinstate" in capsys.readouterr().err
 
 
 def test_a_round_downloads_no_labels_of_earlier_rounds(world, monkeypatch):

@@ -91,12 +91,12 @@ def test_submit_warns_of_a_typed_seed_in_a_private_batch(capsys):
     output(capsys, *OWN, "--seed", "readme", "--out", "batch", "--no-submit")
     submit = ("submit", "--batch", "batch", *SEND)
     assert output(capsys, *submit, "--dry-run")["warnings"] == []
-    assert "since the seed of batch was typed" in output(capsys, *submit, "--private")["warnings"][0]
+    assert "since the seed of batch was chosen" in output(capsys, *submit, "--private")["warnings"][0]
     as_in_0_5_0 = json.loads(Path("batch/batch.json").read_text())
     del as_in_0_5_0["random_seed"]
     Path("batch/batch.json").write_text(json.dumps(as_in_0_5_0))
     assert (
-        "if the seed of batch was typed" in output(capsys, *submit, "--encrypt", "--dry-run")["warnings"][0]
+        "if the seed of batch was chosen" in output(capsys, *submit, "--encrypt", "--dry-run")["warnings"][0]
     )
 
 
@@ -105,8 +105,10 @@ def test_celeba_faces_do_not_get_the_terms_of_another_model(monkeypatch, capsys)
     statement = ("--model-statement", provenance_of(capsys, "own")["model"]["id"])
     output(capsys, *OWN, *statement, "--out", "same")
     assert provenance_of(capsys, "same")["terms"] == "CC0"
-    assert "another generator made" in refusal(capsys, *PRODUCE, *statement, "--out", "celeba")
-    assert "lacks the terms" in refusal(capsys, *PRODUCE, *statement, "--images", "celeba", "--out", "copy")
+    assert "different generator" in refusal(capsys, *PRODUCE, *statement, "--out", "celeba")
+    assert "not include the terms" in refusal(
+        capsys, *PRODUCE, *statement, "--images", "celeba", "--out", "copy"
+    )
 
     async def unchecked_as_in_0_5_0(*_, **__):
         pass

@@ -156,7 +156,7 @@ def test_round_goes_on_after_a_full_disk_and_an_exhausted_quota(produce, clock, 
             patch.setattr(*fault)
             clock.actions.append(patch.undo)
         (made,), log = produce("--batches", "1")
-    assert (log.count("No space left"), log.count("4 files of out/batch-000001 are not uploaded")) == (2, 1)
+    assert (log.count("No space left"), log.count("4 files from out/batch-000001")) == (2, 1)
     assert made["receipt"]["objects"]["sent"] == 4
     assert (registered(image_node), folders()) == (written(), ["batch-000001"])
 
@@ -287,7 +287,7 @@ def test_batch_that_was_made_before_its_model_was_withdrawn_waits(produce, image
     assert (made, len(registered(image_node))) == ([], 4)
     assert "another model, move out/batch-000002" in log
     shutil.rmtree("out/batch-000002")
-    assert "with another --model-statement" in produce("--batches", "2", "--model-statement", stage)[1]
+    assert "different --model-statement" in produce("--batches", "2", "--model-statement", stage)[1]
     assert len(produce("--batches", "2", "--model", "other")[0]) == 1
 
 
@@ -448,7 +448,7 @@ def test_keep_believes_the_node_and_not_an_old_receipt(produce, tmp_path, silent
     assert "could not be confirmed" in produce("--batches", "1", "--keep", "0", "--api", silent)[1]
     (lost := next(tmp_path.glob("objects/??/*"))).unlink()
     _, log = produce("--batches", "2", "--keep", "0")  # the round sends the file again
-    assert (log.count("its files are missing on the node"), lost.exists(), folders()) == (1, True, [])
+    assert (log.count("its files are missing from the node"), lost.exists(), folders()) == (1, True, [])
 
 
 def test_keep_deletes_nothing_if_the_node_fails_while_it_is_asked_for_the_files(produce, monkeypatch):

@@ -10,7 +10,7 @@ from support.chain import SUBMITTER
 from support.commands import output
 from support.submitting import images, serve, submit
 
-HELD_UP = "the daily quota will hold this batch up"
+HELD_UP = "daily quota will delay"
 
 
 @pytest.fixture
@@ -29,8 +29,8 @@ def warnings(capsys, folder, *options):
 def test_batch_above_the_quota_is_warned_of_before_the_first_signature(node, tmp_path, capsys, monkeypatch):
     folder, before_signing, sign = images(tmp_path / "faces", 80), [], statement_sender.sign_now
     text = warnings(capsys, folder)
-    assert "can register 33 of its 80" in text
-    assert "in about 24 h, and then daily, 2 times in all" in text
+    assert "33 of the 80" in text
+    assert "in about 24 h, and then once a day (2 runs" in text
 
     def noting(*arguments, **options):
         before_signing.append(capsys.readouterr().err)
@@ -41,14 +41,14 @@ def test_batch_above_the_quota_is_warned_of_before_the_first_signature(node, tmp
     assert HELD_UP in before_signing[0]
     capsys.readouterr()
     node.seal(2)
-    assert "can register 33 of its 47" in warnings(capsys, folder)
+    assert "33 of the 47" in warnings(capsys, folder)
 
 
 def test_waiting_and_mined_statements_count_until_the_day_ends(node, tmp_path, capsys):
     first, second = images(tmp_path / "first", 30), images(tmp_path / "second", 20, start=30)
     assert warnings(capsys, second) == ""
     output(capsys, *submit(first))
-    assert "can register 0 of its 20" in warnings(capsys, second)
+    assert "only 0 of the 20" in warnings(capsys, second)
     node.seal(1)
     assert "in about 12 h" in warnings(capsys, second)
     with NodeClient(node.url) as client:
@@ -73,4 +73,4 @@ def test_python_client_logs_the_warning(node, tmp_path, caplog):
 
 def test_node_that_reports_no_usage_leaves_the_whole_quota(node, tmp_path, capsys, monkeypatch):
     monkeypatch.setattr(read_handlers, "quota_view", lambda *_: None)
-    assert "can register 33 of its 40" in warnings(capsys, images(tmp_path / "faces", 40))
+    assert "33 of the 40" in warnings(capsys, images(tmp_path / "faces", 40))

@@ -79,13 +79,13 @@ def test_unlike_groups_are_asked_about_and_no_group_is_suggested(typed, capsys):
 @pytest.mark.parametrize("options, answer", [((), "y"), (("--yes",), ""), (("--json",), "")])
 def test_yes_goes_on_and_the_same_command_is_not_asked_again(typed, options, answer):
     write_tree("ours", MIXED)
-    assert "unlike groups" in words(typed(*PUBLISH, *options, answer=answer))
-    assert "unlike groups" not in words(typed(*PUBLISH))
+    assert "dissimilar groups" in words(typed(*PUBLISH, *options, answer=answer))
+    assert "dissimilar groups" not in words(typed(*PUBLISH))
 
 
 def test_script_gets_a_warning_and_a_plain_set_none(typed, capsys):
     write_tree("ours", MIXED)
-    assert "unlike groups" in output(capsys, *PUBLISH)["likely_mistakes"][0]
+    assert "dissimilar groups" in output(capsys, *PUBLISH)["likely_mistakes"][0]
     write_tree("plain", {f"{name}/1.png": image(10 + number) for number, name in enumerate("abcde")})
     assert "warning" not in typed("submit", "--batch", "plain", "--publish-folder", *SIGNED)
 
@@ -144,8 +144,8 @@ def test_dry_run_says_what_would_be_published_by_whom_and_how(typed, capsys, opt
 
 def test_register_needs_a_published_folder_and_a_match(typed):
     write_tree("ours", MIXED)
-    assert "--register needs --publish-folder" in typed(*PLAIN, "--register", "fake", code=3)
-    assert "--register 'faces' matches no file" in typed(*PUBLISH, "--register", "faces", code=3)
+    assert "--register requires --publish-folder" in typed(*PLAIN, "--register", "fake", code=3)
+    assert "--register 'faces' does not match" in typed(*PUBLISH, "--register", "faces", code=3)
     text = typed(*PUBLISH, "--register", "*.png", "--attach", "real", "--dry-run")
     assert "AI-generated: fake/*.png (3), logo.png (1)\n" in text
 
@@ -198,7 +198,7 @@ def test_ask_names_every_folder_and_needs_a_yes(typed, capsys):
 
 def test_command_with_piped_output_is_not_asked(typed):
     write_tree("ours", MIXED)
-    assert "unlike groups" in words(typed(*PUBLISH, is_piped=True))
+    assert "dissimilar groups" in words(typed(*PUBLISH, is_piped=True))
 
 
 @pytest.mark.parametrize(
@@ -245,7 +245,7 @@ def test_crops_are_known_by_their_record(typed):
 
 def test_generated_portraits_are_said_not_to_be_provable(typed, capsys):
     output(capsys, "generate", "--generator", "portraits", "--count", "1", "--out", "ours")
-    assert "Only `facechain produce` makes them provable" in words(typed(*PLAIN))
+    assert "make them with `facechain produce`" in words(typed(*PLAIN))
 
 
 @pytest.mark.parametrize("form", ["tar", "zip"])
@@ -273,7 +273,7 @@ def test_repacked_shard_warns_of_a_formerly_attached_folder_but_not_of_more_face
     shutil.rmtree("ours")
     shutil.make_archive("ours/b", "zip", write_tree("loose", {"sdxl/2.png": image(3)}))
     text = words(typed(*hosted, "--replaces", first, code=5))
-    assert "in its shards, and this one registers them as AI-generated: b.zip/FairFace/0.png (1)" in text
+    assert "in its shards, but this one registers them as AI-generated: b.zip/FairFace/0.png (1)" in text
     assert "may have attached" not in words(typed(*hosted, "--register", "sdxl", "--replaces", first))
 
 
@@ -360,7 +360,7 @@ def test_erasing_attachments_names_the_versions_that_still_have_them(typed, caps
     write_tree("ours", {"README.md": b"Corrected", "staff.csv": b"more salaries"})
     second = output(capsys, *PUBLISH, *(("--replaces", first) if is_version else ()))["link"]
     text = words(typed("erase", second, "--attachments", *SIGNED))
-    assert "still has README.md, staff.csv." in text
+    assert "still include README.md, staff.csv." in text
     assert meant(text) == ["erase", first, "--attachments", "--key", "KEY"]
     assert "warning" not in typed(*meant(text.replace("KEY", "sam")), "--wait", "1")
 
@@ -368,7 +368,7 @@ def test_erasing_attachments_names_the_versions_that_still_have_them(typed, caps
 def test_python_client_gets_the_warning_and_can_choose(typed):
     folder = write_tree("ours", MIXED)
     with NodeClient() as node:
-        assert "unlike groups" in node.dry_run(folder, publish_folder=True).likely_mistakes[0]
+        assert "dissimilar groups" in node.dry_run(folder, publish_folder=True).likely_mistakes[0]
         receipt = node.submit(folder, key=SUBMITTER, publish_folder=True, register=["fake"])
     assert (receipt.registered, receipt.likely_mistakes) == ((("fake/*.png", 3),), ())
 

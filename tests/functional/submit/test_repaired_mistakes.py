@@ -46,7 +46,7 @@ def test_printed_command_ends_the_claim_and_leaves_the_version_whole(capsys):
     assert read_tree("theirs") == SET
     assert SET.items() <= download_zip(second["batch"]).items()
     code, error = failure(capsys, *command)
-    assert (code, "withdrawn already" in error) == (1, True)
+    assert (code, "already been withdrawn" in error) == (1, True)
 
 
 def test_version_after_the_withdrawal_may_attach_the_file_but_a_stranger_may_not(capsys):
@@ -100,7 +100,7 @@ def test_plain_withdrawal_of_a_folder_stops_the_files_that_were_kept(capsys):
     assert len(output(capsys, *command)["statements"]) == 2
     found = output(capsys, "fetch", second["link"], "--out", "theirs", code=1)
     assert found["missing_attachments"] == ["real/a/0.png", "real/b/0.png"]
-    assert "withdrawn already" in failure(capsys, *command)[1]
+    assert "already been withdrawn" in failure(capsys, *command)[1]
 
 
 @pytest.mark.parametrize(

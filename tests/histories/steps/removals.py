@@ -85,7 +85,10 @@ def erase_image(world, *, at, data, image, signer):
         is_known = was_served or before.first(file) or KEYS[world.key_of(signer, at)].public == first.author
         same = {claim.file for claim in chain.of_pixels(named.pixel_hash)}
         has_other_effect = same & chain.erased or answer.json["waiting"] or not data.batch_on(before)
-        is_excepted = not is_known or (has_other_effect and f"the file {file.hex()} stays" in answer.err)
+        is_excepted = not is_known or (
+            has_other_effect
+            and any(f"file {file.hex()} {verb} erased" in answer.err for verb in ("was not", "will not be"))
+        )
         world.check("removal-takes-effect", file in chain.erased or is_excepted, answer)
     return chain
 

@@ -193,8 +193,8 @@ class Auditor(AuditOptions):
                 source = self.trust.of_proof(batch.id, batch.provenance.network_id).source
                 return await self.audit_found(batch, source)
         raise CheckFailedError(
-            f"the proof is about batch {batches[0].id.hex()}, and not about {batch_id.hex()}",
-            advice="name the hash with which the proof was saved, or the batch's folder",
+            f"the proof is for batch {batches[0].id.hex()}, not for {batch_id.hex()}",
+            advice="pass the hash that was used to save the proof, or the batch's folder",
         )
 
     @asynccontextmanager
@@ -208,7 +208,8 @@ class Auditor(AuditOptions):
             found = await audit(replace(self, headers=None, listener=AuditListener()))
             if found.exit_code == ExitCode.FAILED:
                 raise CheckFailedError(
-                    f"{subject} does not match its proof", advice="verify it without the headers to see why"
+                    f"{subject} does not match its proof",
+                    advice="verify it again without the headers to see why",
                 ) from error
             raise
 
@@ -260,13 +261,13 @@ class Auditor(AuditOptions):
             return
         inner = [str(folder.path) for folder, *_ in found if folder.is_listed]
         step = (
-            f"name {inner[0]} itself, which has the list"
+            f"pass {inner[0]} directly, since that folder has the list"
             if inner
-            else "fetch the batch into a new folder, and if its list was erased, from a node after release 0.10.0"
+            else "fetch the batch into a new folder (if its list was erased, use a node newer than release 0.10.0)"
         )
         raise CheckFailedError(
-            f"{data_set.path} cannot be compared with the file list that the author signed: it lacks {OWN_LIST}, "
-            "or the files that `fetch` writes beside that",
+            f"cannot compare {data_set.path} with the file list that the author signed: {OWN_LIST} or the "
+            "files that `fetch` writes next to it are missing",
             advice=Step(step, ". To check only the images, pass --subset"),
         )
 
@@ -294,7 +295,8 @@ class Auditor(AuditOptions):
             batches.append(found)
             if batches[-1].id != batch:
                 raise CheckFailedError(
-                    f"a proof file in {data_set.path} names batch {batch.hex()}, but has other parts"
+                    f"a proof file in {data_set.path} claims to be for batch {batch.hex()}, but contains "
+                    "different parts"
                 )
         return batches
 

@@ -61,7 +61,7 @@ class BatchPruned(RefusedError):
     def __init__(self, batch: bytes) -> None:
         super().__init__(
             f"the node has pruned the blocks that prove batch {batch.hex()}",
-            advice="ask another node, which keeps all blocks, with --api",
+            advice="use --api to ask another node that keeps all blocks",
         )
 
 
@@ -119,7 +119,7 @@ async def read_registered_batch(
         raise
     except ConsensusError as error:
         raise CheckFailedError(
-            f"the node's answer about the batch is not valid: {error.message}", advice="ask another node"
+            f"the node's response for the batch is not valid: {error.message}", advice="ask another node"
         ) from error
     if trust_store is not None:
         await in_thread(trust_store.remember, found.seen)
@@ -187,7 +187,7 @@ async def _part_ids(client: NodeApi, batch: bytes, *, whole: bool) -> tuple[byte
 def _not_on_chain(batch: bytes) -> NotFoundError:
     return NotFoundError(
         f"batch {batch.hex()} is not on the node's chain",
-        advice="check the id and the node; a new batch must wait until all its parts are in blocks",
+        advice="check the id and the node; if the batch is new, wait until all its parts are in blocks",
     )
 
 

@@ -98,7 +98,9 @@ class ProofReader:
         with open_data_set(Path(proof), error=BatchRejected) as data_set:
             first, *others = self.read(data_set)
         if others:
-            raise UsageError(f"{proof} holds the proofs of several batches", advice="unpack it, and name one")
+            raise UsageError(
+                f"{proof} holds the proofs of several batches", advice="unpack it and pass one of the proofs"
+            )
         return first
 
     def _verify(self, name: str, data: bytes) -> RegisteredBatch:
@@ -257,7 +259,7 @@ def choose_proof(folder: Contents, proofs: Sequence[RegisteredBatch], *, is_only
     count = batch.provenance.header.part_count
     if len(batch.parts) != count and not is_fetched_part(folder, batch.id):
         raise UsageError(
-            f"the proof for {folder.path} proves only one of the batch's {count} parts", advice=_SAVE_IT
+            f"the proof for {folder.path} covers only one of the batch's {count} parts", advice=_SAVE_IT
         )
     return batch
 
@@ -274,7 +276,9 @@ async def fetch_batch_proof(client: NodeApi, found: BatchAudit | DataSetAudit) -
         *(() if loose is None else (share.batch for share in loose.shares)),
     ]
     if len(batches) != 1 or (loose is not None and loose.unnamed_parts):
-        raise NoProof("a proof file holds one registered batch; save one for each batch, by its id")
+        raise NoProof(
+            "a proof file can hold only one registered batch; save a separate proof for each batch, using its id"
+        )
     problems = {
         *(name for audit in audits for name in audit.problems),
         *(() if loose is None else loose.failures),
@@ -282,8 +286,8 @@ async def fetch_batch_proof(client: NodeApi, found: BatchAudit | DataSetAudit) -
     if unseen := problems & {ImageProblem.NOT_REPRODUCED, ImageProblem.INVALID, ImageProblem.UNPROVEN}:
         results = " or ".join(repr(problem.value) for problem in sorted(unseen))
         raise NoProof(
-            f"the audit did not pass, because some images have the result {results}. "
-            "A proof file cannot record that, so the batch would seem to have passed"
+            f"the audit did not pass, because some images have the result {results}. A proof file cannot "
+            "record that, and would make the batch appear to have passed"
         )
     if not all(audit.is_list_true for audit in audits):
         raise NoProof(
@@ -291,6 +295,8 @@ async def fetch_batch_proof(client: NodeApi, found: BatchAudit | DataSetAudit) -
             "changed meanwhile, or the node may have pruned a proof; try again, or ask a node that keeps all blocks"
         )
     if batches[0].result is Result.UNVOUCHED and batches[0].seen is not None:
-        raise NoProof("the node's chain does not lead to the checkpoint that you have seen; ask another node")
+        raise NoProof(
+            "the node's chain does not include the checkpoint that you saw earlier; ask another node"
+        )
     evidence = (await portable_batch(client, batches[0])).evidence
     return Proof(content=evidence.encode(), awaits_checkpoint=not evidence.is_final)

@@ -69,7 +69,7 @@ async def find_folder_batch(
                     return batch
                 nearest = nearest or batch
     if nearest is None:
-        where = "" if named is None else f"; the folder names network {named.network_id.hex()}"
+        where = "" if named is None else f"; the folder says it is from network {named.network_id.hex()}"
         raise NotFoundError(f"the batch in {folder.path} is not on this node's chain{where}")
     return nearest
 

@@ -61,7 +61,7 @@ class _OtherTexts:
         if count:
             reasons.append("1 image is missing" if count == 1 else f"{count:,} images are missing")
         if self.changed:
-            reasons.append(f"`fetch` writes other contents into {join_names(self.changed)}")
+            reasons.append(f"`fetch` writes different contents to {join_names(self.changed)}")
         return ", and ".join(reasons)
 
 
@@ -122,7 +122,7 @@ def _why_other_contents(
     """
     # 1. The files.
     if missing := sorted(FETCHED_FILES - folder.names.keys()):
-        return f"it lacks {join_names(missing)}"
+        return f"it is missing {join_names(missing)}"
     if unchecked := [name for name in found.not_checked if not is_litter(name)]:
         return f"these files were not checked: {join_names(unchecked)}"
     # 2. The images.
@@ -132,7 +132,7 @@ def _why_other_contents(
         return "images were moved or copied"
     # 3. Their files.
     if not_bare:
-        return f"these files hold more than the pixels of a PNG, such as Content Credentials: {join_names(not_bare)}"
+        return f"these files contain more than the pixels of a PNG, such as Content Credentials: {join_names(not_bare)}"
     return _why_other_proof_or_texts(found, folder, proofs)
 
 
@@ -147,9 +147,12 @@ def _why_other_proof_or_texts(
     if _identity(proven) != _identity(found.batch):
         return f"{PROOF_FILE} is the proof of another batch"
     if proven.evidence.encode() != data:
-        return f"{PROOF_FILE} holds more than the proof"
+        return f"{PROOF_FILE} contains data other than the proof"
     if proven.result is Result.UNVOUCHED and not _is_confirmed_by(proven, found.batch):
-        return f"{PROOF_FILE} leads to no trust anchor, and has statements that the trusted chain does not confirm"
+        return (
+            f"{PROOF_FILE} is not linked to a trust anchor, and contains statements that the trusted chain "
+            "does not confirm"
+        )
     # 5. The texts. A proof that leads to no trust anchor could give the author any name.
     return _why_other_texts(folder, found.batch if proven.result is Result.UNVOUCHED else proven)
 
@@ -157,15 +160,15 @@ def _why_other_proof_or_texts(
 def why_other_entries(folder: Contents) -> str | None:
     """Return how the names and kinds of a folder's entries differ from those that `fetch` writes, or None."""
     if not folder.is_whole_folder:
-        return "only a folder that is audited by itself can be exact"
+        return "only a folder that is audited on its own can be exact"
     try:
         others = _other_entries(folder.path)
     except OSError:
-        return f"it has no folder {IMAGES}"
+        return f"it has no {IMAGES} folder"
     if others:
-        return f"it has other files, folders or links: {join_names(others)}"
+        return f"it contains extra files, folders or links: {join_names(others)}"
     if missing := sorted(FETCHED_FILES - folder.names.keys()):
-        return f"it lacks {join_names(missing)}"
+        return f"it is missing {join_names(missing)}"
     return None
 
 
@@ -238,15 +241,15 @@ def _identity(batch: RegisteredBatch) -> tuple[bytes, ...]:
 def _why_other_texts(folder: Contents, batch: RegisteredBatch) -> str | _OtherTexts | None:
     named = named_in(folder)
     if named is None or named.writer is None:
-        return "release 0.7.0 or an earlier one fetched it"
+        return "it was fetched by release 0.7.0 or earlier"
     if named.writer not in WRITERS:
-        return "another release fetched it, whose files this one does not know"
+        return "it was fetched by another release, whose files this release does not recognise"
     files = {
         name.removeprefix(f"{IMAGES}/") for name in folder.names.keys() - FETCHED_FILES if not is_litter(name)
     }
     names = {member.stem: f"{member.stem}.png" for member in batch.images() if f"{member.stem}.png" in files}
     if others := sorted(files - set(names.values())):
-        return f"it has other files in {IMAGES}: {join_names(others)}"
+        return f"it contains extra files in {IMAGES}: {join_names(others)}"
     compare = partial(_changed_texts, folder, batch, link=named.link, writer=named.writer)
     if not (changed := compare(names)):
         return None

@@ -58,7 +58,10 @@ class ExpectedBatch:
         if any(part.id == self.link.batch for part in batch.parts):
             return None
         author = batch.provenance.author.hex()
-        return f"this link names the images, but not their author; compare key {author} with the one on the link's page"
+        return (
+            f"this link identifies the images but not their author; compare key {author} with the key shown "
+            "on the link's page"
+        )
 
     def compare(self, path: Path, batch: RegisteredBatch, *, subset: bool = False) -> str | None:
         """Return a message if the batch found at `path` is not the link's batch, or else None.
@@ -71,8 +74,8 @@ class ExpectedBatch:
             is_part = len(batch.parts) < batch.provenance.header.part_count
             if is_part and self.is_required and not subset:
                 raise CheckFailedError(
-                    f"{path} has only a part of the link's batch {short_batch_id(self.link.batch)}",
-                    advice=Step("get all of it with ", _FETCH, ", or add --subset"),
+                    f"{path} contains only part of the linked batch {short_batch_id(self.link.batch)}",
+                    advice=Step("download the complete batch with ", _FETCH, ", or add --subset"),
                 )
             return None
         found = f"batch {short_batch_id(batch.id)}, registered by key {batch.provenance.author.hex()}"
@@ -80,10 +83,13 @@ class ExpectedBatch:
             found += f" as version {version_number(batch.details)} of a data set"
         if self.link.network not in {None, batch.provenance.network_id}:
             found += ", on another network"
-        text = f"{path} is not the link's batch {short_batch_id(self.link.batch)}, but {found}"
+        text = f"{path} is not the linked batch {short_batch_id(self.link.batch)}; it is {found}"
         header = batch.provenance.header
         if len(batch.parts) < header.part_count and header.group == self.link.batch:
-            text = f"{path} has one part that names the link's batch, which cannot be checked without the other parts"
+            text = (
+                f"{path} contains one part that claims to belong to the linked batch, but this cannot be "
+                "checked without the other parts"
+            )
         if self.is_required:
-            raise CheckFailedError(text, advice=Step("get the link's batch with ", _FETCH))
+            raise CheckFailedError(text, advice=Step("download the linked batch with ", _FETCH))
         return text

@@ -37,8 +37,8 @@ if TYPE_CHECKING:
 
 NOT_IN_BATCH = "these pixels are not in the batch"
 _LOSSY = (
-    "its pixels are not registered, and its format is lossy. A copy in JPEG or a preview image from a web page has "
-    "other pixels than the original"
+    "its pixels are not registered, and its format is lossy. A JPEG copy or a preview from a web page does "
+    "not have the same pixels as the original"
 )
 _OTHER_PIXELS = "its pixels are not registered in this data set's batches"
 OTHER_FORMAT = "this is an image in a format that cannot be registered"
@@ -275,7 +275,7 @@ def why_foreign(image: AuditedImage) -> str:
 
 def moved(member: BatchMember) -> str:
     """Say that a file has an image of the batch in another place than its own."""
-    return f"this is the batch's image {member.stem} under another name"
+    return f"this is image {member.stem} of the batch under a different name"
 
 
 def _is_among_images(name: str) -> bool:

@@ -154,7 +154,7 @@ class LabelComparison:
                 fit.checked.update(hashes.columns)
                 fit.tables.add(row.table.shown_name)
                 if not _has_hash(hashes, stem, values, published, is_text=row.table.is_text):
-                    fit.differ(f"a value among {join_names(hashes.columns)} is not the registered one")
+                    fit.differ(f"a value in {join_names(hashes.columns)} does not match the registered one")
             elif hashes is not None:
                 hashed = (name for name in self._committed(part) if lack or name not in published)
                 if stated := [name for name in hashed if name in values]:
@@ -213,7 +213,7 @@ class LabelComparison:
         """Return all findings, with further ones of the caller."""
         tables = self._contents.tables
         leading_out = [
-            f"{table} leads `datasets` to {path:.200}, which is no image of this data set"
+            f"{table} points `datasets` to {path:.200}, which is not an image in this data set"
             for table, path in tables.leading_out[:CHANGES_NAMED]
         ]
         return LabelCheck(
@@ -276,7 +276,7 @@ class LabelComparison:
         if isinstance(hashes, LabelHashes) and (
             removed := [name for name in hashes.columns if name not in table.columns]
         ):
-            return f"{table.name} lacks {join_names(removed)}"
+            return f"{table.name} is missing {join_names(removed)}"
         return hashes
 
     def _read_hashes(self, digest: str) -> LabelHashes | str:
@@ -321,4 +321,4 @@ def _describe(changed: Mapping[str, str]) -> Iterator[str]:
     for stem in stems[:CHANGES_NAMED]:
         yield f"the labels of image {stem} were changed: {changed[stem]}"
     if others := stems[CHANGES_NAMED:]:
-        yield f"further images with changed labels: {join_names(others)}"
+        yield f"other images with changed labels: {join_names(others)}"

@@ -48,15 +48,15 @@ if TYPE_CHECKING:
 
     from .results import BatchAudit
 
-NOT_EXACT: Final = "it has its author's own paths and files"
+NOT_EXACT: Final = "it uses the author's own paths and files"
 
 _CHANGED: Final = "this file is not the one that the author listed"
 _ADDED: Final = "this file is not on the author's list"
 _MISSING: Final = "this attachment is missing from the folder"
 _MISSING_SHARD: Final = "this shard is missing from the folder"
-_LACKS_IMAGES: Final = "this is the listed shard, but it lacks images that the list has in it"
+_LACKS_IMAGES: Final = "this is the listed shard, but some of the images listed for it are missing"
 _OTHER_PIXELS: Final = "this is the listed file, but it does not have the registered pixels"
-_HIDDEN_IMAGE: Final = "it is a hidden copy of a listed image, and some loaders read it"
+_HIDDEN_IMAGE: Final = "it is a hidden copy of a listed image, which some loaders will read"
 _BOOKKEEPING: Final = re.compile(
     r"\.gitattributes|\.cache/huggingface/(?:\.gitignore|CACHEDIR\.TAG|.*\.(?:lock|metadata))", re.DOTALL
 )
@@ -75,7 +75,7 @@ async def open_list_matcher(
     """
     name, data = contents.subject_prefix + OWN_LIST, None
     if (recorded := recorded_list(batch.provenance)) is None:
-        raise CheckFailedError(f"{contents.path} claims to have a file list, but its batch has none")
+        raise CheckFailedError(f"{contents.path} claims to have a file list, but its batch does not have one")
     try:
         if OWN_LIST in contents.names:
             data = await in_thread(lambda: recorded.original(contents.read(OWN_LIST, LIST_BYTES_MAX)))
@@ -150,7 +150,9 @@ class ListMatcher:
                 self._note(path, ImageProblem.MISSING, _MISSING)
         if OWN_CHECKSUMS in self.contents.names and not self._are_checksums_listed():
             self._note(
-                OWN_CHECKSUMS, ImageProblem.CHANGED, "its lines are not those of the file list; fetch again"
+                OWN_CHECKSUMS,
+                ImageProblem.CHANGED,
+                "its lines do not match the file list; fetch the batch again",
             )
 
     def _entries(self, names: dict[str, str]) -> Iterator[tuple[str, Entry]]:

@@ -86,7 +86,7 @@ class BatchAudit:
     reproduced: int
     """How many of those matched."""
     proven: int
-    """How many of those are thereby proven to be no photograph; see `Reproduction.is_proven`."""
+    """How many of those are thereby proven to be synthetic; see `Reproduction.is_proven`."""
     not_tried: tuple[str, ...]
     """The reasons why images were not generated again."""
     problems: Mapping[ImageProblem, tuple[str, ...]]
@@ -166,7 +166,7 @@ class BatchAudit:
 
     @property
     def is_exact(self) -> bool:
-        """Whether the folder holds only what `fetch` writes, and every image is proven to be no photograph."""
+        """Whether the folder holds only what `fetch` writes, and every image is proven to be synthetic."""
         return self.why_not_exact is None
 
     @property
@@ -196,7 +196,7 @@ class BatchAudit:
 
     @property
     def is_proven(self) -> bool:
-        """Whether the audit passed, and every image that is there is proven to be no photograph."""
+        """Whether the audit passed, and every image that is there is proven to be synthetic."""
         return self.result is Result.VERIFIED and self.are_contents_proven
 
     @property
@@ -321,7 +321,7 @@ class LooseAudit:
 
     @property
     def is_proven(self) -> bool:
-        """Whether there are images, and each is proven to be no photograph and has its registered labels."""
+        """Whether there are images, and each is proven to be synthetic and has its registered labels."""
         return self.exit_code is ExitCode.OK and 0 < self.proven == self.images
 
 
@@ -346,7 +346,7 @@ class DataSetAudit:
 
     @property
     def is_proven(self) -> bool:
-        """Whether the audit passed, and every image is proven to be no photograph. It says nothing of other files."""
+        """Whether the audit passed, and every image is proven to be synthetic. It says nothing of other files."""
         results = [found.is_proven for found in self.batches]
         results += [self.loose.is_proven] if self.loose is not None and self.loose.images else []
         return self.exit_code is ExitCode.OK and bool(results) and all(results)

@@ -188,8 +188,9 @@ class SubjectResolver:
         with suppress(NotFoundError, UnreachableError):
             if digest := await complete_pixel_hash(client, start):
                 self.notify(
-                    f"no batch id starts with {start}, so this is about the one image with the pixel hash "
-                    f"{digest.hex()}. Another image's hash can start alike; to be sure, audit the file"
+                    f"no batch id starts with {start}, so this result is for the only matching image, whose "
+                    f"pixel hash is {digest.hex()}. Another image's hash could start with the same digits; "
+                    "to be sure, audit the file"
                 )
                 return ImageSubject(source=digest.hex())
         return None

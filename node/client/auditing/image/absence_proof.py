@@ -33,9 +33,11 @@ async def fetch_absence(
             data, pixel_hash, trusted=trusted, keeper=keeper, node=None if own is None else own.node
         )
     except DecodeError as error:
-        raise CheckFailedError(f"the node's proof of absence: {error.message}") from error
+        raise CheckFailedError(f"cannot read the node's proof of absence: {error.message}") from error
     if found.result is Result.FAILED:
-        raise CheckFailedError(f"the node's proof of absence: {found.headline}", advice="ask another node")
+        raise CheckFailedError(
+            f"the node's proof of absence failed verification: {found.headline}", advice="ask another node"
+        )
     return data, found
 
 

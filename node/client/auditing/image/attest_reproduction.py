@@ -23,7 +23,7 @@ _REFUSALS: Final = {
     Result.ALTERED: (CheckFailedError, "it is an altered copy of a registered image"),
     Result.FAILED: (CheckFailedError, "the evidence of its registration is not valid"),
     Result.WITHDRAWN: (CheckFailedError, "it was withdrawn"),
-    Result.DISPUTED: (CheckFailedError, "a disputed key signed it"),
+    Result.DISPUTED: (CheckFailedError, "it was signed by a disputed key"),
     Result.UNVOUCHED: (CheckFailedError, "you have no trust anchor for its chain"),
 }
 
@@ -36,9 +36,7 @@ def draft_attestation(found: Audit, *, claim: int, note: str) -> tuple[Provenanc
     """
     provenance = _verified_provenance(found, claim)
     if found.image is not None and found.image.pixel_hash != provenance.record.pixel_hash:
-        raise CheckFailedError(
-            "the image cannot be attested: the file does not have the pixels that its record states"
-        )
+        raise CheckFailedError("cannot attest the image: the file's pixels do not match its record")
     payload = Attestation(
         batch=provenance.batch,
         record=provenance.record_index,
@@ -61,7 +59,7 @@ def _verified_provenance(found: Audit, number: int) -> Provenance:
     """
     if found.result is not Result.VERIFIED:
         kind, reason = _REFUSALS[found.result]
-        raise kind(f"the image cannot be attested: {reason}").with_values(
+        raise kind(f"cannot attest the image: {reason}").with_values(
             expected="the pixels of a registered image", got=reason
         )
     if number >= len(found.claims):
@@ -70,7 +68,7 @@ def _verified_provenance(found: Audit, number: int) -> Provenance:
         )
     provenance = found.claims[number].story
     if provenance is None:
-        raise CheckFailedError(
-            f"the evidence of claim {number} fails a check, so it cannot be attested"
-        ).with_values(expected="valid evidence", got="evidence that fails a check")
+        raise CheckFailedError(f"cannot attest claim {number}: its evidence failed a check").with_values(
+            expected="valid evidence", got="evidence that fails a check"
+        )
     return provenance

@@ -53,7 +53,7 @@ class ImageProblem(StrEnum):
     """What is wrong with one image of an audited batch. The most serious problem comes first."""
 
     NOT_REPRODUCED = "not-reproduced"
-    """The registered model does not give this image."""
+    """The registered model does not produce this image."""
     INVALID = "invalid"
     """The node's evidence for this image fails a check."""
     FOREIGN = "foreign"

@@ -84,7 +84,7 @@ def _read_file(path: Path) -> ImageFile:
     try:
         return ImageFile(read_image_file(path))
     except OSError as error:
-        raise UsageError(f"{path} cannot be read: {error.strerror}") from error
+        raise UsageError(f"cannot read {path}: {error.strerror}") from error
 
 
 def _read_found(image: FoundImage) -> ImageFile:

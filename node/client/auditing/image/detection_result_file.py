@@ -68,12 +68,12 @@ def check_result_file(
         data = read_bounded(file, FILE_BYTES_MAX)
     if len(data) > FILE_BYTES_MAX:
         raise UsageError(
-            f"{path} has more than {FILE_BYTES_MAX:,} bytes, which no signed detection result has"
+            f"{path} is too large to be a signed detection result: the limit is {FILE_BYTES_MAX:,} bytes"
         )
     if not looks_like_result(data):
         raise UsageError(
             f"{path} is not a signed detection result or a proof file",
-            advice="download one from a node's page /detect, or save the answer of POST /v1/detect",
+            advice="download one from a node's /detect page, or save the response to POST /v1/detect",
         )
     try:
         signed = verify_result(data)
@@ -85,7 +85,7 @@ def check_result_file(
             is_of_image = hashlib.file_digest(file, "sha256").digest() == signed.file_hash
         if not is_of_image:
             problem = (
-                f"{path} is about another file than {image}; even saving an image again changes its SHA-256"
+                f"{path} is for a different file, not {image}; even saving an image again changes its SHA-256"
             )
     distrust = signed.distrust(node_keys=node_keys, roots=roots)
     return CheckedResult(signed=signed, problem=problem, distrust=distrust, is_of_image=is_of_image)

@@ -59,8 +59,8 @@ async def fetch_proof(
 
     if found.regenerated is False:
         raise NoProof(
-            f"the audit failed, because {REFUTED}. "
-            "A proof file cannot record that, so the image would seem to have passed"
+            f"the audit failed because {REFUTED}. A proof file cannot record that, and would make the image "
+            "appear to have passed"
         )
     if trust_store is not None and found.result in {Result.UNVOUCHED, Result.CANNOT_TELL}:
         node = (await trust_store.at(client)).node
@@ -121,7 +121,10 @@ def verify_proof(
     else:
         name, data = "proof", proof
     if is_batch_proof(data):
-        raise UsageError(f"{name} is the proof of a batch", advice="verify the batch's folder with it")
+        raise UsageError(
+            f"{name} is a proof for a batch, not for a single image",
+            advice="use it to verify the batch's folder",
+        )
 
     def judge(chain: LightClient | None, keeper: TrustStore | None) -> Audit | JudgedAbsence:
         try:
@@ -137,7 +140,7 @@ def verify_proof(
         if judge(None, None).result is Result.FAILED:
             raise CheckFailedError(
                 f"{name} is not a valid proof for this image",
-                advice="verify it without the headers to see why",
+                advice="verify it again without the headers to see why",
             )
 
     return judge(

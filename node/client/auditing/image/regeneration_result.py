@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from facechain.media.verdict.results import Detection
     from facechain.node.client.base.errors import ClientError
 
-PROVEN: Final = "this machine generated the same pixels from the registered seed, so they are no photograph"
-REFUTED: Final = "the registered model does not give this image"
+PROVEN: Final = "this machine generated the same pixels from the registered seed, so this is not a photograph"
+REFUTED: Final = "the registered model does not produce this image"
 
 
 @short_repr("regenerated", "is_proven", "text")
@@ -34,7 +34,7 @@ class Reproduction:
     text: str
     """What was found, or why nothing was tried, in words for the user."""
     is_proven: bool = False
-    """Whether the pixels are proven to be no photograph. That takes the built-in `portraits`, because somebody
+    """Whether the pixels are proven to be synthetic. That requires the built-in `portraits`, because somebody
     else's generator could simply store photographs."""
     difference_levels: int | None = None
     """The largest difference of any value, in levels of 255, if it is known."""
@@ -49,7 +49,7 @@ class Reproduction:
         """Return the result for a file that has the compared pixels, and `further_data` unless that is None."""
         if further_data is None or not self.is_proven:
             return self
-        text = f"the registered seed gives these pixels, but the file also holds {further_data}"
+        text = f"the registered seed produces these pixels, but the file also contains {further_data}"
         return replace(self, is_proven=False, text=text, further_data=further_data)
 
     def apply(self, judgement: Judgement) -> Judgement:
@@ -92,7 +92,7 @@ class Reproduction:
         )
 
     def _caution(self) -> str:
-        return f"{', '.join(self.refuted_authors)} registered it with a model and seed that do not give it"
+        return f"{', '.join(self.refuted_authors)} registered it with a model and seed that do not produce it"
 
 
 def outcome_of(*, difference_levels: int | None, tolerance_levels: int, is_comparable: bool) -> bool | None:

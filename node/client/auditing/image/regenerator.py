@@ -71,7 +71,7 @@ AHEAD_PER_CORE: Final = 32
 GROUP_IMAGES: Final = 16
 """The most portraits that a thread takes at once. The generator empties the processor's caches, so the work around
 it costs about twice as much if the two take turns for each image."""
-NOT_SAMPLED: Final = not_tried("outside the random sample of its batch; --regenerate checks all")
+NOT_SAMPLED: Final = not_tried("not in the random sample of its batch; use --regenerate to check every image")
 NO_SEED: Final = not_tried("only `portraits` with a registered seed can be proven synthetic")
 """The result for an image that was registered without a model or without a seed.
 
@@ -214,9 +214,7 @@ class Regenerator:
                     return found.of_file_with(file.further_data)
             except (ClientError, ExplainedError) as error:
                 return self._cannot(error)
-        return Reproduction(
-            regenerated=False, text="the file does not have the pixels that its record states"
-        )
+        return Reproduction(regenerated=False, text="the file's pixels do not match its record")
 
     async def _compare(
         self, part: PortraitRecipe | Compare, record: Record, image: AuditedImage | None, read: ReadFile
@@ -267,7 +265,7 @@ class Regenerator:
         `seed` is the public seed, if the caller has it already.
         """
         if self._policy.regenerate is False:
-            return not_tried("generating again was turned off")
+            return not_tried("regeneration was turned off")
         try:
             check_generated(provenance)
         except CannotRegenerate as error:
@@ -284,7 +282,7 @@ class Regenerator:
             return found
         if not (names_portraits(provenance) or self._policy.regenerate):
             return not_tried(
-                "its generator is not the built-in `portraits`, and is run only with --regenerate"
+                "its generator is not the built-in `portraits`, so it only runs if you pass --regenerate"
             )
         async with self._opening:
             if provenance.batch not in self._parts:
@@ -314,7 +312,7 @@ class Regenerator:
             return checked_seed(provenance, await published_seed(self._client, provenance.batch))
         except (ClientError, DecodeError, CannotRegenerate) as error:
             raise CheckFailedError(
-                "the node did not send the seed of the batch", advice="ask another node"
+                "the node did not send the batch's seed", advice="ask another node"
             ) from error
 
     def _cannot(self, cause: ClientError | ExplainedError) -> Reproduction:
@@ -426,7 +424,8 @@ def _compare_portrait(made: Pixels, record: Record, image: AuditedImage | None) 
         levels = int(abs(given.to_array().astype(int) - made.to_array()).max()) or None
     return Reproduction(
         regenerated=outcome_of(difference_levels=levels, tolerance_levels=0, is_comparable=given is not None),
-        text="the registered seed gives other pixels, and this generator gives the same pixels on every machine",
+        text="the registered seed produces different pixels, although this generator's output is the same on "
+        "every machine",
         difference_levels=levels,
     )
 

@@ -43,7 +43,7 @@ class Unproven(CheckFailedError):
 
     def __init__(self, reason: str) -> None:
         super().__init__(
-            f"the node names a registration but cannot prove it: {reason}", advice="ask another node"
+            f"the node reports a registration but cannot prove it: {reason}", advice="ask another node"
         )
 
 

@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 NO_ANSWER: Final = (UnreachableError, NotFoundError, RefusedError, NoTrustAnchor)
 """The errors of a node that is gone, has not received the batch's blocks yet, has pruned them, or is on another branch."""
 
-_NAME_ANOTHER: Final = "name another node of the batch's network with --api"
+_NAME_ANOTHER: Final = "use --api to choose another node on the batch's network"
 _REDIRECTS: Final = range(300, 400)
 
 
@@ -130,7 +130,7 @@ class BatchNodes:
             answers, key=lambda item: (item[1].result is not Result.UNVOUCHED, item[1].provenance.tip_height)
         )
         self._doubts = [
-            f"the node at {there.node.api} did not help: {_doubt(batch)}"
+            f"the node at {there.node.api} could not help: {_doubt(batch)}"
             for there, batch in answers
             if there is not best[0]
         ]
@@ -185,7 +185,7 @@ class BatchNodes:
             is_refused = error.code == TOKEN_CODE
             if source.node != self._trust.node.api and not (has_local_remedy(error) or _is_redirect(error)):
                 error.advice = (
-                    "to send this node your token, name it with --api" if is_refused else _NAME_ANOTHER
+                    "to send this node your token, specify it with --api" if is_refused else _NAME_ANOTHER
                 )
             if is_refused and self._is_link and self.is_first(there):
                 raise
@@ -193,7 +193,7 @@ class BatchNodes:
             return
         if source.network is not None and found != source.network:
             message = (
-                f"the node at {there.node.api} is on network {found.hex()}, and not on {source.network.hex()}"
+                f"the node at {there.node.api} is on network {found.hex()}, not on {source.network.hex()}"
             )
             self.drop(there, CheckFailedError(message, advice=_NAME_ANOTHER))
 
@@ -290,6 +290,8 @@ def _is_redirect(error: ClientError) -> bool:
 def _why_dropped(node: str, error: ClientError) -> str:
     address = without_credentials(node)
     text = (
-        error.message if address in error.message else f"the node at {address} did not help: {error.message}"
+        error.message
+        if address in error.message
+        else f"the node at {address} could not help: {error.message}"
     )
     return f"{text}; {error.advice}" if _is_redirect(error) else text

@@ -31,7 +31,7 @@ async def cut_off_warning(client: NodeApi | None, trust_store: TrustStore | None
             if cause := " and ".join(filter(None, causes)):
                 time = time_text(Fields.of("status", status.content).number("tip_time_ms"))
                 return (
-                    f"the node at {client.api} {cause}, so its evidence is as of {time}, "
-                    "and does not cover later withdrawals"
+                    f"the node at {client.api} {cause}, so its evidence dates from {time} and does not "
+                    "cover later withdrawals"
                 )
     return None

@@ -178,9 +178,9 @@ class _Intake:
             seconds = (header.time_ms - self._now_ms) // 1_000
             latest_ms = self._now_ms + self._chain.client.genesis.params.future_limit_ms
             raise HeaderFromFuture(
-                f"block {header.height} of {source} is dated {seconds:,} s ahead of this machine's clock, so either "
-                "this clock is slow or the block's producer had a fast one",
-                advice="check this machine's clock, and try again; if the clock is right, tell the network's operator",
+                f"block {header.height} of {source} is dated {seconds:,} s ahead of this machine's clock, "
+                "so either this clock is slow or the block's producer had a fast clock",
+                advice="check this machine's clock and try again; if the clock is right, tell the network's operator",
             ).with_values(expected=f"at most {latest_ms}", got=header.time_ms)
 
 

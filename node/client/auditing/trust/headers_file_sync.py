@@ -63,7 +63,7 @@ async def sync_headers(
     if seen is not None:
         if chain.client.hash_at(seen.height) not in {None, seen.block_hash}:
             on_warning(
-                f"{path} had a branch that conflicts with the checkpoint at block {seen.height}, which was dropped"
+                f"dropped a branch from {path} because it conflicts with the checkpoint at block {seen.height}"
             )
         chain.client.obey_checkpoint(seen.height, seen.block_hash)
     await chain.follow(node, now_ms=time.time_ns() // 1_000_000, progress=progress)

@@ -57,7 +57,7 @@ class NodeAndNetwork:
     def node(self) -> NodeApi:
         """The `client`, for a question that only a node can answer."""
         if self.client is None:
-            raise UsageError("a link or an id can be audited only through a node")
+            raise UsageError("a node is required to audit a link or an id")
         return self.client
 
     @cached_property

@@ -99,7 +99,10 @@ async def compare_checkpoints(
     try:
         ancestor = await _ancestor(node, shown, own.seen.height, headers_max)
     except ConsensusError:
-        text = f"the node's proof that its chain has block {own.seen.height}, which you have seen as final, is false"
+        text = (
+            f"the node sent an invalid proof that its chain includes block {own.seen.height}, which you "
+            "have seen as final"
+        )
         return own.seen, replace(other_branch(own.seen), text=text)
     if ancestor is not None:
         return choose_checkpoint(own, shown.genesis, shown.links, [(own.seen.height, ancestor)])

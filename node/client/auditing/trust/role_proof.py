@@ -52,7 +52,7 @@ async def role_file(node: NodeApi, role: str, key: bytes) -> RoleFile:
     try:
         proof = RoleProof.decode(await node.role_proof(role, key))
     except DecodeError as error:
-        raise CheckFailedError(f"role proof: {error.message}") from error
+        raise CheckFailedError(f"cannot read the role proof: {error.message}") from error
     if (proof.role.label, proof.key) != (role, key):
         raise CheckFailedError(
             f"the node sent a role proof for {proof.role.label} {proof.key.hex()} instead of {role} {key.hex()}"
@@ -132,7 +132,7 @@ def judge_role(
         verdict = verify_role_file(file, network_id=trusted, headers=client)
         held = file.proof.held_at(checked_height)
     except ConsensusError as error:
-        raise CheckFailedError(f"role proof: {error.message}") from error
+        raise CheckFailedError(f"the role proof is not valid: {error.message}") from error
     return JudgedRole(
         file=file,
         verdict=verdict,
@@ -165,7 +165,7 @@ def verify_role_proof(
         if file is None:
             raise UsageError(
                 f"{path} is not a role proof",
-                advice="to verify an image, give both the image and its proof file",
+                advice="to verify an image, pass both the image and its proof file",
             )
         own = TrustAnchors() if trust_store is None else trust_store.own(Genesis.decode(file.genesis))
     except DecodeError as error:

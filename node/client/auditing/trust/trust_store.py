@@ -283,7 +283,7 @@ def _warn_once(folder: Path, cause: str | None) -> None:
     import logging
 
     logging.getLogger(__name__).warning(
-        "warning: cannot write to %s (%s), so the newest checkpoint is not remembered for later checks",
+        "warning: cannot write to %s (%s), so the newest checkpoint will not be remembered for later checks",
         folder,
         cause,
     )

@@ -60,11 +60,11 @@ def _warnings(parts: Sequence[Part], stage_bytes: int, quota: DailyQuota | None,
     if not later:
         return []
     hours = math.ceil(quota.blocks_to_reset * params.spacing_ms / _HOUR_MS)
-    repeats = "" if len(later) == 1 else f", and then daily, {len(later)} times in all"
+    repeats = "" if len(later) == 1 else f", and then once a day ({len(later)} runs in all)"
     warning = (
-        f"the daily quota will hold this batch up: today this key can register {today:,} of its "
-        f"{today + sum(later):,} remaining images, and the batch cannot be fetched until it is complete. "
-        f"To register the rest, run `facechain submit --resume` in about {hours} h{repeats}"
+        f"the daily quota will delay this batch: today this key can register only {today:,} of the "
+        f"{today + sum(later):,} remaining images, and the batch cannot be fetched until it is complete. To "
+        f"register the rest, run `facechain submit --resume` in about {hours} h{repeats}"
     )
     return [warning]
 

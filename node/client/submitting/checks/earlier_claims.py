@@ -33,8 +33,8 @@ PATHS_MAX: Final = 50
 """The maximum number of paths in a suggested command, besides a few for each shard. More are replaced by a placeholder."""
 _TARGETS_PER_SHARD: Final = 4
 _LEFT_OUT: Final = (
-    "this version leaves out images that the earlier one still registers as AI-generated ({count:,}). "
-    "To end that claim, give `facechain retract` their files, or their folder in the earlier shard"
+    "this version leaves out images that the earlier one still registers as AI-generated ({count:,}). To "
+    "withdraw that claim, run `facechain retract` on their files, or on their folder in the earlier shard"
 )
 
 
@@ -74,8 +74,8 @@ async def still_claimed(
     unpack = f"unpack {folder.path} into FOLDER, and " if is_archive else ""
     counted = counted_images(group_images(paths))
     return (
-        f"this version attaches images that the earlier one still registers as AI-generated: "
-        f"{describe_groups(counted, len(counted))}. To end that claim and keep this version whole, "
+        "this version attaches images that the earlier one still registers as AI-generated: "
+        f"{describe_groups(counted, len(counted))}. To withdraw that claim and keep this version complete, "
         f"{unpack}run `{join_words(['facechain', 'retract', *named, *options])}`"
     )
 

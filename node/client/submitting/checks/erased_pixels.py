@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 SINGLE_LOOK_UPS_MAX: Final = 256
 """Most images whose registrations are asked for one by one. For more, listing their batches takes fewer requests."""
-_ANOTHER_KEY: Final = "another key that has the role submitter, and is not a rotation of the first"
+_ANOTHER_KEY: Final = "another key that has the submitter role and was not rotated from the first"
 
 
 class _ErasedFile(NamedTuple):
@@ -80,13 +80,15 @@ def _warnings(erased: Sequence[str], copies: Sequence[str], key: str) -> list[st
     warnings = []
     if erased:
         warnings.append(
-            f"these files count as erased, so no node will serve them, whichever key registers them: {join_names(erased)}. "
-            f"Leave them out. If only their metadata was the reason, save them as new files without it, and submit those with {_ANOTHER_KEY}"
+            "these files count as erased, so no node will serve them, whichever key registers them: "
+            f"{join_names(erased)}. Leave them out. If they were erased only because of their metadata, "
+            f"save them as new files without it and submit those with {_ANOTHER_KEY}"
         )
     if copies:
         warnings.append(
-            f"these images have the pixels of erased files, and {key} can never publish those pixels again: {join_names(copies)}. "
-            f"Leave them out. If only the metadata was the reason for the erasure, submit them with {_ANOTHER_KEY}"
+            f"these images have the same pixels as erased files, and {key} can never publish those pixels "
+            f"again: {join_names(copies)}. Leave them out. If the files were erased only because of their "
+            f"metadata, submit these images with {_ANOTHER_KEY}"
         )
     return warnings
 

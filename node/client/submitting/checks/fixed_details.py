@@ -30,7 +30,8 @@ def check_same_title(draft: Draft, earlier: str | None) -> None:
         how = "without a title" if earlier is None else f"with the title {earlier!r}"
         raise TitleFixedError(
             f"the images of {draft.source} were already submitted {how}, and a registration cannot be changed",
-            advice="to get its receipt, leave out --title, also when you produce the batch. For a new version with this title, add --replaces and its link",
+            advice="to get the existing receipt, leave out --title, including when you produce the batch. To "
+            "publish a new version with this title, add --replaces with the existing link",
         )
 
 
@@ -57,8 +58,8 @@ async def author_name(client: NodeApi, key: bytes) -> str | None:
 def terms_are_fixed(draft: Draft) -> UsageError:
     """Return the error for a batch that was already submitted with other terms of use, or with none."""
     return UsageError(
-        f"the images of {draft.source} were already submitted with other terms or with none",
-        advice="leave out --terms to get that receipt, or publish a new version with --replaces",
+        f"the images of {draft.source} were already submitted with different terms or without any",
+        advice="leave out --terms to get the existing receipt, or publish a new version with --replaces",
     )
 
 

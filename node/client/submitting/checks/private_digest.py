@@ -23,12 +23,14 @@ if TYPE_CHECKING:
     from facechain.node.client.submitting.outbox.store import Draft
 
 DIGEST_IS_PUBLIC: Final = (
-    "an earlier evaluation of this private model has put the plain digest of its training data on the chain, and the "
-    "proofs of this batch repeat it. With that digest, anyone who has all training images but one can confirm a guess of the last"
+    "an earlier evaluation of this private model put the plain digest of its training data on the chain, "
+    "and the proofs of this batch repeat it. With that digest, anyone who has all but one of the training "
+    "images can confirm a guess about the remaining one"
 )
 OTHER_DIGEST_IS_PUBLIC: Final = (
-    "an earlier evaluation of this model has put the plain digest of the faces that it measured on the chain. If those "
-    "faces are private, anyone who has all of them but one can use the digest to confirm a guess of the last"
+    "an earlier evaluation of this model put the plain digest of the faces that it measured on the chain. "
+    "If those faces are private, anyone who has all but one of them can use the digest to confirm a guess "
+    "about the remaining one"
 )
 
 

@@ -76,19 +76,19 @@ async def _check_model(
         stage = (await client.statement(bytes.fromhex(statement))).content.get("payload")
     if not isinstance(stage, dict) or "artifact" not in stage:
         return
-    named = f"--model-statement names the model {stage.get('name')!r}"
+    named = f"--model-statement refers to the model {stage.get('name')!r}"
     weights, used = stage["artifact"], generation.get("checkpoint_sha256")
     if weights and used and weights != used:
         raise UsageError(
-            f"{named}, but another generator made these images (SHA-256 {used}, not {weights})",
+            f"{named}, but these images were made by a different generator (SHA-256 {used}, not {weights})",
             advice=Step(
-                "produce the batch again, with that model's --generator or without --model-statement",
+                "produce the batch again, either with that model's --generator or without --model-statement",
                 kind=StepKind.REPEATS,
             ),
         )
     if is_published and not weights:
         raise UsageError(
-            f"{named}, which records no hash of its weights, so nobody could check the published model",
+            f"{named}, which does not record a hash of its weights, so nobody could check the published model",
             advice=Step(
                 "produce the batch again without --model-statement, or without --publish-model",
                 kind=StepKind.REPEATS,
@@ -97,7 +97,7 @@ async def _check_model(
     binding, stated = image_terms(None, generation), model_terms(weights, stage.get("details", {}))
     if (binding or "").startswith(CELEBA_TERMS) and not (stated or "").startswith(CELEBA_TERMS):
         raise UsageError(
-            f"{named}, which lacks the terms of these images: {CELEBA_TERMS}",
+            f"{named}, which does not include the terms that apply to these images: {CELEBA_TERMS}",
             advice=Step("produce the batch again without --model-statement", kind=StepKind.REPEATS),
         )
 
@@ -121,9 +121,9 @@ def _check_seed(
         return
     override = seeds.offer_override(batch, seed, revealed) if offers_override else ""
     raise UsageError(
-        f"{draft.path} would publish the seed of a private batch, so that anyone could generate its images",
+        f"{draft.path} would publish the seed of a private batch, allowing anyone to generate its images",
         advice=Step(
-            "submit it with --private, and share no copy of its batch.json, which has the seed",
+            "submit it with --private, and do not share its batch.json, which contains the seed",
             override,
             kind=StepKind.REPEATS,
         ),

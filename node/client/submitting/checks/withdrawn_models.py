@@ -140,11 +140,12 @@ def _advice(withdrawn: Sequence[bytes], data_dir: Path | None, *, are_own: bool)
     listed = " ".join(stage.hex() for stage in withdrawn)
     if not are_own:
         return Step(
-            "make the batch again with another --model-statement or without one, or have the administrators run ",
+            "make the batch again with a different --model-statement or without one, or ask the "
+            "administrators to run ",
             Command(f"facechain reinstate {listed}"),
         )
     return Step(
-        "use another model, or have the administrators reinstate the stage. If the model may still be used, run ",
+        "use another model, or ask the administrators to reinstate the stage. If the model may still be used, run ",
         joined(" and ", *(drop_command(stage.hex(), data_dir) for stage in withdrawn)),
-        ", so that it is registered anew",
+        " so that it is registered again",
     )

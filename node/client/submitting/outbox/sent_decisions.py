@@ -87,7 +87,9 @@ class SentDecisions:
             await in_thread(write_durably, path, json.dumps(content).encode() + b"\n")
         except OSError as error:
             _log.warning(
-                "statement %s was sent, but the outbox cannot record it: %s", statement.id.hex(), error
+                "statement %s was sent, but could not be recorded in the outbox: %s",
+                statement.id.hex(),
+                error,
             )
 
     def note_new_id(self, old: bytes, new: bytes) -> None:
@@ -175,7 +177,7 @@ def _read(path: Path) -> SentDecision | None:
         proposal = Statement.decode(bytes.fromhex(content["proposal"])) if "proposal" in content else None
         return SentDecision.of(statement, proposal)
     except _DAMAGED:
-        _log.warning("%s is damaged, so its statement is not checked; copy that one file from a backup", path)
+        _log.warning("%s is damaged, so its statement was not checked; restore that file from a backup", path)
         return None
 
 

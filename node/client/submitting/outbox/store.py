@@ -325,7 +325,7 @@ def _check_plain(name: str, value: object, kinds: tuple[type, ...]) -> None:
 def _damaged(what: str, got: str) -> CheckFailedError:
     return CheckFailedError(
         f"{what} is damaged: {got[:120]}",
-        advice="copy that one file from a backup, or move the folder away and submit the batch again",
+        advice="restore that file from a backup, or move the folder away and submit the batch again",
     ).with_values(expected="what submit wrote", got=got[:120])
 
 
@@ -543,7 +543,7 @@ class OutboxBatch:
         what = str(self.path / "batch.json")
         content = _decode(self.path / "batch.json")
         if content is None or content.get("format") != FORMAT:
-            raise _damaged(what, f"it is missing or does not have the format {FORMAT}")
+            raise _damaged(what, f"it is missing or is not in format {FORMAT}")
         return Draft.from_json(content, what)
 
     def records(self) -> Records:
@@ -637,4 +637,4 @@ class _SavedFields(dict[str, Any]):
         self._path = path
 
     def __missing__(self, name: str) -> NoReturn:
-        raise _damaged(str(self._path), f"it lacks the field {name!r}")
+        raise _damaged(str(self._path), f"the {name!r} field is missing")

@@ -51,21 +51,22 @@ VERSIONS_MAX: Final = 1_000
 """Most versions that are asked for further ones, so that a node cannot invent them for ever."""
 
 _STILL_LISTED: Final = (
-    "the file list and the attachments of batch {batch} may still mention what is {done}. "
-    "To delete them from the node, run `facechain erase {batch} --attachments --key KEY`"
+    "the file list and the attachments of batch {batch} may still mention what is being {done}. To delete "
+    "them from the node, run `facechain erase {batch} --attachments --key KEY`"
 )
 _CAN_REDRAW: Final = (
-    "batch {batch} has published its model, with which anybody can redraw an erased image. To delete the model from "
-    "the node, run `facechain erase {batch} --attachments --key KEY`, and the same for each other batch "
-    "that has it"
+    "batch {batch} has published its model, which anyone can use to regenerate an erased image. To delete "
+    "the model from the node, run `facechain erase {batch} --attachments --key KEY`, and do the same for "
+    "every other batch that includes it"
 )
 _MODEL_MAY_STAY: Final = (
-    "batch {batch} has published its model, and anybody who has that can redraw the erased images. If another batch "
-    "publishes it too, run `facechain erase LINK --attachments --key KEY` with that batch's link"
+    "batch {batch} has published its model, and anyone who has the model can regenerate the erased images. "
+    "If another batch publishes it too, run `facechain erase LINK --attachments --key KEY` with that "
+    "batch's link"
 )
 _LABELS_GO: Final = (
-    "nodes also delete the published labels of batch {batch}, for all its images. "
-    "To publish those of the other images again, produce a new batch from them with --publish-labels"
+    "nodes also delete the published labels of batch {batch}, for all its images. To publish the labels of "
+    "the remaining images again, produce a new batch from those images with --publish-labels"
 )
 
 
@@ -117,8 +118,8 @@ async def _copies_that_stay(client: NodeApi, outbox: Outbox, batch: bytes) -> li
             counted, link = counted_files(sorted(files)), quote_url(str(await batch_link(client, other)))
             names = ", ".join(name if count == 1 else f"{name} ({count:,})" for name, count in counted)
             warnings.append(
-                f"batch {other.hex()} keeps its own attachments, and still has {names}. "
-                f"To delete those too, run `facechain erase {link} --attachments --key KEY`"
+                f"batch {other.hex()} has its own attachments, which still include {names}. To delete those "
+                f"too, run `facechain erase {link} --attachments --key KEY`"
             )
     return warnings
 
@@ -196,7 +197,7 @@ def _remember(outbox: Outbox, request: Erasure, statement: bytes) -> None:
 async def _plan(client: NodeApi, target: WithdrawalTarget, key: bytes) -> Erasure:
     parts = () if target.is_file else await all_parts(client, target.digest)
     if not parts:
-        raise UsageError("--attachments needs the link or the id of a batch that is in a block")
+        raise UsageError("--attachments requires the link or id of a batch that is in a block")
     content = (await client.statement(parts[0])).content
     if (header := content.get("batch")) and not header.get("clustering"):
         raise RefusedError(f"nothing was erased: batch {parts[0].hex()} has no attachments")

@@ -109,5 +109,5 @@ async def valid_elsewhere(
             if is_later_copy or image.deciding_batch not in parts:
                 found[image.hash] = image.deciding_batch
     if unknown is not None:
-        on_warning(f"it is not known whether images stay valid through older batches: {unknown}")
+        on_warning(f"cannot tell whether any images remain valid through older batches: {unknown}")
     return found

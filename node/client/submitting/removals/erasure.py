@@ -53,11 +53,11 @@ if TYPE_CHECKING:
     from facechain.node.client.submitting.statement_signing import Author
 
 OLD_NODE: Final = (
-    "the node that was asked runs a release without erasure, and keeps its files until it is upgraded"
+    "this node runs a release that does not support erasure, so it will keep its files until it is upgraded"
 )
-WHO_MAY: Final = "only the key that registered a file first, or an administrator, can erase it"
+WHO_MAY: Final = "only the key that first registered a file, or an administrator, can erase it"
 NODE_NOT_ASKED: Final = (
-    "the node was not reached, so it is not known whether this image was also registered earlier"
+    "the node could not be reached, so it is not known whether this image was also registered earlier"
 )
 
 
@@ -129,16 +129,17 @@ async def erase(
     plans += [await _plan_sent(client, item, key) for item in unmined if item.request not in planned]
     owners = (item.author.hex() for item in waiting if item not in withheld)
     warnings = [text for plan in plans for text in plan.warnings]
-    warnings += (f"the image waits in the outbox of key {owner}" for owner in owners)
+    warnings += (f"the image is waiting in the outbox of key {owner}" for owner in owners)
     if await _is_missed_upload(client, target, withheld):
         warnings.append(
-            f"the file {target.digest.hex()} stays, since its batch is in no block; erase it again when it is"
+            f"file {target.digest.hex()} was not erased because its batch is not in a block yet; erase it "
+            "again once it is"
         )
     requests = list(dict.fromkeys(request for plan in plans for request in plan.requests))
     later = sum(item.request not in requests for item in unmined)
     if not requests and not later:
         if withheld:
-            warnings.append("this outbox no longer uploads the image, and has deleted any queued copy")
+            warnings.append("this outbox will no longer upload the image, and has deleted any queued copy")
         raise RefusedError(f"nothing was erased: {'; '.join(dict.fromkeys(warnings))}", advice=WHO_MAY)
     named = [(request.batch, request.record) for request in requests]
     mined = [(request.batch, request.record) for request in requests if request in planned]
@@ -261,7 +262,7 @@ async def _plan(
         if waiting:
             return []
         error.advice = Step(
-            "if it still waits in an outbox, name that data directory with --data-dir; else ",
+            "if it is still waiting in an outbox, specify that data directory with --data-dir; otherwise ",
             advice_of(error) or "",
         )
         raise
@@ -312,7 +313,7 @@ async def _plan_image(
             requests.append(Erasure(batch=oldest.batch, record=oldest.record))
         else:
             warnings.append(
-                f"the file {file_hash.hex()} stays, since key {oldest.author.hex()} registered it first"
+                f"file {file_hash.hex()} will not be erased because key {oldest.author.hex()} registered it first"
             )
     return _Plan(requests=tuple(requests), files=len(requests), warnings=tuple(warnings))
 
@@ -322,8 +323,8 @@ async def _plan_batch(client: NodeApi, batch: bytes, key: bytes | None, *, is_ol
         found = await client.statement(batch)
     except NotFoundError as error:
         raise NotFoundError(
-            f"the node knows no batch and no registered image with the hash {batch.hex()}",
-            advice="check the hash; a new image is found once it is in a block",
+            f"the node has no batch or registered image with the hash {batch.hex()}",
+            advice="check the hash; a new image can only be found once it is in a block",
         ) from error
     if found.height is None:
         raise RefusedError(
@@ -350,7 +351,7 @@ async def _plan_batch(client: NodeApi, batch: bytes, key: bytes | None, *, is_ol
     warnings = []
     if staying := len(others) - len(recovered):
         warnings.append(
-            f"{staying} of the {len(files)} files of the batch stay, since other keys registered them first"
+            f"{staying} of the batch's {len(files)} files will not be erased because other keys registered them first"
         )
     return _Plan(
         requests=(request, *await _merged(client, recovered)) if staying < len(files) else (),

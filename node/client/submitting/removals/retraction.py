@@ -92,8 +92,8 @@ async def plan_retractions(
         parts = (target.digest,)
     if len(parts) > 1 and record is not None:
         raise UsageError(
-            f"--record counts within a part, and this batch has {len(parts)} parts",
-            advice=f"name the image, or one of the parts: {', '.join(part.hex() for part in parts)}",
+            f"--record refers to a position within one part, but this batch has {len(parts)} parts",
+            advice=f"specify the image or one of the parts: {', '.join(part.hex() for part in parts)}",
         )
     chosen, left = (
         ([], {}) if parts else await _choose_claims(client, target, key=key, record=record, reason=reason)
@@ -110,8 +110,8 @@ async def plan_retractions(
     )
     if still_valid and record is not None:
         unfinished = RefusedError(
-            f"only record {record} is withdrawn: {_describe_still_valid(still_valid)}",
-            advice="the author of that batch or an administrator can do that",
+            f"only record {record} was withdrawn: {_describe_still_valid(still_valid)}",
+            advice="the author of that batch or an administrator can withdraw that registration",
         )
     elif still_valid and not chosen:
         guard.on_warning(_describe_still_valid(still_valid))
@@ -169,14 +169,14 @@ async def plan_image_retractions(
     unfinished = _unfinished(left, reason, is_begun=bool(chosen))
     if pruned:
         guard.on_warning(
-            f"these images could not be looked up, and are not withdrawn: {join_names(list(pruned))}"
+            f"these images could not be looked up, so they were not withdrawn: {join_names(list(pruned))}"
         )
         unfinished = unfinished or next(iter(pruned.values()))
-    reasons = f"these files are not registered, or they are withdrawn already: {join_names(skipped)}"
+    reasons = f"these files are not registered or have already been withdrawn: {join_names(skipped)}"
     if not chosen:
-        raise unfinished or NotFoundError(f"nothing is withdrawn, because {reasons}")
+        raise unfinished or NotFoundError(f"nothing was withdrawn because {reasons}")
     if skipped:
-        guard.on_warning(f"some images are skipped, because {reasons}")
+        guard.on_warning(f"some images were skipped because {reasons}")
     targets = [(item.batch, item.record) for item in chosen]
     await draft_retraction(client, outbox, targets[0][0], record=targets[0][1], reason=reason)
     await guard.check(client, "withdraw", targets, is_image=True, keep_attached=keep_attached)
@@ -191,8 +191,8 @@ def _warn_of_disputed(chosen: Sequence[RegistrationRecord], guard: LossGuard) ->
     settled = {item.pixel_hash for item in chosen if not item.is_disputed}
     if disputed := sorted({item.pixel_hash for item in chosen} - settled):
         guard.on_warning(
-            "this withdraws a disputed key's registration. If another key registers the image, or its batch is "
-            "waiting for a block now, withdraw the image again after that block"
+            "this withdraws a disputed key's registration. If another key registers the image, or its batch "
+            "is currently waiting for a block, withdraw the image again after that block"
         )
     return disputed
 
@@ -210,7 +210,7 @@ def _images_at(path: Path) -> Iterator[tuple[str, bytes]]:
             is_empty = False
             yield str(shard / name), data
     if is_empty:
-        raise BatchRejected(f"{path} names no image of the shard {shard}")
+        raise BatchRejected(f"{path} does not match any image in the shard {shard}")
 
 
 def _hash_images(paths: Sequence[Path]) -> list[tuple[str, WithdrawalTarget]]:
@@ -247,13 +247,13 @@ def _unfinished(
         command = join_words(["facechain", "retract", only.pixel_hash.hex(), *options, "--wait", "1"])
         how = Step("with their --key: ", Command(command))
     was, it = ("was", "it") if len(left) == 1 else ("were", "them")
-    done = "; what this key can withdraw was sent" if is_begun else ""
+    done = "; the withdrawals that this key can make were sent" if is_begun else ""
     return RefusedError(
-        f"{join_names(list(left))} {was} registered by key {keys}, whose registration decides, so audits do not "
-        f"call {it} withdrawn{done}",
+        f"{join_names(list(left))} {was} registered by key {keys}, whose registration takes precedence, so "
+        f"audits will not report {it} as withdrawn{done}",
         advice=Step(
-            f"only that key or an administrator can withdraw {it}, and after a rotation or revocation only an "
-            "administrator, ",
+            f"only that key or an administrator can withdraw {it} (only an administrator, if the key was "
+            "rotated or revoked), ",
             how,
         ),
     )
@@ -261,10 +261,10 @@ def _unfinished(
 
 def _describe_still_valid(still_valid: Mapping[bytes, bytes]) -> str:
     batches = join_names([batch.hex() for batch in dict.fromkeys(still_valid.values())])
-    count = "1 image stays" if len(still_valid) == 1 else f"{len(still_valid):,} images stay"
+    count = "1 image remains" if len(still_valid) == 1 else f"{len(still_valid):,} images remain"
     return (
-        f"{count} valid, because another registration decides (in batch {batches}). To withdraw "
-        "an image everywhere, give `facechain retract` its file or its pixel hash: "
+        f"{count} valid because another registration takes precedence (in batch {batches}). To withdraw an "
+        "image everywhere, pass its file or pixel hash to `facechain retract`: "
         f"{join_names([digest.hex() for digest in still_valid])}"
     )
 
@@ -298,8 +298,8 @@ async def send_retractions(
             )
         elif error.code == NO_ROLE:
             error.advice = (
-                "only the author's key can withdraw this, and only until it is rotated or revoked. An administrator "
-                "always can, by running the same command with their --key"
+                "only the author's key can withdraw this, and only until it is rotated or revoked. An "
+                "administrator can always withdraw it by running the same command with their --key"
             )
         raise
     if not wait:
@@ -350,12 +350,12 @@ async def _choose_claims(
     if image is None:
         return [], {}
     if record is not None:
-        raise UsageError("--record goes with the id of a batch, not with an image or its hash")
+        raise UsageError("--record can only be used with a batch id, not with an image or its hash")
     chosen = image.to_withdraw(key, is_admin=await is_administrator(client, key))
     left = {"this image": image.deciding} if image.stays_valid(chosen) else {}
     if not chosen:
         raise _unfinished(left, reason, is_begun=False) or RefusedError(
-            f"this image was registered by key {image.deciding.author.hex()}, and is withdrawn already",
+            f"this image was registered by key {image.deciding.author.hex()} and has already been withdrawn",
             advice="only that key or an administrator can withdraw it",
         )
     return chosen, left

@@ -28,8 +28,8 @@ if TYPE_CHECKING:
 
 BATCHES_NAMED_MAX: Final = 20
 PIXELS_BARRED: Final = (
-    "after the erasure, the key that registered these images can never publish their pixels again, even in a file "
-    "with other metadata. If only the metadata is the reason, publish cleaned files with another key"
+    "after the erasure, the key that registered these images can never publish their pixels again, even in "
+    "a file with other metadata. If the metadata is the only problem, publish cleaned files with another key"
 )
 
 Action = Literal["withdraw", "erase"]
@@ -85,15 +85,15 @@ class LossGuard:
                     "try again later, or add --force to skip the check for batches that would lose images"
                 )
                 raise
-            warnings = [f"it is not known whether other batches lose images: {error.message}"]
+            warnings = [f"cannot tell whether other batches would lose images: {error.message}"]
             is_replaced = has_losses = False
         further = [] if keep_attached else await _attached_losses(client, action, targets)
         warnings += further
         if is_replaced and not (is_image or self.force):
             raise RefusedError(
                 f"this batch was replaced by a newer version, and other batches need its images: {'; '.join(warnings)}",
-                advice=f"leave it as it is, since its link leads readers to the newer version. To {action} only "
-                f"some images, name each one's file. To {action} it anyway, add --force",
+                advice=f"leave it as it is, since its link points readers to the newer version. To {action} "
+                f"only some images, specify their files. To {action} it anyway, add --force",
             )
         for warning in warnings:
             self.on_warning(warning)
@@ -158,8 +158,9 @@ async def _attached_losses(
     unless = ""
     if action == "withdraw":
         unless = (
-            ", unless it is yours and you add --keep-attached; if another key published it before your registration, "
-            "it keeps them, and only `facechain erase` stops them"
+            ", unless it is your batch and you add --keep-attached. If another key published that batch "
+            "before your registration, it keeps the attachments, and only `facechain erase` stops them from "
+            "being served"
         )
     return [
         f"batch {batch.hex()} would lose {count:,} of its attachments{unless}"
@@ -177,7 +178,7 @@ def _sentences(losses: Sequence[Fields]) -> list[str]:
         for name, count in counts.most_common(BATCHES_NAMED_MAX)
     ]
     if len(counts) > BATCHES_NAMED_MAX:
-        sentences.append(f"{len(counts):,} batches would lose images in all")
+        sentences.append(f"in total, {len(counts):,} batches would lose images")
     return sentences
 
 
@@ -206,9 +207,10 @@ class RemovedImages:
         names = {} if folder is None else dict(zip(folder.records.pixel_hashes(), folder.names, strict=True))
         shown = join_names([names.get(digest, digest.hex()) for digest in hashes])
         text = (
-            f"these images had been withdrawn under a key that is now disputed, and this batch makes them VERIFIED "
-            f"again: {shown}. Their withdrawn files stay unserved. Withdraw them again with `facechain retract`, or "
-            "ask the administrators to reinstate those that a thief withdrew"
+            "these images were withdrawn under a key that is now disputed, and this batch makes them "
+            f"VERIFIED again: {shown}. Their withdrawn files are still not served. Withdraw them again with "
+            "`facechain retract`, or ask the administrators to reinstate any that were withdrawn with a "
+            "stolen key"
         )
         return [text]
 

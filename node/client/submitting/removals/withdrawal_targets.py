@@ -80,7 +80,7 @@ async def target_parts(
     if is_version and not parts and not allows_part:
         raise RefusedError(
             f"not all parts of batch {target.digest.hex()} are in a block yet",
-            advice="try again when they are, or add --force to take only its first part",
+            advice="try again when they are, or add --force to act on only its first part",
         )
     return parts
 
@@ -124,7 +124,7 @@ async def claims_of(client: NodeApi, target: WithdrawalTarget) -> list[Registrat
         raise NotFoundError(
             "this image is not registered in a block",
             advice=Step(
-                "wait for its block; for an edited copy, give the hash that ",
+                "wait until it is in a block; for an edited copy, pass the hash that ",
                 Command("facechain audit"),
                 " prints",
             ),
@@ -150,7 +150,7 @@ def _claim(item: Registration) -> RegistrationRecord:
     if not (item.author and item.batch and item.pixel_hash and item.file_hash) or item.record is None:
         raise RefusedError(
             f"the node has pruned block {item.height}, which registers this image",
-            advice="ask a node that keeps all blocks with --api, or give the id of the batch",
+            advice="use --api to ask a node that keeps all blocks, or pass the batch's id",
         )
     claim = Fields.of("claim", item.content)
     reasons = () if claim.is_null("reasons") else claim.objects("reasons")

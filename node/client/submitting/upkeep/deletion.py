@@ -42,9 +42,9 @@ DAMAGE: Final = (CheckFailedError, DecodeError, FileRejected, OSError, KeyError,
 _PROBLEMS: Final = {
     UploadState.KEPT_BACK: "were not uploaded",
     UploadState.NOT_TAKEN: "are not accepted by this node",
-    UploadState.FAILED: "are missing on the node",
+    UploadState.FAILED: "are missing from the node",
     UploadState.UNREADABLE: "could not be read for the upload",
-    UploadState.WITHDRAWN: "are withdrawn, which administrators can undo",
+    UploadState.WITHDRAWN: "are withdrawn, but administrators can still reinstate them",
     UploadState.UNKNOWN: "could not be confirmed by the node",
 }
 _NO_RECORD: Final = "neither the outbox nor the node confirms its registration"
@@ -108,9 +108,9 @@ def reason_to_keep(batch: Delivered, folder: FolderContents | None) -> str | Non
     5. If the batch is not public, the author has its seed.
     """
     if not batch.is_registered:  # 1
-        return "it is not in a block of this node"
+        return "it is not in a block on this node's chain"
     if folder is None:  # 2
-        return None if batch.is_settled else "the chain could still lose it"
+        return None if batch.is_settled else "it could still be dropped from the chain"
     if (loss := _loss_without_files(batch, folder)) and not batch.files.is_delivered:  # 3
         return (
             f"its files {_PROBLEMS[batch.files]}, and {loss} cannot be regenerated exactly. {_advice(batch)}"

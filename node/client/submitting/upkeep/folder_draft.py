@@ -55,6 +55,6 @@ def describe_damaged_folders(outbox: Outbox) -> tuple[str, str] | None:
     if not damaged:
         return None
     return (
-        f"these have empty or short files, as a power cut leaves them: {join_names(sorted(damaged))}",
+        f"these contain empty or short files, which is typical after a power cut: {join_names(sorted(damaged))}",
         REPAIR_ADVICE,
     )

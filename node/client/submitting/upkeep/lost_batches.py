@@ -123,7 +123,10 @@ async def describe_lost(client: NodeApi, outbox: Outbox) -> tuple[str, str] | No
         return None
     more = f", and {len(names) - NAMED_MAX:,} more" if len(names) > NAMED_MAX else ""
     return (
-        f"the node lacks {len(names):,} of the batches that were submitted from here: {', '.join(names[:NAMED_MAX])}{more}",
+        (
+            f"the node is missing {len(names):,} of the batches that were submitted from here: "
+            f"{', '.join(names[:NAMED_MAX])}{more}"
+        ),
         _advice_for_lost(
             outbox.data_dir, withdrawn, must_resume=len(withdrawn) < len(names) or bool(archived)
         ),
@@ -137,11 +140,11 @@ def _advice_for_lost(data_dir: Path, withdrawn: Sequence[str], *, must_resume: b
     """
     steps = []
     if must_resume:
-        first = "to bring them back under their links, run this before you publish anything else: "
+        first = "to restore them with their original links, run this before you publish anything else: "
         steps.append(Step(first, command_in(data_dir, "submit", "--resume"), kind=StepKind.RESUMES))
     if withdrawn:
         why = f"batch {withdrawn[0]} cannot get its link back, because that could undo a withdrawal. Run "
-        then = ", submit the images that should stay, and pass on the new link"
+        then = ", submit the images that should stay, and share the new link"
         steps.append(Step(why, drop_command(withdrawn[0], data_dir), then, kind=StepKind.DISCARDS))
     return Plan(*steps)
 
@@ -220,9 +223,10 @@ async def warn_of_lost_links(
         if at_stake:
             first = min(at_stake, key=_signed_sequence)
             warn(
-                f"the node lacks {len(at_stake):,} of this key's batches, and this command takes the next sequence "
-                f"number, so their links may never work again, beginning with {first.given_link()}; afterwards, run "
-                f"`{command_in(outbox.data_dir, 'submit', '--resume')}` to register them again, and pass on any new link"
+                f"the node is missing {len(at_stake):,} of this key's batches. This command uses the next "
+                f"sequence number, so their links may never work again, starting with {first.given_link()}. "
+                f"Afterwards, run `{command_in(outbox.data_dir, 'submit', '--resume')}` to register them "
+                "again, and share any new links"
             )
 
 
@@ -313,7 +317,8 @@ def check_not_withdrawn(outbox: Outbox, group: OutboxBatch, slot: str) -> None:
     """Raise BatchWithdrawn if sending the statement of `slot` could bring back something that was withdrawn."""
     if any((group.path / f"{name}.withdrawn").exists() for name in (slot, "stages")):
         raise BatchWithdrawn(
-            f"the batch from {group.draft().source} is not sent again, because that could undo a withdrawal or an erasure",
+            f"the batch from {group.draft().source} was not sent again because that could undo a withdrawal "
+            "or an erasure",
             advice=_advice_for_withdrawn(outbox, group),
         )
 
@@ -326,9 +331,9 @@ def _advice_for_withdrawn(outbox: Outbox, group: OutboxBatch) -> str:
     keep = Step(
         "to register the other marked images, run ",
         remove,
-        ", resume again, and repeat the withdrawals at once",
+        ", resume again, and repeat the withdrawals immediately",
     )
-    return Step(keep, "; to give all of them up, ", drop)
+    return Step(keep, "; to discard them all, ", drop)
 
 
 async def lost_batches(

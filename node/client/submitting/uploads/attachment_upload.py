@@ -122,7 +122,10 @@ async def send_folder(
         )
     except ClientError as error:
         return not_uploaded(images, error, "the file list or attachments were")
-    warning = f"the node takes no erased, withdrawn, hidden or unpublished image as an attachment: {join_names(refused)}"
+    warning = (
+        "the node does not accept erased, withdrawn, hidden or unpublished images as attachments: "
+        f"{join_names(refused)}"
+    )
     return replace(
         images, attachments=ATTACHMENTS_HELD, attachments_failed=False
     ), warning if refused else None
@@ -191,7 +194,7 @@ def changed_files(names: Sequence[str]) -> FileChanged:
     """Return the error for files that were not uploaded because they no longer have their signed hashes."""
     return FileChanged(
         f"these files are missing or have changed since they were signed: {join_names(names)}",
-        advice="if the change is meant, submit the folder again with --replaces; otherwise restore the files",
+        advice="if the change is intentional, submit the folder again with --replaces; otherwise restore the files",
     )
 
 

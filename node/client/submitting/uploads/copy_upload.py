@@ -144,7 +144,7 @@ async def upload_copy(
     with ExitStack() as stack:
         # 1. Find the batches.
         copy = await in_thread(stack.enter_context, open_copy(path, partial(on_progress, "read")))
-        warnings = [f"these files cannot be read: {join_names(copy.unreadable)}"] if copy.unreadable else []
+        warnings = [f"cannot read these files: {join_names(copy.unreadable)}"] if copy.unreadable else []
         found = await BatchSearch(client, copy, outbox, request.attach, request.register).run()
         if not found:
             raise await _no_batch(client, copy)
@@ -162,7 +162,7 @@ async def upload_copy(
                 before_publishing(first_uploads)
         if request.upload and await in_thread(any, map(_packed_images, own)):
             warnings.append(
-                "the shards and the images in them are not uploaded, because nodes keep no shards"
+                "the shards and the images in them are not uploaded, because nodes do not store shards"
             )
         # 4. Upload.
         repair = partial(
@@ -195,7 +195,7 @@ def _with_lists(batches: Sequence[CopiedBatch]) -> list[CopiedBatch]:
         return found
     raise UsageError(
         "--no-objects uploads only the file list, and this batch has none",
-        advice="leave out --no-objects only if its images are meant to be public",
+        advice="leave out --no-objects only if the batch's images are meant to be public",
     )
 
 
@@ -215,9 +215,9 @@ async def _first_uploads(
             continue
         if count := (await _BatchRepair(client, copy, batch, dry_run=True).run()).uploaded - lists.uploaded:
             warnings.append(
-                f"batch {lists.batch.hex()} {'may have been' if batch.saved is None else 'was'} submitted with "
-                f"--no-objects, and this upload makes {count:,} of its files public; to put back only a file list, "
-                "add --no-objects"
+                f"batch {lists.batch.hex()} {'may have been' if batch.saved is None else 'was'} submitted "
+                f"with --no-objects, and this upload makes {count:,} of its files public; to restore only "
+                "the file list, add --no-objects"
             )
     return kept, warnings
 
@@ -246,7 +246,7 @@ async def _no_batch(client: NodeApi, copy: HashedCopy) -> NotFoundError:
         return NotFoundError(
             f"{copy.path} is from network {named.network_id.hex()}, but the node at {client.api} is on "
             f"{status.network_id.hex()}",
-            advice="name a node of the copy's network with --api",
+            advice="use --api to choose a node on the copy's network",
         )
     advice = Step(
         "if the node was restored from an older backup, run ",
@@ -254,7 +254,7 @@ async def _no_batch(client: NodeApi, copy: HashedCopy) -> NotFoundError:
         " where the batch was submitted. For a new or an encrypted batch, leave out --upload-only",
     )
     return NotFoundError(
-        f"no batch in the blocks of the node at {client.api} has a file of {copy.path}",
+        f"no batch on the chain of the node at {client.api} contains any file from {copy.path}",
         advice="the node is still catching up, so try again later" if status.syncing else advice,
     )
 
@@ -264,8 +264,8 @@ def _published(found: Sequence[CopiedBatch], path: Path) -> list[CopiedBatch]:
     if published := [batch for batch in found if batch.publication is Publication.PUBLISHED]:
         return published
     raise RefusedError(
-        f"nothing is uploaded, because the batch of {path} is {found[0].publication.value}, so no node takes its files",
-        advice="to send a node the small copies of an unpublished batch, its author must repeat the first command",
+        f"cannot upload {path}: its batch is {found[0].publication.value}, so nodes do not accept its files",
+        advice="to send a node the thumbnails of an unpublished batch, its author must repeat the original command",
     )
 
 
@@ -284,8 +284,8 @@ def _revives_files(batch: CopiedBatch, found: Sequence[CopiedBatch], warnings: l
             continue
         if attached & earlier.hashes:
             warnings.append(
-                f"batch {batch.parts[0].hex()} gets no files: it belongs to another key, and has attachments that "
-                f"were erased or withdrawn from batch {earlier.parts[0].hex()}"
+                f"no files are uploaded for batch {batch.parts[0].hex()}: it belongs to another key, and "
+                f"has attachments that were erased or withdrawn from batch {earlier.parts[0].hex()}"
             )
             return True
     return False

@@ -204,7 +204,7 @@ async def read_again(draft: Draft) -> BatchFolder:
     if draft.is_list:
         raise FileChanged(
             "a program passed these images as a list, and the outbox keeps only their hashes",
-            advice="to upload them, let the program submit the same list again",
+            advice="to upload them, have the program submit the same list again",
         )
     return await in_thread(read_batch, Path(draft.path), skip_damaged=True)
 
@@ -309,7 +309,7 @@ class ImageUpload:
         if self._max_bytes is None:
             self._max_bytes = await max_file_bytes(self._client)
         if size_bytes > self._max_bytes:
-            limit = f"the node accepts at most {self._max_bytes:,} (its setting max_image_mib)"
+            limit = f"the node accepts at most {self._max_bytes:,} (its max_image_mib setting)"
             self._note_refusal(file, f" has {size_bytes:,} bytes, and {limit}")
         return size_bytes <= self._max_bytes
 

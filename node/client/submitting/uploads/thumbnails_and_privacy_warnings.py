@@ -31,14 +31,14 @@ REFERENCES_AT_ONCE: Final = 64
 
 ALREADY_PUBLIC: Final = {
     Publication.PUBLISHED: (
-        "already public, which this submission does not undo: {names}. `facechain erase` deletes the files on all nodes; "
-        "their perceptual hashes stay on the chain"
+        "these images are already public, and this submission does not change that: {names}. `facechain "
+        "erase` deletes the files from all nodes, but their perceptual hashes stay on the chain"
     ),
-    Publication.UNPUBLISHED: "the perceptual hashes are already public, which this submission does not undo: {names}",
+    Publication.UNPUBLISHED: "the perceptual hashes are already public, and this submission does not change that: {names}",
 }
 OLD_NODE_PUBLISHES: Final = (
-    "the node runs a release without unpublished batches. No file is sent to it, but until it is upgraded it accepts "
-    "and serves these files if someone with an API token uploads them"
+    "the node runs a release that does not support unpublished batches. No files are sent to it, but until "
+    "it is upgraded it accepts and serves these files if someone with an API token uploads them"
 )
 
 
@@ -71,7 +71,9 @@ async def already_public_warnings(client: NodeApi, folder: BatchFolder, chosen: 
     if attached := [
         folder.describe(name) for name, item in zip(folder.names, files, strict=False) if item.attached_by
     ]:
-        warnings.append(f"already public as attachments of a published folder: {join_names(attached)}")
+        warnings.append(
+            f"these files are already public as attachments of a published folder: {join_names(attached)}"
+        )
     return warnings
 
 
@@ -110,7 +112,7 @@ async def send_references(
         while some := await in_thread(lambda: list(islice(made, REFERENCES_AT_ONCE))):
             held += await _put_references(client, key, some)
     except ClientError as error:
-        why += f"; not all references were sent: {error.diagnostics()}"
+        why += f"; not all thumbnails were sent: {error.diagnostics()}"
         return UploadResult(skipped=why, references=held).after(error).to_json()
     return UploadResult(skipped=why, references=held).to_json()
 

@@ -51,7 +51,7 @@ def test_a_vote_in_a_stale_block_still_binds_the_key(node, file, capsys, caplog,
     for height in "124":
         code, text = failure(capsys, *VOTE, height)
         assert (code, f"signed block 2 {voted.hex()}" in text) == (5, True)
-    assert caplog.text.count("lacked this key's vote for block 2") == 1
+    assert caplog.text.count("missing this key's vote for block 2") == 1
     output(capsys, "checkpoint", "create", "4", "--key", "bob")
     node.seal()
     output(capsys, *VOTE, "4")
@@ -64,7 +64,7 @@ def test_votes_on_the_chain_return_to_the_file(node, file, capsys, caplog):
     file.path.write_bytes(b"")
     output(capsys, *VOTE, "1")
     assert [(vote.height, vote.hash) for vote in file.read()] == [(at, node.block_hash(at)) for at in (2, 1)]
-    assert "lacked this key's vote for block 2" in caplog.text
+    assert "missing this key's vote for block 2" in caplog.text
 
 
 def test_a_vote_on_the_chain_does_not_hide_a_conflicting_one_in_the_file(node, file, capsys):

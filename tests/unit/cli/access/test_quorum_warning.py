@@ -111,7 +111,7 @@ def test_approving_the_grant_before_the_higher_quorum_does_not_warn(start):
 def test_revocation_that_the_chain_refuses_says_what_comes_first(start):
     network = start(administrators=(ALICE, BOB))
     (text,) = decide(network, "role propose admin bob --revoke --key ADMIN", "alice")
-    assert "the chain refuses this change" in text
+    assert "will reject this change" in text
     decide(network, commands(text)[0], "alice", "bob", NEW_KEY="new")
     assert (share(network), quorum_findings(network)) == ("2 of 3", [])
 

@@ -65,7 +65,7 @@ def test_unknown_version_gets_a_warning_whose_command_cancels_it(capsys: pytest.
     for name in ("alice", "bob"):
         assert ask("propose", name, *NUMBERS) == 0
         said = capsys.readouterr().err
-        assert said.startswith("warning: this release knows protocol versions up to 3, and not 4")
+        assert said.startswith("warning: this release supports protocol versions up to 3, not 4")
     (cancel,) = re.findall("`facechain (.*?)`", said)
     for name in ("alice", "bob"):
         assert run(cancel.replace("ADMIN", name).split()) == 0

@@ -102,7 +102,7 @@ async def test_streams_that_end_without_an_event_use_up_the_patience(serve: Serv
     address = await serve(connections(tip(1), b"\n", b"\n"))
     async with AsyncNodeClient(address, patience_seconds=0) as node, aclosing(node.events()) as stream:
         await anext(stream)
-        with pytest.raises(UnreachableError, match="keeps ending its stream"):
+        with pytest.raises(UnreachableError, match="without sending an event"):
             await anext(stream)
 
 

@@ -189,8 +189,8 @@ def test_stage_records_that_break_a_limit_or_an_order_are_refused(tmp_path: Path
     stages = json.loads((path / "batch.json").read_text())["stages"]
     for changed, message in (
         ([{**stages[0], "name": "x" * 200}], "name: expected at most 128 bytes"),
-        ([{**stages[0], "label": ""}], "a label of its own"),
-        ([stages[0], stages[0]], "a label of its own"),
+        ([{**stages[0], "label": ""}], "unique label"),
+        ([stages[0], stages[0]], "unique label"),
         ([stages[1]], "is not an earlier stage"),
         ([{**stages[0], "stage_type": "nap"}], "is not a valid stage record"),
         ([{**stages[0], "details": [["b", "1"], ["a", "1"]]}], "strictly ascending"),
@@ -473,7 +473,7 @@ def test_a_private_batch_among_other_files_does_not_become_public(tmp_path: Path
     produce(folder / "monday", public=False)
     (folder / "README.txt").write_text("mine")
     for source in (folder, zip_folder(folder, tmp_path / "out.zip")):
-        with pytest.raises(BatchRejected, match="monday is a produced batch among other files"):
+        with pytest.raises(BatchRejected, match="monday is a produced batch"):
             read_batch(source, skip_damaged=True)
     assert len(read_batch(folder / "monday" / "images").records) == 5
 

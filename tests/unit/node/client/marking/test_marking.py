@@ -264,7 +264,7 @@ def test_a_backlog_waits_for_the_node_up_to_its_limit_and_then_leaves_the_outbox
 ):
     with connect(backlog_max=3) as client:
         marked = mark_tiny(client, 3)
-        with pytest.raises(BacklogFullError, match=r"3 images wait .* the limit is 3"):
+        with pytest.raises(BacklogFullError, match=r"3 images are waiting .* the limit is 3"):
             mark_tiny(client)
         # The error names the refusal only if a connection was tried in time.
         assert any("Connection refused" in flush_error(client, seconds) for seconds in (0.1, 1, 10, 100))

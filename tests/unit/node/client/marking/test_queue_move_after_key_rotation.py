@@ -75,7 +75,7 @@ async def test_images_keep_their_batches_registrations_and_files(queue_of, monke
     batches = new.rows("SELECT content, batch FROM images JOIN files ON image = id WHERE batch ORDER BY id")
     assert batches == [(b"5", -2), (b"1", 3), (b"2", 3), (b"3", 3), (b"4", 6)]
     assert caplog.messages == [
-        f"{count} marked images of the rotated key {key.hex()} are taken over"
+        f"Took over {count} marked images from the rotated key {key.hex()}"
         for count, key in ((8, OLD), (1, OLDEST))
     ]
 

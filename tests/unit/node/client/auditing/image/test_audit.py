@@ -207,7 +207,7 @@ def test_a_registration_without_evidence_is_no_verdict(node: ApiThread) -> None:
     found = by_hash(node, PICTURES[0].pixel_hash, NoEvidence)
     assert (found.result, found.result.exit_code) == (Result.CANNOT_TELL, ExitCode.UNVOUCHED)
     page = audit_lines(found)
-    assert "names a registration but cannot prove it: evidence-unavailable: pruned" in page[0]
+    assert "cannot prove it: evidence-unavailable: pruned" in page[0]
     assert "next: ask another node" in page
 
 
