@@ -290,7 +290,9 @@ def _record_clusters(folder: Path, clusters: int) -> None:
 
 
 def _other_budget(folder: Path) -> ConfigError:
-    return ConfigError(f"{folder} contains a training run with another budget", advice="choose another --out")
+    return ConfigError(
+        f"{folder} contains a training run with a different budget", advice="choose another --out"
+    )
 
 
 def _curve(folder: Path, measure: Callable[[Path], float], config: TrainingConfig) -> dict[str, float]:

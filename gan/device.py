@@ -23,7 +23,7 @@ from .malloc_tuning import keep_freed_memory
 
 CHOICES = ("auto", "cpu", "cuda")
 CPU = torch.device("cpu")
-_OTHER_BUILD = "install a build of PyTorch that suits the GPU and its driver"
+_OTHER_BUILD = "install a build of PyTorch that supports your GPU and its driver"
 
 _log = logging.getLogger(__name__)
 _cuda_flags = RLock()
@@ -121,7 +121,7 @@ def select_gpu(number: int) -> torch.device:
             raise
         remedy = OUTAGE_ADVICE if re.search(GPU_OUTAGE, reason) else _OTHER_BUILD
         raise DeviceError(
-            f"PyTorch {torch.__version__} cannot compute on GPU {number} ({reason})",
+            f"PyTorch {torch.__version__} cannot use GPU {number} ({reason})",
             advice=f"{remedy}, or use --device cpu",
         ) from error
     return gpu
@@ -137,8 +137,8 @@ def _unseen_gpu_error() -> GpuUnavailableError:
         )
     return GpuUnavailableError(
         found,
-        advice=f"check with nvidia-smi that the driver works and supports CUDA {torch.version.cuda}, and that a "
-        "service or container may use the GPU, or use --device cpu",
+        advice=f"check with nvidia-smi that the driver works and supports CUDA {torch.version.cuda}. In a "
+        "service or container, also check that it has access to the GPU. Otherwise, use --device cpu",
     )
 
 

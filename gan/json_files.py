@@ -45,7 +45,7 @@ def read_bounded(path: Path, most: int) -> bytes:
     """
     size = path.stat().st_size
     if size > most:
-        raise ReportError(f"{path} is too large: it has {size} bytes, and the limit is {most}").with_values(
+        raise ReportError(f"{path} is too large: it is {size} bytes, and the limit is {most}").with_values(
             expected=f"at most {most} bytes", got=str(size)
         )
     return path.read_bytes()

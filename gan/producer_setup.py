@@ -74,7 +74,7 @@ class ProducerSetup:
             store_url=None if self.store is None else self.store.url,
         )
         if self.options.publish_model and not description.options.publish_model:
-            self.on_message("--publish-model has no effect, because this generator comes with facechain")
+            self.on_message("--publish-model has no effect, because this generator is built in")
         if description.options.first != self.options.first:
             self.on_message(f"using --first {description.options.first}, where the next person begins")
         stopped = stopped_description(out)

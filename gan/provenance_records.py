@@ -114,7 +114,7 @@ class StageRecord:
                 details=tuple((str(key), str(text)) for key, text in details),
             )
         except (KeyError, ValueError, TypeError) as error:
-            raise StageError(f"a stage record cannot be read ({type(error).__name__}: {error})").with_values(
+            raise StageError(f"cannot read a stage record ({type(error).__name__}: {error})").with_values(
                 got=f"{type(error).__name__}: {error}"
             ) from error
 
@@ -224,7 +224,7 @@ def read_stages(path: Path) -> tuple[StageRecord, ...]:
             got=f"{path}: {error}"
         ) from error
     if not isinstance(loaded, dict) or loaded.get("format") != FORMAT:
-        raise StageError(f"the stage file {path} does not have the format {FORMAT}").with_values(
+        raise StageError(f"the stage file {path} is not in the {FORMAT} format").with_values(
             expected=FORMAT, got=str(path)
         )
     items = loaded.get("stages")

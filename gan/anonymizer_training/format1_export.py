@@ -72,13 +72,15 @@ def export_format1_run(state: Mapping[str, Any], data: Path, out: Path) -> dict[
     plan, done = state["plan"], state["done"]
     if done <= plan["probe_steps"]:
         raise CheckpointError(
-            f"the run in {out} is from release 0.3.0 and cannot be continued. It has no model to export, because "
-            f"it stopped at step {done:,}, before it began to learn to paint faces",
+            f"the run in {out} is from release 0.3.0 and cannot be continued. It has no model to export, "
+            f"because it stopped at step {done:,}, before it started learning to paint faces",
             advice="train into a new folder",
         )
     split = split_faces(open_dataset(data, resolution=SIDE, rules=ReadingRules.FIRST))
     if not len(split.training) or not len(split.validation):
-        raise DatasetError(f"{data} has too few people", advice="name the data that the run was started on")
+        raise DatasetError(
+            f"{data} has too few people", advice="specify the data set that the run was started on"
+        )
     labels = read_attributes(data, split.validation)
     _export_networks(state, split.training.images, out)
     painter = FacePainter(out)
@@ -100,14 +102,14 @@ def export_format1_run(state: Mapping[str, Any], data: Path, out: Path) -> dict[
         # This is no error, because later releases read some of the same files differently.
         record["export_data_digest"] = split.training.digest
         _log.warning(
-            "warning: the faces in %s differ from those that the run was started on. They now decide how new "
-            "faces vary; if this is another data set, run the command again with the right one",
+            "warning: the faces in %s differ from those that the run was started on, and will determine how "
+            "new faces vary. If this is the wrong data set, run the command again with the right one",
             data,
         )
     if done < (planned := plan["probe_steps"] + plan["painter_steps"]):
         _log.warning(
-            "warning: a run of release 0.3.0 cannot be trained further. Its model was exported as it was at step "
-            "%s of %s. For a fully trained model, train into a new folder",
+            "warning: a run from release 0.3.0 cannot be trained further. Its model was exported as it was "
+            "at step %s of %s. For a fully trained model, train into a new folder",
             f"{done:,}",
             f"{planned:,}",
         )
@@ -128,7 +130,9 @@ def _load(network: _Network, state: Mapping[str, object], name: str) -> _Network
     try:
         network.load_state_dict(state_tensors(state, name))
     except RuntimeError as error:
-        raise CheckpointError(f"the training state is damaged: its part {name} has other layers") from error
+        raise CheckpointError(
+            f"the training state is damaged: its {name} part does not have the expected layers"
+        ) from error
     return network.eval().requires_grad_(requires_grad=False)
 
 

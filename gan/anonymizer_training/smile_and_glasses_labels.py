@@ -40,7 +40,7 @@ def spread_labels(attribute: str, names: Sequence[str], crops: Crops) -> Floats:
     known = np.isfinite(labels)
     if len(set(labels[known])) < 2:
         raise DatasetError(
-            f"cannot label '{attribute}': the data set lacks the images of FairFace that serve as examples",
+            f"cannot label '{attribute}': the data set is missing the FairFace images that are used as examples",
             advice="include train/1.jpg to train/480.jpg",
         )
     moved = np.concatenate([np.roll(crops[known], rows, axis=1) for rows in (-1, 0, 1)])

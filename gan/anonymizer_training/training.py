@@ -179,8 +179,8 @@ class Training:
     def _restore(self, state: Mapping[str, object]) -> None:
         if state.get("plan") != asdict(self.plan):
             raise ConfigError(
-                f"the run in {self._folder} was started with other data or options: {state.get('plan')}",
-                advice="repeat them, or train into a new folder",
+                f"the run in {self._folder} was started with different data or options: {state.get('plan')}",
+                advice="use the original data and options, or train into a new folder",
             ).with_values(expected=str(state.get("plan")), got=str(asdict(self.plan)))
         for name, part in self._parts.items():
             part.load_state_dict(state_tensors(state, name))

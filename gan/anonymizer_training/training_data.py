@@ -182,8 +182,9 @@ def read_attributes(data: Path, faces: FaceSet) -> Floats:
     attributes = np.array([by_name.get(name) or unknown for name in faces.names], dtype=np.float32)
     if np.isnan(attributes).all(axis=0).any():
         raise DatasetError(
-            f"{data} does not label the attributes of its faces",
-            advice=f"add a {LABELS_NAME} with the columns file, {', '.join(COLUMNS)}, and 0 or 1 for some of the faces",
+            f"{data} is missing attribute labels for its faces",
+            advice=f"add a {LABELS_NAME} with the columns file, {', '.join(COLUMNS)}, and fill in 0 or 1 for "
+            "some of the faces",
         )
     return attributes
 
@@ -337,7 +338,7 @@ def _fine_detail(image: Pixels) -> float:
 def _check_detected(detections: list[tuple[Array, float] | None]) -> None:
     if (missed := sum(item is None for item in detections) / len(detections)) > 0.5:
         raise DatasetError(
-            f"the detector finds no face in {missed:.0%} of the images",
+            f"no face was detected in {missed:.0%} of the images",
             advice="train on FairFace with padding 0.25, or on face crops that are aligned like CelebA's",
         )
 
@@ -345,5 +346,6 @@ def _check_detected(detections: list[tuple[Array, float] | None]) -> None:
 def _check_enough(data: Path, count: int) -> None:
     if not count:
         raise DatasetError(
-            f"{data} has too few people to set some aside for validation", advice="use at least a hundred"
+            f"{data} has too few people to set some aside for validation",
+            advice="use a data set with at least 100 people",
         )

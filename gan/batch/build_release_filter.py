@@ -146,7 +146,7 @@ class ReferenceFaces:
     ) -> RecognizerFilter:
         """Do what `open_filter` does, with the user's recogniser."""
         if self.recognition is None:
-            raise FilterError("no recogniser is named")
+            raise FilterError("no recogniser was specified")
         reader = self.recognition.open_reader(is_for_portraits=self.is_for_portraits)
         faces = open_dataset(
             self.path, resolution=min(self.resolution, THUMBNAIL_SIDE), progress=on_image, rules=self.rules
@@ -204,7 +204,7 @@ class ReferenceFaces:
         values = dict(saved, path=Path(saved["path"]), people=PeopleRule(saved["people"]))
         values["rules"] = ReadingRules.recorded_as(values.pop(READING_RULES, None))
         if values.setdefault("version", FIRST_VERSION) not in range(FIRST_VERSION, VERSION + 1):
-            raise ValueError(f"its release filter has the unknown version {values['version']!r}")
+            raise ValueError(f"its release filter has an unknown version, {values['version']!r}")
         values["crop"] = saved["crop"] and SquareCrop.parse(saved["crop"])
         if files := saved.get("recognition"):
             values["recognition"] = RecognizerFiles(

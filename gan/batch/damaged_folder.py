@@ -95,11 +95,12 @@ class DamagedFolder:
         whether the batch is public.
         """
         if marks:
-            raise self._refusal("--mark gives other files each time", "copy it from a backup")
+            raise self._refusal("--mark produces different files on every run", "restore it from a backup")
         was_public = (self.path / PERCEPTUAL_FILE).exists()
         if was_public != public:
             raise self._refusal(
-                f"its batch is {'public' if was_public else 'private'}, unlike this command's"
+                f"it contains a {'public' if was_public else 'private'} batch, unlike the one that this "
+                "command would make"
             )
 
     def find_seed(self, seeds: SeedStore) -> bytes:
@@ -108,7 +109,7 @@ class DamagedFolder:
             return self.seed
         if self.seed_commitment is not None and (kept := seeds.private_seed(self.seed_commitment)):
             return kept
-        raise self._refusal("its seed was not found", "give its --seed")
+        raise self._refusal("its seed was not found", "pass the original --seed")
 
     @contextmanager
     def repairing(self, store: ImageStore | None) -> Iterator[Path]:
@@ -126,7 +127,7 @@ class DamagedFolder:
             names = [file.relative_to(building) for file in building.rglob("*") if file.is_file()]
             lost = [name for name in names if self._is_lost(name, building)]
             if not self._is_same_batch(building, frozenset(lost)):
-                raise self._refusal("this command does not make the same files")
+                raise self._refusal("this command does not produce the same files")
             if store is not None:
                 store.put_all(file.read_bytes() for file in (building / IMAGES).iterdir())
             sync_tree(building)
@@ -137,7 +138,7 @@ class DamagedFolder:
         finally:
             shutil.rmtree(building, ignore_errors=True)
         if is_damaged(self.path):
-            raise self._refusal("some of its files were changed, or are not made by this command")
+            raise self._refusal("some of its files have been modified, or are not produced by this command")
 
     def _is_lost(self, name: Path, building: Path) -> bool:
         old = self.path / name
@@ -156,9 +157,11 @@ class DamagedFolder:
                 return False
         return True
 
-    def _refusal(self, reason: str, remedy: str = "give the options that made it") -> CannotRepair:
+    def _refusal(
+        self, reason: str, remedy: str = "use the options that the batch was made with"
+    ) -> CannotRepair:
         return CannotRepair(
-            f"the batch folder {self.path} has empty or short files, as after a power cut. It was not repaired, "
-            f"because {reason}",
-            advice=f"{remedy}, or move the folder away and run this command again to make a new batch",
+            f"the batch folder {self.path} has empty or truncated files, which can happen after a power cut. "
+            f"It could not be repaired because {reason}",
+            advice=f"{remedy}, or move the folder elsewhere and run this command again to make a new batch",
         )

@@ -196,7 +196,10 @@ def _published(
     try:
         return labels.columns, labels.encode()
     except FileRejected as error:
-        advice = "remove columns from your table, make several batches, or leave out --publish-labels"
+        advice = (
+            "remove some columns from your table, split the images into several batches, or omit "
+            "--publish-labels"
+        )
         raise ConfigError(error.message, advice=advice) from error
 
 

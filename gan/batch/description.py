@@ -197,7 +197,7 @@ def open_same_generator(path: Path, digest: bytes) -> AnyGenerator:
     found = file_digest(path) if path.is_file() else None
     if found != digest:
         raise CheckpointError(
-            f"a Ray worker has another generator, or none, at {path}",
+            f"the generator at {path} is missing or different on one of the Ray workers",
             advice="copy the same file to every worker",
         ).with_values(expected=digest.hex(), got="none" if found is None else found.hex())
     return open_any_generator(path)[0]
@@ -207,7 +207,7 @@ def check_same_faces(release_filter: object, digest: str | None) -> None:
     """Raise `FilterError` if a worker's filter was built from other faces than those with this digest."""
     if digest not in {None, getattr(release_filter, "reference_digest", None)}:
         raise FilterError(
-            "a Ray worker has other reference faces than those that the release filter records",
+            "the reference faces on one of the Ray workers do not match those recorded by the release filter",
             advice="copy the same data set, and any --recognizer, to every worker",
         )
 
@@ -226,8 +226,8 @@ def _choices(description: BatchDescription) -> dict[str, object]:
         "--publish-labels": options.publish_labels,
         "--publish-model": options.publish_model,
         "the portrait options": options.portraits and options.portraits.details(),
-        "the clustering": replace(options.clustering, detector=None),
-        "the limit for duplicates": options.duplicate_rms,
+        "the clustering options": replace(options.clustering, detector=None),
+        "the duplicate threshold": options.duplicate_rms,
         # Inherited terms follow from the source, and release 0.8.0 did not save them all.
         "the model or its terms": (
             description.model,

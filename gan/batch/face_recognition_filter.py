@@ -114,8 +114,9 @@ def choose_framing(faces: FaceSet) -> Framing:
         return WHOLE_IMAGE
     if len(pairs) < 2:
         raise FilterError(
-            f"fewer than two training people in {faces.source} have two images, so the face filter cannot be set up",
-            advice="add several images of some people, or align the faces with `facechain crop`",
+            f"cannot set up the face filter: fewer than two people in the training part of {faces.source} "
+            "have more than one image",
+            advice="add more images of the same people, or align the faces with `facechain crop`",
         )
 
     def separation(framing: Framing) -> float:

@@ -16,9 +16,9 @@ from .recognizer_filter import RecognizerFilter
 from .release_filter import ReferenceFilter
 
 ADVICE: Final = (
-    "Give real faces that are cropped like the generated ones, ideally the files that the model was trained on. "
-    "`facechain crop PHOTOS --out FACES` crops photographs for celeba-32, portraits and runs that were trained on its "
-    "output"
+    "Use real faces that are cropped like the generated ones, ideally the files that the model was trained "
+    "on. `facechain crop PHOTOS --out FACES` crops photographs to suit celeba-32, portraits and any run "
+    "trained on its output"
 )
 RECOGNIZER_ADVICE: Final = "With --recognizer, the framing does not matter"
 
@@ -44,7 +44,7 @@ def check_framing(release_filter: ReferenceFilter | RecognizerFilter, generated:
         count_found=count_found,
     )
     if difference is not None:
-        cause = "many images can only be compared by their pixels, because no face is found in them, and "
+        cause = "many images have no detectable face and can only be compared by their pixels, and "
         release_filter.framing_warning = (
             f"the comparison is unreliable, and copies of real faces may pass: {cause if is_recognizer else ''}"
             f"{difference}. {ADVICE}" + ("" if is_recognizer else f". {RECOGNIZER_ADVICE}")

@@ -20,7 +20,7 @@ from facechain.media.pixels.png_batch_decoder import has_only_pixels
 _log: Final = logging.getLogger(__name__)
 
 LINKS_SHOWN: Final = 10
-_ONLY_GENERATED: Final = "a produced batch has only wholly AI-generated images"
+_ONLY_GENERATED: Final = "a produced batch may contain only fully AI-generated images"
 
 
 def check_other_file(file: File) -> None:
@@ -45,8 +45,8 @@ def check_locations(root: Path, names: Sequence[str]) -> None:
     if 0 < len(outside) < len(names):
         links = [f"{root / name} -> {target}" for name, target in outside.items()]
         _log.warning(
-            "warning: symbolic links bring images from outside the folder into the batch (%d), so check that "
-            "these are generated too: %s",
+            "warning: the batch includes symbolic links to images outside the folder (%d). Check that these "
+            "are AI-generated too: %s",
             len(links),
             ", ".join(links[:LINKS_SHOWN]) + (", ..." if links[LINKS_SHOWN:] else ""),
         )
@@ -67,12 +67,13 @@ def check_stated_origin(name: str, data: bytes) -> None:
     except MarkError as error:
         raise DatasetError(
             f"{name} cannot be used: {error.message}, and {_ONLY_GENERATED}",
-            advice="move it out of the folder, or state its origin with `facechain mark --source-type` and then use `facechain submit`",
+            advice="move it out of the folder, or declare its origin with `facechain mark --source-type` "
+            "and then use `facechain submit`",
         ) from error
     if is_composite_type(source):
         raise DatasetError(
             f"{name} cannot be used: its metadata says that it is only partly AI-generated, and {_ONLY_GENERATED}",
-            advice="register it with `facechain submit`, which keeps that statement",
+            advice="register it with `facechain submit`, which preserves that information",
         )
 
 

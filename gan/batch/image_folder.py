@@ -93,7 +93,7 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
             terms.append(terms_in(file))
             statistics.leave_file(file.path)
     if size is None:
-        raise DatasetError(f"{path} contains no images", advice="name a folder or a zip archive of faces")
+        raise DatasetError(f"{path} contains no images", advice="specify a folder or a zip archive of faces")
     check_locations(path, names)
     columns = tables.columns(names)
     if BATCH_FILE in above:
@@ -139,14 +139,16 @@ def _labels(
     folders_are_people: bool | None,
 ) -> FolderLabels:
     """Work out who is in each image, and note for the user what was found."""
-    labels, origin = FolderLabels.of(columns), "as the tables name them"
+    labels, origin = FolderLabels.of(columns), "as listed in the tables"
     if not labels.people and folders_are_people is not False:
         labels = FolderLabels.of(columns, people_by_folder(names, is_declared=bool(folders_are_people)))
-        origin = "one for each folder" + (
-            "" if folders_are_people else " (if not, add --no-folders-are-people)"
+        origin = "one per folder" + (
+            "" if folders_are_people else " (if that is wrong, add --no-folders-are-people)"
         )
         if not labels.people and len({name.rpartition("/")[0] for name in names}) > 1:
-            statistics.remarks.append("no people are named; if each has a folder, add --folders-are-people")
+            statistics.remarks.append(
+                "no people are named; if each person has their own folder, add --folders-are-people"
+            )
     if labels.people:
         statistics.remarks.append(f"people: {len(set(labels.numbers) - {None}):,}, {origin}")
     if labels.columns:
@@ -179,15 +181,18 @@ class FolderReader:
     def _decode(self, file: File | None, name: str) -> Pixels:
         folder = self._folder
         if file is None or file.path != name:
-            raise DatasetError(f"{folder.path} changed while it was read", advice="wait until it is complete")
+            raise DatasetError(
+                f"{folder.path} changed while it was being read",
+                advice="try again once it has stopped changing",
+            )
         data = file.read()
         pixels = decode_image(name, data, None, convert=lambda image: self._on_white(name, image))
         check_stated_origin(name, data)
         if pixels.shape[:2] != (folder.height, folder.width):
             raise DatasetError(
-                f"{name} has {pixels.shape[1]}x{pixels.shape[0]} pixels, but {folder.names[0]} has "
+                f"{name} is {pixels.shape[1]}x{pixels.shape[0]} pixels, but {folder.names[0]} is "
                 f"{folder.width}x{folder.height}",
-                advice="a batch has images of one size, so make a batch of each size",
+                advice="all images in a batch must be the same size, so make a separate batch for each size",
             )
         return pixels
 
@@ -203,7 +208,8 @@ class FolderReader:
         if not self._has_warned and samples[..., 3].min() < OPAQUE:
             self._has_warned = True
             _log.warning(
-                "warning: transparent parts become white, first in %s. `facechain submit` would keep them",
+                "warning: transparent areas are filled with white, starting with %s. To keep the "
+                "transparency, use `facechain submit`",
                 name,
             )
         return Image.fromarray(flatten(samples))

@@ -45,12 +45,12 @@ class ImageStore:
             filesystem, root = fsspec.core.url_to_fs(url)
         except ImportError as error:
             raise MissingPackageError(
-                f"the package for the image store {url} is not installed ({error})",
+                f"the image store {url} requires a package that is not installed ({error})",
                 advice=Step("for S3, ", install_advice("s3")),
             ).with_values(expected="its package, such as s3fs for s3://", got=f"{url}: {error}") from error
         except ValueError as error:
             raise ImageStoreError(
-                f"cannot open the image store {url}: {error}", advice="name a folder or an fsspec URL"
+                f"cannot open the image store {url}: {error}", advice="specify a folder or an fsspec URL"
             ).with_values(expected="a folder or a URL fsspec knows", got=f"{url}: {error}") from error
         self.url = url
         self._files: Any = filesystem
@@ -64,7 +64,7 @@ class ImageStore:
         """Return the path at which the image file with the SHA-256 `name` is stored."""
         if len(name) != HASH_BYTES:
             raise ImageStoreError(
-                f"an object name must have {HASH_BYTES} bytes, not {len(name)}"
+                f"an object name must be {HASH_BYTES} bytes long, not {len(name)}"
             ).with_values(expected=f"{HASH_BYTES} bytes", got=str(len(name)))
         text = name.hex()
         return f"{self._root}/{text[:2]}/{text}"
@@ -84,7 +84,8 @@ class ImageStore:
             self._files.info(bucket)
         except FileNotFoundError as error:
             raise ImageStoreError(
-                f"the image store has no bucket {bucket}", advice="check --store, or create the bucket"
+                f"the bucket {bucket} does not exist in the image store",
+                advice="check --store, or create the bucket",
             ) from error
         except OSError:
             return  # credentials may allow writing objects but not inspecting the bucket
@@ -144,7 +145,7 @@ class ImageStore:
             with ThreadPoolExecutor(PARALLEL_UPLOADS, thread_name_prefix="delete") as pool:
                 list(pool.map(remove_one, waiting))
         except Exception as error:  # see `check`
-            raise ImageStoreError(f"cannot delete images in the image store {self.url}: {error}") from error
+            raise ImageStoreError(f"cannot delete images from the image store {self.url}: {error}") from error
         self._sync(listed)
 
     def _sync(self, names: Sequence[bytes]) -> None:

@@ -50,7 +50,7 @@ def loss_of_planned(description: BatchDescription) -> str | None:
         is_marked="--mark" in description.additions,
     )
     if loss is None and options.publish_labels and "--expression" in description.additions:
-        return "the labels of --publish-labels"
+        return "the labels published with --publish-labels"
     return loss
 
 
@@ -68,12 +68,12 @@ def read_contents(folder: Path, seeds: SeedStore) -> BatchContents:
         commitments = batch.details("seed_commitment") or [""]
         seed = seeds.private_seed(bytes.fromhex(commitments[-1]))
         return BatchContents(loss=loss, is_seed_kept=seed is not None)
-    return BatchContents(loss="the images of a damaged folder", is_seed_kept=False)
+    return BatchContents(loss="the images in a damaged folder", is_seed_kept=False)
 
 
 def _loss(*, is_portraits: bool, names_other_model: bool, is_marked: bool) -> str | None:
     if not is_portraits:
-        return "the images of a generator other than portraits"
+        return "images from a generator other than portraits"
     if names_other_model:  # others find the generator through that stage alone
-        return "images under --model-statement, which need not name the generator,"
-    return "the Content Credentials of --mark" if is_marked else None
+        return "images made with --model-statement, which may not identify the generator,"
+    return "the Content Credentials added by --mark" if is_marked else None

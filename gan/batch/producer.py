@@ -55,7 +55,10 @@ from .source import BatchSource
 from .unfinished_run import UnfinishedRun, open_run, stopped_description, unfinished_folder
 
 NAMES_SHOWN: Final = 10
-PRIVATE_SEED: Final = "a private batch has this seed. A public batch publishes it, so that anyone can generate the private images"
+PRIVATE_SEED: Final = (
+    "a private batch has this seed. A public batch would reveal it, allowing anyone to generate the "
+    "private images"
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -95,7 +98,8 @@ class BatchProducer:
     def __post_init__(self) -> None:
         if self.is_on_ray and self.source.generator is None:
             raise ConfigError(
-                "--engine ray runs a generator, and --images has none", advice="leave out --engine"
+                "--engine ray requires a generator, so it cannot be used with --images",
+                advice="omit --engine",
             )
 
     def warn(self, text: str) -> None:
@@ -185,7 +189,9 @@ class BatchProducer:
         description = self.description.with_seed(seed)
         required = self._guard_seed(seed, run.out) if self.has_seed else []
         if damaged is not None:
-            self.on_message(f"{run.out} has empty or short files, so its batch is made again to repair them")
+            self.on_message(
+                f"{run.out} has empty or truncated files; generating the batch again to repair them"
+            )
         elif stopped is None:
             self._warn_of_repeats(seed)
         else:
@@ -206,7 +212,7 @@ class BatchProducer:
             raise self._private_seed_error(seed, required)
         if batch.blank:
             shown = ", ".join(batch.blank[:NAMES_SHOWN]) + (", ..." if batch.blank[NAMES_SHOWN:] else "")
-            self.warn(f"blank images are left out ({len(batch.blank):,}): {shown}")
+            self.warn(f"blank images were skipped ({len(batch.blank):,}): {shown}")
         if batch.without_face:
             self.warn(no_face_warning(batch.without_face))
         if self.notes_seed_use and batch.next_first is not None:
@@ -233,7 +239,8 @@ class BatchProducer:
             self._keep_seed(seed)
             if any(use.public for use in self.seeds.uses(seed)):
                 self.warn(
-                    "a public batch was made from this seed. Anyone who has that batch can generate this one"
+                    "this seed has already been used for a public batch. Anyone who has that batch can "
+                    "generate this one"
                 )
             return []
         return self._guard_public(seed, out)
@@ -255,8 +262,8 @@ class BatchProducer:
                 raise self._private_seed_error(seed, [UNKNOWN_USE])
             if not self.seeds.uses(seed):
                 self.warn(
-                    "this batch publishes a seed that is new to this data directory. If its earlier batch "
-                    "is private, stop and add --private"
+                    "this batch will publish a seed that this data directory has no record of. If the seed "
+                    "was used for a private batch, stop and add --private"
                 )
         if not is_known or any(use.public for use in submitted):
             return []
@@ -269,7 +276,9 @@ class BatchProducer:
         may_grow = self.release_filter is not None or options.portraits is None
         if revealed and not (may_grow and self._count_with(revealed)):
             raise self._private_seed_error(seed, revealed)
-        self.warn(f"{PRIVATE_SEED}. That is allowed for a batch that has all their people")
+        self.warn(
+            f"{PRIVATE_SEED}. This is allowed if the public batch includes all the people in the private one"
+        )
         return revealed
 
     def _count_with(self, private: Sequence[SeedUse]) -> int | None:
@@ -280,7 +289,9 @@ class BatchProducer:
 
     def _private_seed_error(self, seed: bytes, revealed: Sequence[SeedUse]) -> ConfigError:
         options, count = self.description.options, self._count_with(revealed)
-        publish_all = f", or publish all its people with --count {count}" if count else ""
+        publish_all = (
+            f", or publish all the people in the private batch with --count {count}" if count else ""
+        )
         override = self.seeds.offer_override(self._use(options.first + options.count), seed, revealed)
         return ConfigError(PRIVATE_SEED, advice=f"add --private{publish_all}{override}")
 
@@ -293,8 +304,8 @@ class BatchProducer:
         ):
             return None
         columns = ", ".join(map(repr, folder.labels.revealing_columns(folder.names)))
-        labels = columns and f", and the labels {columns}"
-        omitted = f"a private batch omits the names of files and people{labels}"
+        labels = columns and f", or the labels {columns}"
+        omitted = f"a private batch does not include the names of files or people{labels}"
         try:
             path = keep_names(self.names_folder, folder, indices, batch_name=out.name)
         except OSError as error:
@@ -303,7 +314,7 @@ class BatchProducer:
                 f"{folder.path}, which has them"
             )
             return None
-        self.on_message(f"{omitted}. They are kept in {path}")
+        self.on_message(f"{omitted}. They are saved in {path}")
         return str(path)
 
     def _warn_of_repeats(self, seed: bytes) -> None:
@@ -313,7 +324,8 @@ class BatchProducer:
         if any(use.first_person < new.next_person and new.first_person < use.next_person for use in earlier):
             free = max(use.next_person for use in earlier) * options.per_person
             self.warn(
-                f"an earlier batch of this seed already has some of these people. New ones start at --first {free}"
+                "an earlier batch from this seed already includes some of these people. To get new people, "
+                f"use --first {free}"
             )
 
     def _use(self, stop: int) -> SeedUse:

@@ -92,15 +92,15 @@ class ProduceOptions:
                 raise ConfigError(str(error)) from error
         if self.publish_labels and not self.public:
             raise ConfigError(
-                "a private batch cannot publish its labels, because labels can be names",
-                advice="leave out --publish-labels, or make the batch public",
+                "a private batch cannot publish its labels, because they may contain names",
+                advice="omit --publish-labels, or make the batch public",
             )
         if self.publish_model and not self.public:
-            raise ConfigError(NOT_FOR_PRIVATE, advice="leave it out, or make the batch public")
+            raise ConfigError(NOT_FOR_PRIVATE, advice="omit --publish-model, or make the batch public")
         if self.count > MAX_BATCH_RECORDS:
             raise ConfigError(
-                f"a batch has at most {MAX_BATCH_RECORDS:,} images, not {self.count:,}",
-                advice="lower --count, and make several batches",
+                f"a batch can contain at most {MAX_BATCH_RECORDS:,} images, not {self.count:,}",
+                advice="lower --count and make several batches",
             )
 
     @property
@@ -119,12 +119,14 @@ class ProduceOptions:
         """
         if self.first and isinstance(loaded, ImageFolder):
             raise ConfigError(
-                "--first counts the images of a generator, and --images has none", advice="leave it out"
+                "--first applies only to generated images, so it cannot be used with --images",
+                advice="omit --first",
             )
         if self.publish_model:
             if isinstance(loaded, ImageFolder):
                 raise ConfigError(
-                    "--publish-model needs a generator, and --images has none", advice="leave it out"
+                    "--publish-model requires a generator, so it cannot be used with --images",
+                    advice="omit --publish-model",
                 )
             if built_in_generator(loaded.digest):
                 return replace(self, publish_model=False).for_source(loaded)
@@ -242,15 +244,19 @@ def declare_model(
     if terms is not None and not (
         terms.strip() and terms.isprintable() and len(terms.encode()) <= MAX_VALUE_BYTES
     ):
-        raise ConfigError(f"the terms must be one line of text with at most {MAX_VALUE_BYTES} bytes")
+        raise ConfigError(f"the terms must be a single line of text, at most {MAX_VALUE_BYTES} bytes long")
     if model is not None and weights is not None and model.weights not in {None, weights}:
-        raise ConfigError("--model-weights is not the hash of the generator", advice="leave it out")
+        raise ConfigError(
+            "--model-weights does not match the generator's hash", advice="omit --model-weights"
+        )
     recorded = training_record(stages)
     if model is None and terms is None:
         return stages
     if recorded is None:
         if model is None:
-            raise ConfigError("the terms belong to a model, and none is recorded", advice="add --model NAME")
+            raise ConfigError(
+                "terms of use apply to a model, but no model is recorded", advice="add --model NAME"
+            )
         artifact = weights or model.stage().artifact
         recorded = make_record(StageType.TRAINING, model.name, {}, source=None, artifact=artifact)
         stages = extend(stages, recorded)

@@ -138,13 +138,13 @@ class RayEngine:
 
         if self._may_grow:
             logging.getLogger(__name__).warning(
-                "the Ray cluster has no GPU yet; waiting up to %d minutes for it to start one",
+                "the Ray cluster has no GPU yet; waiting up to %d minutes for a GPU worker to start",
                 GPU_WAIT_SECONDS // 60,
             )
             if ray.wait(tasks, timeout=GPU_WAIT_SECONDS)[0] or cluster_gpus():
                 return
         raise GpuUnavailableError(
-            "the Ray cluster has no GPU", advice="add a worker with one, or use --device cpu"
+            "the Ray cluster has no GPU", advice="add a worker with a GPU, or use --device cpu"
         )
 
     def encode(self, indices: Sequence[int], images: Pixels, on_done: OnDone) -> EncodedImages:
@@ -180,7 +180,8 @@ def _result_of(task: Any) -> Any:
         ray.exceptions.NodeDiedError,
     ) as error:
         raise WorkersDiedError(
-            f"a task's Ray worker died {MAX_RETRIES + 1} times, probably for lack of memory ({type(error).__name__})",
+            f"the Ray worker running a task died {MAX_RETRIES + 1} times, probably because it ran out of "
+            f"memory ({type(error).__name__})",
             advice="lower --workers or --micro-batch, or give the workers more memory",
         ) from error
 

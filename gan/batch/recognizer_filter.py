@@ -246,7 +246,7 @@ class RecognizerFilter:
 def no_face_warning(names: Sequence[str], what: str = "images") -> str:
     """Return a sentence that names the first of the images in which no face is found."""
     shown = ", ".join(names[:NAMES_SHOWN]) + (", ..." if names[NAMES_SHOWN:] else "")
-    return f"{what} in which no face is found are compared only by their pixels ({len(names):,}): {shown}"
+    return f"{what} with no detectable face are compared only by their pixels ({len(names):,}): {shown}"
 
 
 def _check_enough(split: tuple[FaceSet, FaceSet], rate: float) -> None:

@@ -40,9 +40,9 @@ def advising_on_size(
         best_share = 0.2 if has_recognizer and each == 1 else 0.5
         needed = _people_needed(each, share, rate, has_recognizer=has_recognizer)
         least = _people_needed(each, best_share, MAX_FALSE_MATCH_RATE, has_recognizer=has_recognizer)
-        error.advice = f"the reference has {faces_of(people)}, and about {faces_of(needed)} are needed"
+        error.advice = f"the reference set has {faces_of(people)}, but about {faces_of(needed)} are needed"
         if needed <= people:
-            error.advice += ", spread evenly over the people, and each with a face that can be found"
+            error.advice += ", spread evenly across the people and all clear enough to be detected"
         if least < needed:
             options = f"`produce --false-match-rate {MAX_FALSE_MATCH_RATE:g} --holdout-share {best_share:g}`"
             error.advice += f". With {options}, about {faces_of(least)} are enough"

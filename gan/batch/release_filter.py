@@ -382,20 +382,20 @@ def check_calibration_faces(
         people = _count_people(faces)
         if people < MIN_IDENTITIES:
             raise TooFewFacesError(
-                f"too few {role} identities to calibrate the release filter: {people} of the "
-                f"{MIN_IDENTITIES} needed",
-                advice="use faces of more people, or a larger --holdout-share",
+                f"too few {role} identities to calibrate the release filter: found {people}, but "
+                f"{MIN_IDENTITIES} are needed",
+                advice="add faces of more people, or raise --holdout-share",
             ).with_values(expected=f"at least {MIN_IDENTITIES} people named in labels.csv", got=str(people))
     shared = (set(training.identities) & set(held_out.identities)) - {""}
     if shared:
         raise FilterError(
-            f"{len(shared)} people are on both sides of the split into training and held-out faces"
+            f"{len(shared)} people appear in both the training faces and the held-out faces"
         ).with_values(expected="none", got=str(len(shared)))
     pairs = len(training) * len(held_out) if pairs is None else pairs
     if pairs * rate < 1:
-        higher_rate = f", or raise --false-match-rate up to {MAX_FALSE_MATCH_RATE:g}"
+        higher_rate = f", or raise --false-match-rate (at most {MAX_FALSE_MATCH_RATE:g})"
         raise TooFewFacesError(
-            f"too few impostor pairs for this false-match rate: {pairs} of the {round(1 / rate)} needed",
+            f"too few impostor pairs for this false-match rate: found {pairs}, but {round(1 / rate)} are needed",
             advice="use more faces" + (higher_rate if rate < MAX_FALSE_MATCH_RATE else ""),
         ).with_values(expected=f"at least {round(1 / rate)}", got=str(pairs))
 

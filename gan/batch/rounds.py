@@ -91,7 +91,8 @@ class RoundsFolder:
         state = self.path / STATE_FILE
         if not state.exists() and ((self.path / BATCH_FILE).exists() or self.numbers()):
             raise BatchFolderError(
-                f"{self.path} already holds a batch, but no {STATE_FILE} of a producer that keeps running",
+                f"{self.path} already contains a batch, but has no {STATE_FILE}, so it is not the folder of "
+                "a continuous producer",
                 advice="choose another --out",
             )
         with ExitStack() as stack:
@@ -99,7 +100,8 @@ class RoundsFolder:
                 stack.enter_context(file_lock(self.path / LOCK_FILE))
             except BlockingIOError:
                 raise BatchFolderError(
-                    f"another producer is working in {self.path}", advice="stop it, or choose another --out"
+                    f"another producer is already using {self.path}",
+                    advice="stop it, or choose another --out",
                 ) from None
             if not state.exists():
                 self.save_delivered(0)
@@ -116,7 +118,7 @@ class RoundsFolder:
             ):
                 return number
         raise BatchFolderError(
-            f"{self.path / STATE_FILE} is damaged, or its format is not {FORMAT}",
+            f"{self.path / STATE_FILE} is damaged or is not in the {FORMAT} format",
             advice="choose another --out",
         )
 
@@ -238,12 +240,16 @@ class ProducerNode(Generic[ReceiptT]):
                 if not needs_repair(out):
                     continue
                 with self.producer.batch(out):
-                    message = f"repaired {out}. If the node has lost its files too, send them with `facechain submit`"
+                    message = (
+                        f"repaired {out}. If the node has also lost the batch's files, upload them with "
+                        "`facechain submit`"
+                    )
             except (ProducerError, OSError, SigningError) as error:
                 reason = error.message if isinstance(error, ProducerError) else error
                 self.producer.warn(
-                    f"{reason}. Unless it had --mark, repair it: repeat its `produce` command with "
-                    f"`--out {out}` and without --every, --batches and --keep. Otherwise move it elsewhere"
+                    f"{reason}. To repair the batch, rerun the original `produce` command with `--out {out}` "
+                    "and without --every, --batches and --keep. A batch made with --mark cannot be "
+                    "repaired; move it elsewhere"
                 )
             else:
                 self.producer.on_message(message)
@@ -298,7 +304,7 @@ class ProducerNode(Generic[ReceiptT]):
             if not was_stopped or self._can_pass(error):
                 raise
             # Nothing of it has been registered, and a service must start after its options were changed.
-            self.producer.on_message(f"starting the round again, because {error.message}")
+            self.producer.on_message(f"restarting the round because {error.message}")
         discard_unfinished(out)
         with producer.batch(out):
             return
@@ -330,7 +336,7 @@ class ProducerNode(Generic[ReceiptT]):
                 continue
             self._spared[folder] = reason
             if reason != before:
-                self.producer.warn(f"--keep leaves {folder}, because {reason}")
+                self.producer.warn(f"--keep did not delete {folder} because {reason}")
 
     def _patiently(self, step: Callable[[], ResultT]) -> ResultT:
         """Repeat `step` at growing intervals for as long as it fails for a reason that can pass."""

@@ -106,7 +106,9 @@ def select_images(
                 wanted = min(wanted, available - found.candidates)
             stop = _round_up(first + found.candidates + wanted, micro_batch)
             if stop > MAX_INDEX + 1:
-                raise ConfigError(f"a seed has no images beyond number {MAX_INDEX:,}", advice="lower --first")
+                raise ConfigError(
+                    f"image numbers for a seed cannot exceed {MAX_INDEX:,}", advice="lower --first"
+                )
             for rendered in saved.candidates(engine, range(block, stop // micro_batch)):
                 if not found.indices and rendered.accepted.any():
                     on_first(rendered.images[rendered.accepted])
@@ -193,15 +195,18 @@ class _Collector:
             return FilterError("every image is blank", advice="check the program that made them")
         if self.duplicates > self.rejected:
             return FilterError(
-                f"the generator repeats itself: {remain} without duplicates",
+                f"the generator produces too many duplicates: {remain} after removing them",
                 advice="check that its images depend on its input, or train it further",
             ).with_values(expected=expected, got=str(len(self.indices)))
         advice = "the generator may have memorised its training set: do not release it"
         if self._per_person > 1:
-            advice = f"one rejected image drops its person, so try a lower --per-person. Otherwise {advice}"
-        return FilterError(f"the release filter rejects too many faces: {remain}", advice=advice).with_values(
-            expected=expected, got=str(len(self.indices))
-        )
+            advice = (
+                "a person is dropped if any of their images is rejected, so try a lower --per-person. "
+                f"If that does not help, {advice}"
+            )
+        return FilterError(
+            f"the release filter rejected too many faces: {remain}", advice=advice
+        ).with_values(expected=expected, got=str(len(self.indices)))
 
 
 def _is_blank(image: Pixels) -> bool:

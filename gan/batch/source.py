@@ -69,8 +69,9 @@ class BatchSource:
         stages = records_naming(loaded, stages) if is_published else stages
         if (model is not None or terms is not None) and find_built_in(loaded.digest):
             raise ConfigError(
-                "--model and --terms describe your own model, and this generator is built in",
-                advice="add --images FOLDER or --generator PATH, or leave them out",
+                "--model and --terms describe your own model, so they cannot be used with a built-in "
+                "generator",
+                advice="add --images FOLDER or --generator PATH, or omit --model and --terms",
             )
         stages = declare_model(stages, model=model, terms=terms, weights=loaded.digest)
         return cls(loaded=loaded, stages=stages, model=model)

@@ -84,8 +84,8 @@ def open_run(out: Path) -> Iterator[UnfinishedRun]:
             stack.enter_context(file_lock(run.folder / LOCK_FILE))
         except (BlockingIOError, FileNotFoundError) as error:
             raise BatchFolderError(
-                f"another process is making the batch {out}",
-                advice="wait for it to end, or choose another --out",
+                f"another process is already producing the batch {out}",
+                advice="wait for it to finish, or choose another --out",
             ) from error
         except OSError:
             pass  # some network file systems have no locks
@@ -173,8 +173,9 @@ class UnfinishedRun:
             raise self._other_batch(stopped, differences)
         if takes_seed and kept is None:
             raise BatchFolderError(
-                f"{self.folder} holds a stopped run of a private batch, whose seed is not in {seeds.folder}",
-                advice="give that run's --data-dir or --seed, or delete its folder to start again",
+                f"{self.folder} contains a stopped run of a private batch, but its seed is not in "
+                f"{seeds.folder}",
+                advice="pass the --data-dir or --seed of that run, or delete its folder to start again",
             )
         return kept if takes_seed else seed
 
@@ -182,11 +183,12 @@ class UnfinishedRun:
         found = f"{stopped.summary()}. This command differs in {' and '.join(differences)}"
         if self.out.exists():
             return BatchFolderError(
-                f"the batch folder {self.out} already exists, with {found}", advice="choose another --out"
+                f"the batch folder {self.out} already exists and contains {found}",
+                advice="choose another --out",
             )
         return BatchFolderError(
-            f"{self.folder} holds a stopped run of {found}",
-            advice="give the earlier command to continue it, choose another --out, or delete that folder",
+            f"{self.folder} contains a stopped run of {found}",
+            advice="repeat the original command to continue it, choose another --out, or delete that folder",
         )
 
     @contextmanager

@@ -188,7 +188,8 @@ def cluster_features(
     labels, centroids = treat_small(labels, centroids, least=options.k_min_cluster_size)
     if not len(centroids):
         raise ConfigError(
-            f"every cluster is withheld: none of the {count} has {options.k_min_cluster_size} faces",
+            f"every cluster is withheld, because none of the {count} has at least "
+            f"{options.k_min_cluster_size} faces",
             advice="lower --k-min-cluster-size or --clusters",
         ).with_values(
             expected=f"a cluster of at least {options.k_min_cluster_size} faces",

@@ -69,7 +69,7 @@ class StoredImages:
             name = self.faces.names[number]
             file = next((file for file in files if file.name == name), None)
             if file is None:
-                raise DatasetError(f"{name} was removed from {self.path} while its images were clustered")
+                raise DatasetError(f"{name} was removed from {self.path} during clustering")
             yield number, decode_image(file.path, file.read(), None)
 
 
@@ -91,9 +91,9 @@ def open_stored_images(path: Path, *, advance: Callable[[int], object] = lambda 
     for name, (width, height) in zip(faces.names, shrink.sizes, strict=True):
         if (width, height) != shrink.sizes[0]:
             raise DatasetError(
-                f"{name} differs in size from {faces.names[0]}: {width}x{height} instead of "
+                f"{name} is not the same size as {faces.names[0]}: {width}x{height} instead of "
                 f"{'x'.join(map(str, shrink.sizes[0]))}",
-                advice="name a folder that has only faces of one size",
+                advice="specify a folder in which all faces are the same size",
             )
     return StoredImages(path=path, faces=faces)
 

@@ -177,7 +177,7 @@ class _Cropper:
         for crop in earlier.crops:
             if self._folder.has(crop.name):
                 raise TargetExistsError(
-                    f"{self._folder.path / crop.name} was made from another photograph of this name",
+                    f"{self._folder.path / crop.name} was cropped from a different photograph with the same name",
                     advice="delete it, rename the photograph, or choose another --out",
                 )
         # This is logged first, so that no line refers to the old crops once their names are used again.
@@ -272,8 +272,8 @@ def _list_photographs(photos: Path, out: Path, *, folders_are_people: bool) -> F
             statistics.leave_file(file.path)
     if not paths:
         raise DatasetError(
-            f"no photographs in {photos}"
-            + (f", left out: {statistics.reasons()}" if statistics.left_out else "")
+            f"no photographs found in {photos}"
+            + (f"; left out: {statistics.reasons()}" if statistics.left_out else "")
         )
     statistics.pictures = len(paths)
     identities = resolver.name(paths)
@@ -318,18 +318,19 @@ def _warnings(
     crops, names = folder.crops(), set(listed.names)
     if made_again:
         yield (
-            f"because a photograph has changed, faces whose crops you had deleted were cropped again: "
-            f"{', '.join(made_again)}. Check their names, or delete them again if they must not be trained on"
+            "some crops that you had deleted were created again because the photograph has changed: "
+            f"{', '.join(made_again)}. Check their names, or delete them again if they must not be used for training"
         )
     if listed.people_source is PeopleSource.GUESS and any(listed.identities):
         yield (
-            "the folders look like people, but a guess is not carried over. If each folder is one person, run the "
-            "command again with --folders-are-people"
+            "the folders seem to be named after people, but guessed names are not copied to the crops. If "
+            "each folder is one person, run the command again with --folders-are-people"
         )
     if padded := sum(crop.is_padded for crop in crops):
         yield (
-            f"in {padded:,} of {len(crops):,} crops, more than a quarter lies outside the photograph and is filled "
-            "with a blur, which a generator will imitate. Use photographs that show the whole head, if you have them"
+            f"in {padded:,} of {len(crops):,} crops, more than a quarter of the area lies outside the "
+            "photograph and is filled with a blur, which a generator will imitate. If possible, use "
+            "photographs that show the whole head"
         )
     gone = [entry for entry in folder.entries.values() if entry.photograph not in names]
     copied = {
@@ -339,6 +340,6 @@ def _warnings(
         {crop.name for entry in gone for crop in entry.crops if crop.name in people} - copied
     ):
         yield (
-            f"the photographs of {len(orphans):,} of the crops, such as {orphans[0]}, are not in {listed.source}. "
-            "Delete these crops if they must not be trained on"
+            f"the source photographs for {len(orphans):,} of the crops, such as {orphans[0]}, are not in "
+            f"{listed.source}. Delete these crops if they must not be used for training"
         )

@@ -51,9 +51,9 @@ training uses. If the two differ, the user has corrected `identity` by hand.
 """
 
 _INSTRUCTIONS: Final = (
-    "<p><b>These are real faces: keep this folder private.</b> Delete the files that show no face, or a person who "
-    "must not be trained on. They are not made again. Correct wrong names in the column <code>identity</code> of "
-    "<code>labels.csv</code>.</p>\n"
+    "<p><b>These are real faces: keep this folder private.</b> Delete any file that does not show a face, "
+    "or that shows someone who must not be used for training. Deleted files are not created again. Correct "
+    "any wrong names in the <code>identity</code> column of <code>labels.csv</code>.</p>\n"
 )
 
 
@@ -176,14 +176,15 @@ class CropFolder(ResultFolder):
         table = read_table(one_file(self.path / LABELS_NAME), lambda columns: columns >= set(COLUMNS[:2]))
         if table is None:
             raise TargetExistsError(
-                f"{self.path / LABELS_NAME} has lost its columns file and identity",
-                advice="restore them, or delete the table to have it written again",
+                f"{self.path / LABELS_NAME} no longer has its `file` and `identity` columns",
+                advice="restore them, or delete the table so that it is created again",
             )
         rows = list(table)
         if split := split_cell_lines(rows, COLUMNS[1:2]):  # writing the table again would hide the mistake
             raise TargetExistsError(
                 f"{self.path / LABELS_NAME} line {split[0]} has more cells than the table has columns",
-                advice='put a name with a comma in quotes, as in "Lee, Ann", and give every column a heading',
+                advice='put quotes around names that contain a comma, as in "Lee, Ann", and give every '
+                "column a heading",
             )
         return {row.value(["file"]): dict(row.cells) for row in rows}
 
@@ -207,7 +208,7 @@ class CropFolder(ResultFolder):
                         f"{name.replace('_', '-')} {value}" for name, value in dict(header).items()
                     )
                     raise TargetExistsError(
-                        f"{self.path} contains crops that were made with other options ({earlier})",
+                        f"{self.path} contains crops that were made with different options ({earlier})",
                         advice="use the same options, or choose another --out",
                     )
                 self.entries, self.retired = {}, []

@@ -43,18 +43,17 @@ def describe_split_fault(known: Mapping[str, object], faces: FaceSet) -> str | N
     `known` is the content of the run's `dataset.json`. `faces` is the data set as it is read now.
     """
     digest = str(known.get("digest", ""))
-    run = "this run" if FILES in known else "this run of release 0.1.0"
+    run = "this run" if FILES in known else "this run from release 0.1.0"
     copies = faces.census.left_out[COPY]
     if digest == faces.former_digest != faces.digest and copies:
         return (
-            f"{run} counted {copies:,} copies as separate images, so it may have trained on images that it "
-            "held out"
+            f"{run} counted {copies:,} copies as separate images, so it may have trained on held-out images"
         )
     people = len(set(faces.identities) - {""})
     if digest in {faces.digest, faces.former_digest} and str(known.get("identities", people)) != str(people):
         return (
-            f"{run} knew {known['identities']} people where {people:,} are named, so it may have trained on people "
-            "whom it held out"
+            f"{run} counted {known['identities']} people, but the data set names {people:,}, so it may have "
+            "trained on held-out people"
         )
     return None
 

@@ -151,7 +151,7 @@ def open_array(path: Path) -> FaceSet:
     try:
         images = np.load(path, mmap_mode="r", allow_pickle=False)
     except (OSError, ValueError, EOFError) as error:
-        raise DatasetError(f"cannot read the array {path} as a NumPy file: {error}").with_values(
+        raise DatasetError(f"cannot read {path} as a NumPy file: {error}").with_values(
             expected="a NumPy file", got=f"{path}: {error}"
         ) from error
     got = f"{images.dtype} {images.shape}" if isinstance(images, np.ndarray) else type(images).__name__
@@ -161,7 +161,7 @@ def open_array(path: Path) -> FaceSet:
         ).with_values(expected="uint8 (N, H, W, 3)", got=got)
     if not 1 <= len(images) <= MAX_IMAGES:
         raise DatasetError(
-            f"the number of images in {path} must be from 1 to {MAX_IMAGES}, not {len(images)}"
+            f"{path} must contain between 1 and {MAX_IMAGES} images, not {len(images)}"
         ).with_values(expected=f"1..{MAX_IMAGES}", got=str(len(images)))
     with path.open("rb") as file:
         digest = hashlib.file_digest(file, "sha256").hexdigest()
@@ -193,7 +193,7 @@ def open_dataset(
     """
     if not path.exists():
         raise DatasetError(
-            f"data set not found: {path}", advice="name a folder or a zip archive"
+            f"data set not found: {path}", advice="specify a folder or a zip archive"
         ).with_values(expected="a folder or a zip archive", got=str(path))
     census = IngestStatistics()
     people = IdentityResolver(census, rules)

@@ -182,7 +182,7 @@ class ImageLoader:
             )
         if self._frames and frame.shape != self._frames[0].shape:
             raise DatasetError(
-                f"{path} differs in size from the first image: {frame.shape[:2]} instead of "
+                f"{path} is not the same size as the first image: {frame.shape[:2]} instead of "
                 f"{self._frames[0].shape[:2]}"
             ).with_values(expected=str(self._frames[0].shape[:2]), got=str(frame.shape[:2]))
 
@@ -209,12 +209,12 @@ class ImageLoader:
             rest = ", ".join(path for path, _ in self._problems[PROBLEMS_SHOWN:])
             raise DatasetError(
                 f"{len(self._problems)} images cannot be used: {shown}"
-                + (f"; the others: {rest}" if rest else "")
+                + (f"; also affected: {rest}" if rest else "")
             )
         if not self._frames:
-            left = f", left out: {self._census.reasons()}" if self._census.left_out else ""
+            left = f"; left out: {self._census.reasons()}" if self._census.left_out else ""
             raise DatasetError(
-                f"no images in the data set {source}{left}",
+                f"no images found in the data set {source}{left}",
                 advice=f"the supported formats are {', '.join(item.name for item in PHOTOGRAPHS)}",
             ).with_values(
                 expected=", ".join(item.name for item in PHOTOGRAPHS), got=f"none in {source}{left}"

@@ -120,8 +120,8 @@ def _decode(name: str, image: ImageFile, resolution: int | None, convert: Conver
     """Return the image upright and in RGB, shrunk if it is very large."""
     if image.mode in LONG_SAMPLES:
         raise DatasetError(
-            f"{name} has samples of 32 bits, whose black and white levels are not defined",
-            advice="save it with 8 or 16 bits",
+            f"{name} has 32-bit samples, which have no defined black and white levels",
+            advice="save it with 8 or 16 bits per sample",
         )
     factor = _shrink_factor(image.size)
     if factor > 1 and resolution is None:
@@ -177,9 +177,9 @@ def _check_memory(name: str, image: ImageFile, drafted: int) -> None:
     needed = max(needed, PIXEL_BYTES * (pixels // drafted**2 + SHRUNK_COPIES * shrunk))
     if needed > MAX_DECODER_BYTES:
         raise DatasetError(
-            f"{name} is too large: decoding its {image.width}x{image.height} pixels takes {needed >> 20} "
-            f"MiB, and the limit is {MAX_DECODER_BYTES >> 20} MiB",
-            advice="save it smaller, or as a JPEG that is not progressive",
+            f"{name} is too large: decoding its {image.width}x{image.height} pixels would take "
+            f"{needed >> 20} MiB, and the limit is {MAX_DECODER_BYTES >> 20} MiB",
+            advice="save it at a smaller size, or as a non-progressive JPEG",
         ).with_values(
             expected=f"an image that can be decoded in {MAX_DECODER_BYTES >> 20} MiB",
             got=f"{image.width}x{image.height} pixels, which take {needed >> 20} MiB",

@@ -53,13 +53,14 @@ def record_warnings(records: list[SourceImage], distinct_count: int) -> tuple[st
     warnings = []
     if copies := len(records) - covered:
         warnings.append(
-            f"copies that count as separate images in a private run: {copies:,}. Their pixels or their person "
-            "differ from the original's. A photograph that is there k times has the ε of k records, and may be "
-            "both trained on and held out, so remove the copies and start again"
+            f"copies that count as separate images in a private run: {copies:,}. They differ from the "
+            "original in their pixels or in the person they are assigned to. Remove the copies and start "
+            "again: a photograph that appears k times has the ε of k records, and may end up in both the "
+            "training and held-out sets"
         )
     if missing := distinct_count - covered:
         warnings.append(
-            f"images left out because their path alone does not tell their person: {missing:,}. "
-            "List their exact paths in labels.csv"
+            f"images left out because their path alone does not identify the person: {missing:,}. List their "
+            "exact paths in labels.csv"
         )
     return tuple(warnings)

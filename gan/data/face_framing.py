@@ -70,7 +70,7 @@ class SquareCrop:
         """Read what `str` gives, or raise ValueError."""
         left, top, side = map(float, text.split())
         if not (0 < side < CROP_SIDE_MAX and -side < left < 1 and -side < top < 1):
-            raise ValueError(f"the crop {text:.80} is not a part of the image")
+            raise ValueError(f"the crop {text:.80} is not a valid region of the image")
         return cls(left=left, top=top, side=side)
 
     def __str__(self) -> str:
@@ -168,7 +168,9 @@ def _cut_again(path: Path, faces: FaceSet, cut: Cut) -> FaceSet:
         if file.name in rows:
             images[rows.pop(file.name)] = decode_image(file.path, file.read(), faces.resolution, cut=cut)
     if rows:
-        raise DatasetError(f"{path} changed while it was read", advice="wait until it is complete")
+        raise DatasetError(
+            f"{path} changed while it was being read", advice="try again once it has stopped changing"
+        )
     return replace(faces, images=images)
 
 

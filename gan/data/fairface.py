@@ -83,8 +83,8 @@ def read_fairface(
     }
     if not contents:
         raise DatasetError(
-            f"{data} has FairFace's labels, but none of the images that they name in a folder '{part}'",
-            advice="unpack the images into the folder that holds the tables",
+            f"{data} contains FairFace's labels, but none of the listed images are in a '{part}' folder",
+            advice="unpack the images into the folder that contains the label tables",
         )
     return [_labelled(name, contents[name], *rows[name]) for name in rows if name in contents]
 
@@ -155,7 +155,7 @@ def _labelled(name: str, data: bytes, place: str, row: CsvRow) -> LabelledImage:
     if first_age is None or gender not in _MALE:
         raise DatasetError(
             f"{place}: cannot read the age {age!r} and gender {gender!r}",
-            advice="write an age group such as 20-29, and Male or Female",
+            advice="use an age group such as 20-29, and either Male or Female",
         )
     return LabelledImage(
         name=name, data=data, first_age=first_age, male=_MALE[gender], race=row.value(("race",))

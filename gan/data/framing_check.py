@@ -189,8 +189,8 @@ def _difference(
     count_found: Callable[[Pixels], int] | None,
 ) -> str | None:
     if real is None or generated is None:
-        which = "generated" if real else "real" if generated else "real or in the generated"
-        return f"no face is found at a consistent place in the {which} images"
+        which = "generated" if real else "real" if generated else "real or generated"
+        return f"no face was found in a consistent position in the {which} images"
     change = Reframing.between(real, generated)
     if count_found is None:
         if change.distance > DISTANCE_MAX:
@@ -233,7 +233,10 @@ def _share_beyond(difference: float, doubt: float) -> float:
 def _describe(change: Reframing) -> str:
     growth = math.log(change.zoom)
     if change.scatter > max(abs(change.shift), abs(growth) / 2):
-        return "the faces of one set are aligned much less precisely than those of the other"
+        return "the faces in one set are aligned much less precisely than those in the other"
     if abs(growth) < abs(change.shift):
-        return f"the real faces lie about {abs(change.shift):.0%} of the image's width away from the generated ones"
+        return (
+            f"the real faces are offset from the generated ones by about {abs(change.shift):.0%} of the "
+            "image width"
+        )
     return f"the real faces are about {1 / change.zoom:.0%} of the size of the generated ones"

@@ -113,7 +113,8 @@ class IdentityResolver:
             if rows is None:
                 self._census.leave(UNUSED_TABLE)
                 self._census.remarks.append(
-                    f"{file.path} names nobody: it needs the columns file and identity, but starts with {first_line(file)[:80]!r}"
+                    f"{file.path} does not identify anyone: it needs `file` and `identity` columns, but "
+                    f"starts with {first_line(file)[:80]!r}"
                 )
                 return True
             named = self._read(file, list(rows))
@@ -143,20 +144,20 @@ class IdentityResolver:
         self._census.ignored_names += len(split) + len(placeholders)
         if split:
             self._census.remarks.append(
-                f"{file.path} has more cells than columns in {len(split):,} of its rows, first in line "
-                f'{min(split)}: these rows name nobody. Put a name with a comma in quotes, as in "Lee, Ann", '
-                "and give every column a heading"
+                f"{file.path} has more cells than columns in {len(split):,} of its rows, starting at line "
+                f"{min(split)}, so the names in those rows are ignored. Put quotes around names that contain "
+                'a comma, as in "Lee, Ann", and give every column a heading'
             )
         if placeholders:
             line, word = placeholders[0]
             self._census.remarks.append(
-                f"{file.path} has a placeholder instead of a name in {len(placeholders):,} of its rows, first "
-                f"{word[:40]!r} in line {line}: these rows name nobody"
+                f"{file.path} has a placeholder instead of a name in {len(placeholders):,} of its rows, "
+                f"starting with {word[:40]!r} on line {line}, so those rows do not identify anyone"
             )
         if disputed:
             self._census.remarks.append(
                 f"{file.path} assigns a different person to an already listed image in {len(disputed):,} of "
-                f"its rows, first in line {disputed[0]}: the last row counts"
+                f"its rows, starting at line {disputed[0]}; the last row for each image is used"
             )
         return {image: who for image, who in identities.items() if who}
 
@@ -184,12 +185,12 @@ class IdentityResolver:
         for file, table in self._listed.items():
             if not table.values:
                 remarks.append(
-                    f"{file} names nobody: each row needs an image's file name and a person's number"
+                    f"{file} does not identify anyone: each row needs an image file name and a person number"
                 )
             elif paths and not names_any(table, paths):
                 remarks.append(
-                    f"{file} matches no image: it lists {next(iter(table.values))[:80]!r}, but the images have "
-                    f"names such as {paths[0]!r}"
+                    f"{file} does not match any image: it lists {next(iter(table.values))[:80]!r}, but the "
+                    f"images have names such as {paths[0]!r}"
                 )
         return remarks
 
@@ -213,16 +214,16 @@ def people_remarks(identities: Sequence[str], source: PeopleSource) -> list[str]
     """Return the notes for the user on how the people were identified, and on images that have no person."""
     remarks = []
     if source is not PeopleSource.TABLE and (people := set(identities) - {""}):
-        remarks.append(f"{len(people):,} people, one for each folder ({LABELS_NAME} would override this)")
+        remarks.append(f"{len(people):,} people, one per folder ({LABELS_NAME} would override this)")
     if missing := identities.count(""):
         who = (
             "no people are named"
             if missing == len(identities)
-            else f"{missing:,} of {len(identities):,} images have no person named"
+            else f"{missing:,} of {len(identities):,} images are not assigned to a person"
         )
         remarks.append(
-            f"{who}: photographs of one person may be both trained on and held out "
-            f"(a {LABELS_NAME} with the columns file and identity names people)"
+            f"{who}, so photographs of the same person may end up in both the training and held-out sets (to "
+            f"name the people, add a {LABELS_NAME} with `file` and `identity` columns)"
         )
     return remarks
 

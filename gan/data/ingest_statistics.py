@@ -86,7 +86,7 @@ class IngestStatistics:
         if self.left_out:
             line += f"; left out: {self.reasons()}"
         packed = sorted(ending for ending in PACKED if self.left_out[f"{ending} files"])
-        advice = [f"{', '.join(packed)} archives are not read: unpack them if they contain images"]
+        advice = [f"{', '.join(packed)} archives are not supported; unpack them if they contain images"]
         return [line, *(advice if packed else ()), *self.remarks]
 
     def reasons(self) -> str:

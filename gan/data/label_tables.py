@@ -60,27 +60,28 @@ class LabelTables:
         try:
             return self._read(file)
         except DatasetError as error:
-            self._statistics.remarks.append(f"warning: the labels of a table are left out: {error}")
+            self._statistics.remarks.append(f"warning: ignoring a label table: {error}")
             return False
 
     def _read(self, file: File) -> bool:
         name = PurePosixPath(file.path).name.lower()
         if not _TABLE_NAME.fullmatch(name):
             if _OTHER_TABLE.fullmatch(name):
-                self._problems["tables that are not read, unlike labels.csv and metadata.jsonl"].append(
-                    file.path
-                )
+                self._problems[
+                    "tables ignored because they are not named like labels.csv or metadata.jsonl"
+                ].append(file.path)
             return False
         rows = [_row(*item) for item in (_json_rows if ".jsonl" in name else _csv_rows)(file)]
         if not any(row.file for row in rows):
-            self._problems["tables without labels, or without a column file_name"].append(
+            self._problems["tables with no labels or no `file_name` column"].append(
                 f"{file.path}, which starts with {first_line(file)[:80]!r}"
             )
             return False
         names = self._names | dict.fromkeys(name for row in rows for name in row.cells)
         if len(names) > MAX_COLUMNS:
             raise DatasetError(
-                f"with {file.path} there are {len(names):,} columns; the limit is {MAX_COLUMNS}"
+                f"{file.path} brings the total number of columns to {len(names):,}; the limit is "
+                f"{MAX_COLUMNS}"
             )
         self._tables[file.path], self._names = rows, names
         self._statistics.tables += 1
@@ -95,13 +96,15 @@ class LabelTables:
             for name, value in row.cells.items():
                 if value is not None:
                     if (earlier := columns[name][index]) not in (None, value) and str(earlier) != str(value):
-                        self._problems["labels that replace another label of the same image"].append(
+                        self._problems["labels that override an earlier label for the same image"].append(
                             f"{name!r} in {table} line {row.line}"
                         )
                     columns[name][index] = value
-        self._problems["images that no table lists"] = [paths[index] for index in sorted(unlisted)]
+        self._problems["images not listed in any table"] = [paths[index] for index in sorted(unlisted)]
         self._statistics.remarks += (
-            f"{kind}: {len(places):,}, first {places[0]}" for kind, places in self._problems.items() if places
+            f"{kind}: {len(places):,}, starting with {places[0]}"
+            for kind, places in self._problems.items()
+            if places
         )
         return {
             name: _of_one_type(values) for name, values in columns.items() if values.count(None) < len(values)
@@ -126,7 +129,9 @@ class LabelTables:
                 if (match := images.get(row.file, single.get(row.file))) is not None:
                     yield table, row, match
                 else:
-                    kind = "rows that fit several images" if counts[row.file] else "rows that name no image"
+                    kind = (
+                        "rows that match several images" if counts[row.file] else "rows that match no image"
+                    )
                     self._problems[kind].append(f"{table} line {row.line}")
 
 
@@ -146,7 +151,7 @@ def _json_rows(file: File) -> Iterator[tuple[int, Cells]]:
     for number, _, cells in json_rows(text, parse_constant=_finite, parse_float=_finite):
         if cells is None:
             raise DatasetError(
-                f"{file.path} line {number} is not a JSON object", advice="write one object on each line"
+                f"{file.path} line {number} is not a JSON object", advice="write one JSON object per line"
             )
         yield number, {name.strip().lower(): value for name, value in cells.items()}
 
@@ -165,7 +170,8 @@ def _csv_rows(file: File) -> Iterator[tuple[int, Cells]]:
     if split := split_cell_lines(rows, PERSON_COLUMNS):
         raise DatasetError(
             f"{file.path} line {split[0]} has more cells than the table has columns",
-            advice='put a value with a comma in quotes, as in "Lee, Ann", and give every column a heading',
+            advice='put quotes around values that contain a comma, as in "Lee, Ann", and give every column '
+            "a heading",
         )
     named = _file_column(frozenset(headings))
     rows = [

@@ -82,9 +82,9 @@ def list_files(
         DatasetError: `root` is not a folder or zip archive, cannot be read, or exceeds a limit.
     """
     if not (root.is_dir() or zipfile.is_zipfile(root) or _is_cut_zip(root)):
-        raise DatasetError(f"{root} is not a data set", advice="name a folder or a zip archive").with_values(
-            expected="a folder or a zip archive", got=str(root)
-        )
+        raise DatasetError(
+            f"{root} is not a data set", advice="specify a folder or a zip archive"
+        ).with_values(expected="a folder or a zip archive", got=str(root))
     skipped = frozenset[str]() if rules is ReadingRules.FIRST else NAS_FOLDER_NAMES
     on_open = partial(_count_skipped, census)
     yield from map(_file, walk_container(root, on_open=on_open, error=_FileError, skip_folders=skipped))
@@ -162,5 +162,5 @@ def open_archive(file: IO[bytes], what: str) -> Iterator[zipfile.ZipFile]:
             yield archive
     except ArchiveUnreadable as error:
         raise DatasetError(
-            f"cannot open {what}: {error.message}", advice="unpack it and name the folder"
+            f"cannot open {what}: {error.message}", advice="unpack it and specify the folder instead"
         ).with_values(expected=error.expected, got=error.got) from error

@@ -27,9 +27,9 @@ from .identities import (
 )
 
 GUESS_WARNING: Final = (
-    "who is a person was guessed from folder names. A person whose images are in several folders counts as several "
-    "people, and is protected less than stated. If each person has exactly one folder, declare that with "
-    f"--folders-are-people; otherwise name the people in a {LABELS_NAME}"
+    "people were guessed from folder names. Anyone whose images are spread over several folders counts as "
+    "several people, and gets less protection than stated. If each person has exactly one folder, confirm "
+    f"this with --folders-are-people; otherwise list the people in a {LABELS_NAME}"
 )
 
 _YEAR: Final = r"(?:19|20)\d\d"
@@ -112,8 +112,8 @@ def check_folders_are_people(faces: FaceSet) -> None:
     is_guess = faces.people_source is PeopleSource.GUESS
     for evidence in _evidence(_folders(faces), is_guess=is_guess):
         raise DatasetError(
-            f"the folders of {faces.source} do not seem to be one per person: {evidence}",
-            advice=f"name the people in a {LABELS_NAME} with the columns file and identity",
+            f"{faces.source} does not seem to have one folder per person: {evidence}",
+            advice=f"list the people in a {LABELS_NAME} with `file` and `identity` columns",
         )
 
 
@@ -175,7 +175,7 @@ def _evidence(folders: list[PurePosixPath], *, is_guess: bool) -> Iterator[str]:
         if date.match(name) or _OCCASION.fullmatch(name):
             yield f"{folder} is named after a date, a camera or an occasion"
         if NO_PERSON.fullmatch(name):
-            yield f"{folder} is named after a part of the data"
+            yield f"{folder} is named after a subset of the data, not a person"
     namesakes: dict[str, dict[str, PurePosixPath]] = defaultdict(dict)
     for folder, name in names.items():
         # Declared folders that differ only in spelling are merged into one person, but guessed ones are not.
@@ -186,4 +186,4 @@ def _evidence(folders: list[PurePosixPath], *, is_guess: bool) -> Iterator[str]:
     branches = {tuple(filter(may_be_person, folder.parent.parts)): folder for folder in folders}
     if not is_guess and len(branches) > 1:
         first, second, *_ = branches.values()
-        yield f"{first} and {second} are in different folders, which could be the people instead"
+        yield f"{first} and {second} have different parent folders, which may be the actual people"

@@ -44,7 +44,7 @@ class ReadingRules(IntEnum):
             return cls.FIRST if value is None else cls(int(str(value)))
         except ValueError as error:
             raise DatasetError(
-                f"the training run read its data by rules that this release does not know ({value})",
+                f"the training run read its data using rules that this release does not support ({value})",
                 advice="upgrade facechain",
             ) from error
 

@@ -29,9 +29,7 @@ from .reading_rules import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - part 
 LIST_FILE: Final = Path("operator-only", "training-images.bin")
 _FORMAT: Final = b"facechain-training-images-1\n"
 _HASH_BYTES: Final = 16
-_ADVICE: Final = (
-    "Resized and re-encoded copies are not recognised. Give --reference the files that `train` got"
-)
+_ADVICE: Final = "Resized and re-encoded copies are not recognised. Pass --reference the same files that you used for `train`"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,7 +37,10 @@ class Coverage:
     """How the reference faces of a release filter relate to the generator's training data."""
 
     reference: FilterReference = FilterReference.UNKNOWN
-    text: str = "it is unknown whether the reference is the training data, because no training run of the model is at hand"
+    text: str = (
+        "cannot tell whether the reference set is the training data, because the model's training run "
+        "is not available"
+    )
     is_fine_tuned: bool = False
 
     @property
@@ -71,22 +72,28 @@ def coverage_of(faces: FaceSet, *, run: Path | None, digest: str | None, is_fine
     hash of the whole data set can be compared. `digest` is that hash, as the model's records state it.
     """
     digests = {digest, None if run is None else _plain_digest(run)} - {None}
-    text = "the reference has all of the training data"
+    text = "the reference set includes all of the training data"
     text += f" of this run; {START_DATA} is not covered" if is_fine_tuned else ""
     complete = Coverage(reference=FilterReference.ALL, text=text, is_fine_tuned=is_fine_tuned)
     if digests & {faces.digest, faces.former_digest}:
         return complete
     rows = [] if run is None else _read_list(run)
     if not rows:
-        text = "the reference does not have the recorded hash of the training data, and it is unknown how much they share"
+        text = (
+            "the reference set does not match the recorded hash of the training data, and their overlap "
+            "is unknown"
+        )
         return Coverage(text=text) if digests else Coverage()
     found = _count_present(rows, faces)
     if found == len(rows):
         return complete
     if found:
-        text = f"the reference has only {found:,} of the {len(rows):,} training images, so copies of the others may pass"
+        text = (
+            f"the reference set includes only {found:,} of the {len(rows):,} training images, so copies "
+            "of the others may pass"
+        )
         return Coverage(reference=FilterReference.PART, text=f"{text}. {_ADVICE}")
-    text = f"the reference has other faces, and none of the {len(rows):,} training images, so copies of those may pass"
+    text = f"the reference set includes none of the {len(rows):,} training images, so copies of them may pass"
     return Coverage(reference=FilterReference.OTHER, text=f"{text}. {_ADVICE}")
 
 

@@ -43,8 +43,8 @@ def check_matches_manifest(folder: Path, faces: LabelledFaces) -> None:
     expected = batch_file_hashes(folder)
     if faces.file_hashes != expected:
         raise DatasetError(
-            f"{folder} is not as it was produced: its {len(faces)} images are not the {len(expected)} of its "
-            "manifest"
+            f"{folder} has changed since it was produced: its {len(faces)} images do not match the "
+            f"{len(expected)} in its manifest"
         ).with_values(
             expected=f"the {len(expected)} images of its manifest",
             got=f"{len(faces)} images, not all the same",

@@ -51,7 +51,7 @@ class LoadedClassifier:
         `of` names the run or classifier that `digest` belongs to, for the error message.
         """
         if self.training_digest != digest:
-            raise ConfigError(f"{self.path} was trained on other data than {of}").with_values(
+            raise ConfigError(f"{self.path} was not trained on the same data as {of}").with_values(
                 expected=digest, got=self.training_digest
             )
 
@@ -95,9 +95,9 @@ def load_classifier(path: Path | None) -> LoadedClassifier:
         ).with_values(expected=f"at most {MAX_FILE_BYTES} bytes", got=str(chosen))
     stored = read_model(chosen, what="expression classifier", form=FORMAT)
     if stored.about.get("classes") != list(CLASSES):
-        raise CheckpointError(
-            f"{chosen} was trained for other classes than {', '.join(CLASSES)}"
-        ).with_values(expected=", ".join(CLASSES), got=str(stored.about.get("classes")))
+        raise CheckpointError(f"{chosen} was not trained on the classes {', '.join(CLASSES)}").with_values(
+            expected=", ".join(CLASSES), got=str(stored.about.get("classes"))
+        )
     config = from_json(json.dumps(stored.about.get("config")))
     module = ExpressionClassifier(config.classifier)
     partners = stored.about.get("partners", [])

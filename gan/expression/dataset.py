@@ -133,7 +133,7 @@ def open_faces(
     """
     if not path.exists():
         raise DatasetError(
-            f"data set not found: {path}", advice="name a folder or a zip archive"
+            f"data set not found: {path}", advice="specify a folder or a zip archive"
         ).with_values(expected="a folder or a zip archive", got=str(path))
     census = IngestStatistics()
     intake = ImageLoader(
@@ -149,8 +149,8 @@ def open_faces(
             census.leave_file(file.path)
     if labels.votes and not census.pictures and not intake.has_problems:
         raise DatasetError(
-            f"{path} has FERPlus' votes but no faces",
-            advice=f"put {FER_TABLES[0]} into one folder with the votes, and name that folder",
+            f"{path} contains the FERPlus votes but no faces",
+            advice=f"put {FER_TABLES[0]} in the same folder as the votes, and specify that folder",
         )
     images = intake.frames(path)
     image_labels = _labels_of(intake, labels, rows) if need_labels else [_NO_LABEL] * len(images)
@@ -233,8 +233,8 @@ def _labels_of(
     if rows and labels.votes:
         if len(rows) != len(labels.votes):
             raise DatasetError(
-                f"FERPlus' votes are about other faces: there are {len(labels.votes)} votes for {len(rows)} "
-                "rows"
+                f"the FERPlus votes do not match these faces: there are {len(labels.votes)} votes for "
+                f"{len(rows)} rows"
             ).with_values(expected=f"as many rows as votes, {len(labels.votes)}", got=str(len(rows)))
         rows = dict(zip(rows, labels.votes, strict=True))
     others = [number for number in range(len(intake.paths)) if number not in rows]
@@ -285,7 +285,8 @@ def with_selection(faces: LabelledFaces) -> LabelledFaces:
         for usage, image in zip(faces.usages, faces.images, strict=True)
     ]
     faces.census.remarks.append(
-        f"the data set has no validation images, so {usages.count(SELECTION):,} training images choose the checkpoint"
+        f"the data set has no validation images, so {usages.count(SELECTION):,} training images are used to "
+        "select the checkpoint"
     )
     return replace(faces, usages=tuple(usages))
 

@@ -25,7 +25,7 @@ def join_classifiers(paths: Sequence[Path], out: Path, *, small: bool = False) -
             `out` is one of the inputs.
     """
     if len(paths) < 2:
-        raise ConfigError(f"joining needs at least 2 classifiers, not {len(paths)}").with_values(
+        raise ConfigError(f"at least 2 classifiers are needed to join, not {len(paths)}").with_values(
             expected="at least 2", got=str(len(paths))
         )
     first, *others = parts = [load_classifier(path) for path in paths]

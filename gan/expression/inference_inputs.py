@@ -42,9 +42,9 @@ def open_images(
     """
     parts = [_open_one(path, resolution, progress) for path in paths]
     if not parts:
-        raise DatasetError("no images named", advice="name at least one file or folder").with_values(
-            expected="at least one path", got="none"
-        )
+        raise DatasetError(
+            "no images were specified", advice="specify at least one file or folder"
+        ).with_values(expected="at least one path", got="none")
     digest = hashlib.sha256(b"".join(bytes.fromhex(part.digest) for part in parts)).hexdigest()
     return LabelledFaces(
         images=np.concatenate([part.images for part in parts]),
@@ -65,8 +65,8 @@ def framing_warning(faces: LabelledFaces) -> str | None:
         return None
     which = "the image" if len(faces.images) == 1 else f"about {share:.0%} of the images"
     return (
-        f"no face seems to fill {which}, so the predictions may mean nothing. The classifier does not look for faces. "
-        "Cut them out first with `facechain crop PHOTOS --out FACES`"
+        f"a face does not seem to fill the frame in {which}, so the predictions may be meaningless. The "
+        "classifier does not detect faces, so crop the photographs first with `facechain crop PHOTOS --out FACES`"
     )
 
 

@@ -37,9 +37,9 @@ ALIASES: Final = {
 """Maps other common names of the expression classes to FER2013's."""
 
 NUMBERED_CLASSES: Final = (
-    "classes are given as numbers, which are read in FER2013's order: "
-    f"{', '.join(f'{number} {name}' for name, number in CLASS_NUMBERS.items())}. Other data sets, such as "
-    "AffectNet, number them differently. Write the classes' names instead of numbers to avoid a mix-up"
+    "the classes are numbers, so they are read in FER2013's order: "
+    f"{', '.join((f'{number} {name}' for name, number in CLASS_NUMBERS.items()))}. Other data sets, such as "
+    "AffectNet, number them differently. To avoid a mix-up, use class names instead of numbers"
 )
 
 USAGES: Final = {
@@ -177,7 +177,7 @@ class LabelResolver:
             if rows is None:
                 raise DatasetError(
                     f"{file.path} is not a table of expressions: it starts with {first_line(file)[:80]!r}",
-                    advice="it needs the columns file and name or label",
+                    advice="it needs a `file` column and a `name` or `label` column",
                 ).with_values(expected="columns file and name or label", got=first_line(file))
             values = {row.value(FILE_COLUMNS): row_label(file, row) for row in rows}
             self._tables.append(TableValues(folder=file.path[: -len(name)], values=values))
@@ -230,8 +230,8 @@ def _resolve_label(path: str, row: ExpressionLabel | None) -> ExpressionLabel:
         return ExpressionLabel(number=by_folder, usage=usage, is_numbered=is_numbered)
     if by_folder is not None and row.number is not None and by_folder != row.number:
         raise DatasetError(
-            f"{path} has two classes: {CLASSES[by_folder]} by its folder, and {CLASSES[row.number]} in "
-            f"{LABELS_NAME}"
+            f"{path} has two classes: {CLASSES[by_folder]} according to its folder, and "
+            f"{CLASSES[row.number]} in {LABELS_NAME}"
         ).with_values(
             expected=f"{CLASSES[by_folder]}, its folder", got=f"{CLASSES[row.number]} in {LABELS_NAME}"
         )

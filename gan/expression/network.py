@@ -85,8 +85,8 @@ class ExpressionClassifier(nn.Module):
         """
         if other.config.resolution != self.config.resolution:
             raise ConfigError(
-                f"cannot join classifiers for image sides of {self.config.resolution} and "
-                f"{other.config.resolution}"
+                f"cannot join classifiers with different image sizes ({self.config.resolution} and "
+                f"{other.config.resolution})"
             ).with_values(expected=str(self.config.resolution), got=str(other.config.resolution))
         count = len(self.members) + len(other.members)
         if count > MAX_MEMBERS:

@@ -192,7 +192,7 @@ def _hash(path: Path, number: int, value: object) -> bytes:
 def _check_images(path: Path, images: Sequence[ImageExpression], file_hashes: Sequence[bytes]) -> None:
     if len(images) != len(file_hashes):
         raise DatasetError(
-            f"{path} describes other images: {len(images)} instead of {len(file_hashes)}"
+            f"{path} describes a different set of images: {len(images)} instead of {len(file_hashes)}"
         ).with_values(expected=f"{len(file_hashes)} images", got=str(len(images)))
     for image, expected in zip(images, file_hashes, strict=True):
         if image.file_hash != expected:

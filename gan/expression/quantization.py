@@ -42,7 +42,7 @@ def dequantize_weights(stored: Mapping[str, Tensor]) -> dict[str, Tensor]:
             step = weights.pop(name + STEP, None)
             if step is None or step.shape != (*value.shape[:1], *[1] * (value.ndim - 1)):
                 raise CheckpointError(
-                    f"the classifier's file is damaged: the 8-bit weights {name} lack their scales"
+                    f"the classifier file is damaged: the scales for the 8-bit weights {name} are missing"
                 ).with_values(
                     expected="one for each output", got="none" if step is None else str(tuple(step.shape))
                 )

@@ -124,7 +124,7 @@ class ExpressionRun:
             expected, got = differences(read_document(self.folder / DATASET_FILE) or {}, facts)
             if expected:
                 raise ConfigError(
-                    f"the run was started on other data: it had {expected}, and now has {got}"
+                    f"the run was started on different data: it had {expected}, but now has {got}"
                 ).with_values(expected=expected, got=got)
             self.trainer.restore(load_state(newest))
             rows = [r for r in read_stats(self.folder) if r["images_seen"] <= self.trainer.images_seen]

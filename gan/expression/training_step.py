@@ -204,16 +204,17 @@ class ExpressionTrainer:
         )
         if rescheduled != self.config:
             raise CheckpointError(
-                f"the training state belongs to another configuration ({differences(before, self.config)})",
-                advice="start a new run folder, or drop the options that changed",
+                "the training state was saved with a different configuration "
+                f"({differences(before, self.config)})",
+                advice="use a new run folder, or remove the options that changed",
             ).with_values(
                 expected="the options that it was started with", got=differences(before, self.config)
             )
         limit = min(before.decay_start_images, self.config.decay_start_images)
         if images_seen > limit:
             raise CheckpointError(
-                f"the run's end cannot change once the learning rate falls, which is after {limit} images; "
-                f"the run is at {images_seen}",
+                "cannot change the length of the run once the learning rate has started to decay, which "
+                f"happens after {limit} images; the run is at {images_seen}",
                 advice=f"resume with --images {before.total_images} --decay-share {before.decay_share}",
             ).with_values(expected=f"a state of at most {limit} images", got=f"{images_seen} images")
 

@@ -145,8 +145,8 @@ class Renderer:
         """Generate the images with these indices, which must ascend. Yield each index with its uint8 image (H, W, 3)."""
         if list(indices) != sorted(set(indices)) or not all(0 <= i <= MAX_INDEX for i in indices):
             raise ConfigError(
-                f"generator indices must ascend between 0 and {MAX_INDEX}, but go from {indices[0]} to "
-                f"{indices[-1]}"
+                f"generator indices must be in ascending order between 0 and {MAX_INDEX}, but they run from "
+                f"{indices[0]} to {indices[-1]}"
             ).with_values(
                 expected=f"ascending ones from 0 to {MAX_INDEX}", got=f"{indices[0]} to {indices[-1]}"
             )
@@ -221,8 +221,9 @@ def portrait_options_for(loaded: object, given: PortraitOptions | None) -> Portr
         return given or PortraitOptions()
     if given not in {None, PortraitOptions()}:
         raise ConfigError(
-            "only a portrait generator can draw a chosen kind of person, or one person several times",
-            advice="use --generator portraits, or leave out --with, --per-person and --variety",
+            "only a portrait generator can generate a specific kind of person, or several images of the "
+            "same person",
+            advice="use --generator portraits, or omit --with, --per-person and --variety",
         )
     return None
 

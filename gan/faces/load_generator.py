@@ -202,14 +202,14 @@ def find_generator(source: str | Path) -> Path:
         )
         if not (is_exported or trained.is_file()):
             raise CheckpointError(
-                f"the folder {path} has neither {SAFETENSORS_FILE} nor {ONNX_FILE}",
-                advice="name the generator's file, or the folder of a training run",
+                f"the folder {path} contains neither {SAFETENSORS_FILE} nor {ONNX_FILE}",
+                advice="specify a generator file or the folder of a training run",
             ).with_values(expected="a safetensors file", got=str(path))
         return exported if is_exported else trained
     if not path.is_file():
         raise CheckpointError(
-            f"there is no generator {source}",
-            advice=f"name a file, the folder of a training run, or one of {', '.join(BUILT_IN)}",
+            f"generator not found: {source}",
+            advice=f"specify a file, the folder of a training run, or one of {', '.join(BUILT_IN)}",
         ).with_values(expected="a safetensors file", got=str(source))
     return path
 
@@ -235,15 +235,16 @@ def _is_onnx(path: Path) -> bool:
         start = file.read(10)
     if _is_portrait_training_file(path):
         raise CheckpointError(
-            f"{path} only serves to continue the training of a portrait generator",
-            advice=f"generate with {path.with_name(ONNX_FILE)}, which `facechain train` writes when it ends",
+            f"{path} can only be used to continue training a portrait generator",
+            advice=f"generate with {path.with_name(ONNX_FILE)}, which `facechain train` writes when it finishes",
         )
     if start[8:] == b'{"':
         return False
     if start.startswith(_PICKLE_STARTS):
         raise CheckpointError(
-            f"{path} is a pickle or a zip archive. facechain loads no pickles, because they can run any code",
-            advice=f"export the generator as ONNX, with torch.onnx.export; {EXPORT_ADVICE}",
+            f"{path} is a pickle or a zip archive. facechain does not load pickles, because they can run "
+            "arbitrary code",
+            advice=f"export the generator to ONNX with torch.onnx.export; {EXPORT_ADVICE}",
         ).with_values(expected="a safetensors file", got=str(path))
     return path.suffix.lower() != ".safetensors"
 

@@ -67,11 +67,11 @@ _CUDA_12_ADVICE: Final = (
 )
 _CUDA_TOO_NEW: Final = {
     "CUDA driver version is insufficient": (
-        "NVIDIA's driver is too old for this build's CUDA",
+        "the NVIDIA driver is too old for this build's CUDA version",
         "update the driver (CUDA 13 needs 580 or later, and CUDA 12 needs 525)",
     ),
     "no kernel image is available": (
-        "this build's CUDA does not support the card",
+        "this build's CUDA version does not support the GPU",
         "install a build that does (CUDA 13 needs Turing or later)",
     ),
 }
@@ -149,7 +149,9 @@ class OnnxRenderer:
                 raise _gpu_refusal(error) from error
             raise
         if images.shape[2:] != (generator.height, generator.width):
-            raise CheckpointError(f"{generator.path} makes images of several sizes", advice=EXPORT_ADVICE)
+            raise CheckpointError(
+                f"{generator.path} produces images of different sizes", advice=EXPORT_ADVICE
+            )
         pixels = np.empty((len(images), generator.height, generator.width, 3), dtype=np.uint8)
         step = max(1, _ROUNDED_PIXELS // (generator.height * generator.width))
         for start in range(0, len(images), step):
@@ -186,10 +188,10 @@ def load_onnx_generator(path: Path, *, any_range: bool = False) -> OnnxGenerator
     dimension, about = _latent_dimension(network, path), _about(network)
     is_portraits = about.get("format") == portrait_code.FORMAT
     if is_portraits and dimension != portrait_code.DIMENSION:
-        raise CheckpointError(f"{path} is no portrait generator: its input has {dimension} numbers")
+        raise CheckpointError(f"{path} is not a portrait generator: its input has {dimension} values")
     if "format" in about and not is_portraits:
         raise CheckpointError(
-            f"{path} has the format {about['format']!r:.80}, which this release of facechain does not know"
+            f"{path} uses the format {about['format']!r:.80}, which this release of facechain does not support"
         )
     latents, before = _trial_latents(RANGE_IMAGES, dimension, is_portraits=is_portraits), resident_bytes()
     height, width = _trial_size(network, path, latents, any_range=any_range or is_portraits)
@@ -218,7 +220,8 @@ def _latent_dimension(network: OnnxNetwork, path: Path) -> int:
             return int(shape[1])
     found = "; ".join(f"{item.name!r}, a {item.type} of shape {item.shape}" for item in inputs) or "none"
     raise CheckpointError(
-        f"{path} must have one float32 input of shape (N, D), with a fixed D and an N that is free or at most {MAX_FIXED_BATCH}, but it has {found:.300}",
+        f"{path} must have one float32 input of shape (N, D), where D is fixed and N is dynamic or at most "
+        f"{MAX_FIXED_BATCH}, but it has {found:.300}",
         advice=EXPORT_ADVICE,
     )
 
@@ -261,7 +264,7 @@ def _trial_size(network: OnnxNetwork, path: Path, latents: Floats, *, any_range:
     pairs = (_run(network, pair, path, one_by_one=True) for pair in np.split(latents, len(latents) // 2))
     first = next(pairs)
     if np.array_equal(first[0], first[1]):
-        raise CheckpointError(f"{path} is no generator: it gives the same image for different inputs")
+        raise CheckpointError(f"{path} is not a generator: it returns the same image for different inputs")
     if not any_range:
         check_value_range(chain([first], pairs), path)
     return first.shape[2], first.shape[3]
@@ -278,7 +281,7 @@ def _run(network: OnnxNetwork, latents: Floats, path: Path, *, one_by_one: bool 
             outputs = network.outputs(**{latent.name: part})
         except ValueError as error:
             raise CheckpointError(
-                f"{path} fails on {group} latent vectors: {error!s:.300}",
+                f"{path} failed on {group} latent vectors: {error!s:.300}",
                 advice="if it was exported for one image at a time, use --micro-batch 1",
             ) from error
         except MemoryError as error:
@@ -303,14 +306,12 @@ def _checked_images(outputs: list[Any], count: int, path: Path) -> Floats:
             f"{getattr(item, 'dtype', 'a list')} {getattr(item, 'shape', '')}" for item in outputs
         )
         raise CheckpointError(
-            f"{path} must give one float output of shape ({count}, 3, H, W), with at most {MAX_SIDE} pixels a "
-            f"side, but it gives {found:.300}",
+            f"{path} must return one float output of shape ({count}, 3, H, W), with at most {MAX_SIDE} "
+            f"pixels per side, but it returns {found:.300}",
             advice=EXPORT_ADVICE,
         )
     if not np.isfinite(images).all():
-        raise CheckpointError(
-            f"{path} gives values that are not finite numbers", advice="export it in float32"
-        )
+        raise CheckpointError(f"{path} returns values that are not finite", advice="export it in float32")
     return images.astype(np.float32, copy=False)
 
 
@@ -330,7 +331,7 @@ def _on_gpu(generator: OnnxGenerator, micro_batch: int) -> OnnxNetwork:
         ):
             return network
         del network  # frees the GPU's memory for the next attempt
-    raise ValueError("its portraits differ from those of a CPU")
+    raise ValueError("its portraits differ from those generated on a CPU")
 
 
 def _is_gpu_trouble(error: BaseException | None) -> bool:
@@ -354,7 +355,8 @@ def _gpu_refusal(error: BaseException) -> ConfigError:
     elif isinstance(error, MemoryError) or re.search(GPU_OUT_OF_MEMORY, reason):
         return GpuFullError(
             "ONNX Runtime cannot use a GPU: it is out of memory",
-            advice="try again when other programs have freed it, or lower --micro-batch, or use --device cpu",
+            advice="try again when other programs have freed GPU memory, lower --micro-batch, or use "
+            "--device cpu",
         )
     elif is_cuda_failure(reason):
         reason = reason.partition(" ; GPU=")[0][-300:]  # CUDA's own words follow the name of a layer

@@ -82,8 +82,9 @@ def kept_image(path: Path, pixels: Pixels) -> bytes | None:
 
 def _other_images(path: Path) -> ConfigError:
     return ConfigError(
-        f"the output folder {path.parent} already contains images that this run would not make, such as {path.name}",
-        advice="choose another --out, or repeat the earlier run's --seed and options",
+        f"the output folder {path.parent} already contains images that this run would not generate, such as "
+        f"{path.name}",
+        advice="choose another --out, or use the same --seed and options as the earlier run",
     )
 
 
@@ -98,9 +99,9 @@ def own_leftovers(out: Path, *, has_table: bool) -> list[Path]:
     names = sorted(path.name for path in out.iterdir())
     if taken := [name for name in names if name.lower() in written and name not in leftovers]:
         raise ConfigError(
-            f"the output folder {out} already contains {' and '.join(taken)}, which `generate` did not write or "
-            "which has been changed",
-            advice="move that away, or choose another --out",
+            f"the output folder {out} already contains {' and '.join(taken)}, which `generate` did not write "
+            "or which someone has since changed",
+            advice="move the existing content elsewhere, or choose another --out",
         )
     return [out / name for name in leftovers]
 

@@ -59,7 +59,7 @@ class Portraits:
         self._seed = seed if isinstance(seed, bytes) else parse_seed(str(seed))
         if len(self._seed) != SEED_BYTES:
             raise ConfigError(
-                f"the seed has {len(self._seed)} bytes", advice=f"give {SEED_BYTES} bytes, or any text"
+                f"the seed is {len(self._seed)} bytes long", advice=f"pass {SEED_BYTES} bytes, or any string"
             ).with_values(expected=f"{SEED_BYTES} bytes", got=str(len(self._seed)))
         restrictions = [restrictions] if isinstance(restrictions, str) else restrictions
         self._options = PortraitOptions.parse(restrictions, per_person=per_person, variety=variety)
@@ -83,5 +83,5 @@ class Portraits:
 
     def _position(self, index: int) -> int:
         if not -len(self) <= operator.index(index) < len(self):
-            raise IndexError(f"there is no image {index} among {len(self)} portraits")
+            raise IndexError(f"image index {index} is out of range for {len(self)} portraits")
         return self._indices[index]

@@ -55,7 +55,7 @@ def training_crop(generator: object) -> SquareCrop | None:
     except (EOFError, KeyError, TypeError, ValueError, zipfile.BadZipFile) as error:
         raise CheckpointError(
             f"cannot read the framing of the training images from {labels if recorded is None else generator.path}",
-            advice="restore that file from a copy",
+            advice="restore that file from a backup",
         ) from error
 
 

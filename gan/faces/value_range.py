@@ -52,7 +52,7 @@ def check_value_range(trials: Iterable[NDArray[np.float32]], path: Path) -> None
         if outside <= OUTLIER_SHARE and dark >= DARK_SHARE:
             return
     message = (
-        f"{path} gives values from {low:.2f} to {high:.2f}, but they must be in [-1, 1], with -1 for black"
+        f"{path} returns values from {low:.2f} to {high:.2f}, but they must be in [-1, 1], with -1 for black"
     )
     if far_outside > OUTLIER_SHARE or low > -_ROUNDING:
         raise CheckpointError(message, advice=_ADVICE)

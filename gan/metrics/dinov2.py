@@ -29,7 +29,10 @@ SHA256: Final = {
     "config.json": "1809f83e3bdb1609a501a610ad4a742f4fd8ae44d72ca4aa0df52d1f2ac8628d",
     WEIGHTS_FILE: "ae1e99fcefd534ed978cdeb8326f08030c96e28b7a81ffcbc98a857c84d14be1",
 }
-_BY_HAND: Final = f"put {' and '.join(SHA256)} from huggingface.co/{REPOSITORY} into a folder, and name it with --dinov2-weights"
+_BY_HAND: Final = (
+    f"download {' and '.join(SHA256)} from huggingface.co/{REPOSITORY} into a folder, and pass that "
+    "folder with --dinov2-weights"
+)
 
 
 def open_dinov2(folder: Path | None, device: torch.device = CPU) -> Callable[[Tensor], Tensor]:
@@ -47,7 +50,7 @@ def open_dinov2(folder: Path | None, device: torch.device = CPU) -> Callable[[Te
         import transformers
     except ImportError as error:
         raise MissingPackageError(
-            "DINOv2 needs the package transformers, which is not installed",
+            "DINOv2 requires the `transformers` package, which is not installed",
             advice=install_advice("dinov2"),
         ) from error
     folder = folder or _download()
@@ -76,7 +79,7 @@ def _check_file(path: Path, expected: str) -> None:
         raise CheckpointError(f"cannot read {path}: {error.strerror}", advice=_BY_HAND) from error
     if digest != expected:
         raise CheckpointError(
-            f"{path} is not {path.name} of {REPOSITORY}: its SHA-256 is {digest}, not {expected}",
+            f"{path} does not match {path.name} from {REPOSITORY}: its SHA-256 is {digest}, not {expected}",
             advice=_BY_HAND,
         ).with_values(expected=expected, got=digest)
 

@@ -213,17 +213,17 @@ def _split(faces: FaceSet, loaded: AnyGenerator, options: EvaluationOptions) -> 
     side = loaded.width
     if loaded.height != side:
         raise CheckpointError(
-            f"only square images can be evaluated, and {loaded.path} makes {side}x{loaded.height}"
+            f"only square images can be evaluated, but {loaded.path} produces {side}x{loaded.height}"
         )
     if faces.resolution != side:
         raise DatasetError(
-            f"the faces have another size than the generator's: {faces.resolution} pixels instead of {side}"
+            f"the faces do not match the generator's image size: {faces.resolution} pixels instead of {side}"
         ).with_values(expected=f"{side}x{side}", got=str(faces.resolution))
     training, held_out = split_by_identity(faces.named_by(loaded.people), holdout_share=options.holdout_share)
     least = min(len(training), len(held_out), options.count)
     if least < LEAST_IMAGES:
         raise DatasetError(
-            f"too few faces to evaluate with: {options.count} generated, {len(held_out)} held-out and "
+            f"too few faces for an evaluation: {options.count} generated, {len(held_out)} held-out and "
             f"{len(training)} training faces; at least {LEAST_IMAGES} of each are needed"
         ).with_values(
             expected=f"at least {LEAST_IMAGES} generated, held-out and training faces",
@@ -272,7 +272,7 @@ def _judge(
     config = from_json(str(state.get("config")))
     if config != loaded.config:
         raise CheckpointError(
-            f"the training state {path} belongs to another run than the generator"
+            f"the training state {path} and the generator come from different runs"
         ).with_values(expected=loaded.config.preset, got=str(path))
     discriminator = make_discriminator(config.discriminator)
     discriminator.load_state_dict(state_tensors(state, "discriminator"))

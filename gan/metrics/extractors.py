@@ -317,7 +317,7 @@ def _load_inception(weights: Path) -> torch.nn.Module:
     except Exception as error:  # torch raises a dozen unrelated types for a damaged file
         first = str(error).splitlines()[0] if str(error) else type(error).__name__
         raise ConfigError(
-            f"{weights} does not contain weights of Inception ({first:.300})", advice=f"use {INCEPTION_FILE}"
+            f"{weights} does not contain Inception weights ({first:.300})", advice=f"use {INCEPTION_FILE}"
         ).with_values(expected=INCEPTION_FILE, got=f"{weights}: {first}") from error
     return module
 

@@ -24,7 +24,7 @@ WEIGHTS: Final = PublishedWeights(
     repository=REPOSITORY,
     revision="393d84cc85c467d8fbc0dc81a65c04e87a32572c",
     sha256="9c452c63a67fd03a38a78c401ba12d4be0e926df63c93403de3a29f6df20fefb",
-    by_hand=f"name {FILE} of huggingface.co/{REPOSITORY} with --torchvision-weights",
+    by_hand=f"download {FILE} from huggingface.co/{REPOSITORY} and pass it with --torchvision-weights",
 )
 SIDE: Final = 299
 RESIZER: Final = f"torch-bilinear-{SIDE}"

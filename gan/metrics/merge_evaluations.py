@@ -54,7 +54,7 @@ def join_earlier(
     for name in MATCHING_FIELDS:
         if earlier.get(name) != found.facts[name]:
             raise ReportError(
-                f"the earlier evaluation has another {name}: {earlier.get(name)} instead of "
+                f"the earlier evaluation has a different {name}: {earlier.get(name)} instead of "
                 f"{found.facts[name]}"
             ).with_values(expected=str(found.facts[name]), got=str(earlier.get(name)))
     own = {measure.name for measure in found.measures}
@@ -85,7 +85,8 @@ def earlier_share(earlier: Mapping[str, Any], limit: Callable[[float], float]) -
         return None
     if limit(share) < share:
         raise ReportError(
-            f"the earlier evaluation took a share of {share:g} of the people for held out, but the run held out only {limit(share):g}",
+            f"the earlier evaluation assumed a hold-out share of {share:g}, but the run held out only "
+            f"{limit(share):g}",
             advice="measure everything again, without --beside",
         )
     return share
@@ -95,7 +96,8 @@ def check_out_folder(folder: Path, loaded: AnyGenerator) -> None:
     """Raise `ReportError` if an evaluation of `loaded` in `folder` would replace the records of another generator."""
     if (folder / SAFETENSORS_FILE).is_file() and file_digest(find_generator(folder)) != loaded.digest:
         raise ReportError(
-            f"{folder} has another generator than {loaded.path}, whose records the evaluation would replace",
+            f"{folder} contains a different generator from {loaded.path}, and the evaluation would replace "
+            "its records",
             advice="choose another --out",
         )
 

@@ -66,7 +66,7 @@ class ModelFile:
             module.load_state_dict(dict(self.weights))
         except RuntimeError as error:
             raise CheckpointError(
-                f"{self.path} does not fit its own configuration: {error!s:.300}"
+                f"{self.path} does not match its own configuration: {error!s:.300}"
             ).with_values(got=str(error)) from error
         module.eval().requires_grad_(requires_grad=False)
 
@@ -238,7 +238,7 @@ def state_to_resume(run: Path, *, resume: bool) -> Path | None:
     if newest is None and resume:
         raise ConfigError(
             f"there is nothing to resume: {run} has no checkpoint",
-            advice="check --out, or leave --resume out to start",
+            advice="check --out, or omit --resume to start a new run",
         )
     return newest
 
@@ -263,7 +263,7 @@ def state_tensors(state: Mapping[str, object], name: str) -> dict[str, Tensor]:
     """Return the `state_dict` that a training state stores under `name`."""
     tensors = state.get(name)
     if not isinstance(tensors, dict):
-        raise CheckpointError(f"the training state is damaged: it lacks the part {name}").with_values(
+        raise CheckpointError(f"the training state is damaged: its {name} part is missing").with_values(
             expected=name, got=str(sorted(state))
         )
     return tensors

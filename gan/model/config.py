@@ -108,7 +108,7 @@ class GeneratorConfig:
         _check_layers(self.resolution, self.attention, self.depth)
         if (self.family is Family.DCGAN) == (self.norm is Norm.NONE):
             raise ConfigError(
-                f"generator.norm={self.norm} does not fit the family {self.family}",
+                f"generator.norm={self.norm} cannot be used with the {self.family} family",
                 advice="use none for residual and portrait, and batch or group for dcgan",
             ).with_values(
                 expected="none for the residual family, batch or group for dcgan",
@@ -171,7 +171,7 @@ class LossConfig:
     def __post_init__(self) -> None:
         if self.single_pass and self.kind is not LossKind.RPGAN:
             raise ConfigError(
-                f"loss.single_pass needs the loss {LossKind.RPGAN}, not {self.kind}"
+                f"loss.single_pass requires the {LossKind.RPGAN} loss, not {self.kind}"
             ).with_values(expected=f"the loss {LossKind.RPGAN}", got=str(self.kind))
 
     @property
@@ -354,11 +354,12 @@ class TrainingConfig:
             )
         if self.adapt and self.flip:
             raise ConfigError(
-                "adaptation reads each face once and does not mirror it", advice="set flip=false"
+                "adaptation reads each face only once, so it cannot use mirrored images",
+                advice="set flip=false",
             )
         if self.privacy.active and not self.adapt:
             raise ConfigError(
-                "this preset cannot be private: its moments come from real faces without noise",
+                "this preset cannot be trained privately: its moments are computed from real faces without noise",
                 advice="use --preset ppsa-adapt",
             )
 
@@ -390,7 +391,7 @@ class TrainingConfig:
             ).with_values(expected="64 hex digits, or nothing", got=self.start_sha256)
         if self.start_parts and hash_of_parts(self.start_parts) != self.start_sha256:
             raise ConfigError(
-                "start_sha256 is not the hash of start_parts", advice="let --from set both"
+                "start_sha256 does not match the hash of start_parts", advice="let --from set both"
             ).with_values(expected="hashes that start_sha256 fits", got=self.start_parts)
         if not 0 <= self.discriminator_lead_images <= self.total_images:
             raise ConfigError(
@@ -426,7 +427,7 @@ def hash_of_parts(parts: str) -> str:
     """
     if not re.fullmatch(rf"[0-9a-f]{{64}}( [0-9a-f]{{64}}){{0,{MAX_START_PARTS - 1}}}", parts):
         raise ConfigError(
-            f"a run can start from at most {MAX_START_PARTS} generators, each named by its SHA-256"
+            f"a run can start from at most {MAX_START_PARTS} generators, each identified by its SHA-256"
         ).with_values(expected=f"up to {MAX_START_PARTS} hashes of files", got=parts)
     return hashlib.sha256(bytes.fromhex(parts)).hexdigest()
 
@@ -453,7 +454,7 @@ def _check_resolution(resolution: int, doublings: int) -> None:
     if BASE_RESOLUTION << doublings != resolution:
         raise ConfigError(
             f"the widths give a resolution of {BASE_RESOLUTION << doublings}, not {resolution}",
-            advice="give one width per doubling",
+            advice="specify one width for each doubling of the resolution",
         ).with_values(
             expected=f"widths that take {BASE_RESOLUTION} to {resolution}", got=f"{doublings} widths"
         )

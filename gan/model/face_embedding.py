@@ -130,8 +130,7 @@ def weights_path() -> Path:
     spec = importlib.util.find_spec(PACKAGE)  # importing it would need an old setuptools
     if spec is None or not spec.submodule_search_locations:
         raise MissingPackageError(
-            f"the face embedding is not installed: neither {kept} nor the package face-recognition-models "
-            "exists",
+            f"the face embedding is not installed: found neither {kept} nor the `face-recognition-models` package",
             advice=install_advice("face"),
         ).with_values(expected=f"{kept}, or the package face-recognition-models")
     return Path(spec.submodule_search_locations[0]) / FILE

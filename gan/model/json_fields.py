@@ -74,9 +74,9 @@ def assign_field(fields: dict[str, Any], assignment: str) -> None:
     """Apply an assignment such as `loss.penalty_start=0.1` to nested `fields`, or raise `ConfigError`."""
     path, separator, text = assignment.partition("=")
     if not separator:
-        raise ConfigError(f"{assignment} is not an assignment", advice="write FIELD=VALUE").with_values(
-            expected="FIELD=VALUE", got=assignment
-        )
+        raise ConfigError(
+            f"{assignment} is not an assignment", advice="use the form FIELD=VALUE"
+        ).with_values(expected="FIELD=VALUE", got=assignment)
     *parts, last = path.strip().split(".")
     target: Any = fields
     for part in parts:

@@ -27,7 +27,7 @@ UNITS_KEY: Final = "units"
 def require_onnx() -> None:
     """Raise `MissingPackageError` if onnx, which saves the networks, is missing. Call this before hours of training."""
     if importlib.util.find_spec("onnx") is None:
-        raise MissingPackageError("the package onnx is not installed", advice=install_advice("onnx"))
+        raise MissingPackageError("the `onnx` package is not installed", advice=install_advice("onnx"))
 
 
 def load_portrait_weights(path: Path) -> LoadedGenerator:
@@ -47,7 +47,7 @@ def load_portrait_weights(path: Path) -> LoadedGenerator:
         metadata = {entry.key: entry.value for entry in model.metadata_props}
         about, units = (json.loads(metadata.get(key, "{}")) for key in (METADATA_KEY, UNITS_KEY))
         if about.get("format") != FORMAT:
-            raise ValueError("`facechain train --preset portraits` did not write it")
+            raise ValueError("it was not written by `facechain train --preset portraits`")
         config = from_json(json.dumps(about["config"]))
         module = make_generator(config.generator)
         stored = {tensor.name: tensor for tensor in model.graph.initializer if not tensor.external_data}

@@ -274,9 +274,9 @@ def slow_start_notice(config: TrainingConfig) -> str:
     """
     if config.privacy.active and not config.adapt:
         return (
-            "private training from random weights gives no usable faces on a CPU. Published runs took hundreds of "
-            "thousands of steps with batches of 2,048 on GPUs. To adapt a public generator instead, use "
-            f"--preset {PPSA_ADAPT.preset} --from celeba-32"
+            "private training from random weights does not produce usable faces on a CPU. Published runs "
+            "took hundreds of thousands of steps with batches of 2,048 on GPUs. To adapt a public generator "
+            f"instead, use --preset {PPSA_ADAPT.preset} --from celeba-32"
         )
     if config.preset != PPSA_PAPER.preset or config.start_sha256:
         return ""

@@ -42,7 +42,8 @@ class PublishedWeights:
             digest = hashlib.file_digest(file, "sha256").hexdigest()
         if digest != self.sha256:
             raise CheckpointError(
-                f"{path} is not {FILE} of {self.repository}: its SHA-256 is {digest}, not {self.sha256}",
+                f"{path} does not match {FILE} from {self.repository}: its SHA-256 is {digest}, not "
+                f"{self.sha256}",
                 advice=self.by_hand,
             ).with_values(expected=self.sha256, got=digest)
         return load_file(path)
@@ -58,7 +59,7 @@ class PublishedWeights:
             return download_once(self.repository, FILE, revision=self.revision)
         except ImportError as error:
             raise MissingPackageError(
-                f"cannot download {self.network} without the package huggingface-hub ({error})",
+                f"cannot download {self.network} without the `huggingface-hub` package ({error})",
                 advice=Step(self.by_hand, ", or ", install_advice("pretrained")),
             ).with_values(expected="the package huggingface-hub", got=str(error)) from error
         except (

@@ -19,7 +19,7 @@ WEIGHTS: Final = published_weights.PublishedWeights(
     repository=REPOSITORY,
     revision=REVISION,
     sha256=SHA256,
-    by_hand=f"name {FILE} of huggingface.co/{REPOSITORY} with --resnet-weights",
+    by_hand=f"download {FILE} from huggingface.co/{REPOSITORY} and pass it with --resnet-weights",
 )
 
 

@@ -28,7 +28,8 @@ WEIGHTS: Final = PublishedWeights(
     repository=REPOSITORY,
     revision="7e2c55630205e1266030f18370f4c6ed1a514b52",
     sha256="79c03c635cdfd798a364a9d8c4e5c0b7255b975ea2c9616046d4f77ab01435aa",
-    by_hand=f"save {FILE} of huggingface.co/{REPOSITORY} as {LOCAL_FILE} in hub/checkpoints of $TORCH_HOME (~/.cache/torch)",
+    by_hand=f"download {FILE} from huggingface.co/{REPOSITORY} and save it as {LOCAL_FILE} in "
+    "$TORCH_HOME/hub/checkpoints (by default, $TORCH_HOME is ~/.cache/torch)",
 )
 INPUT_SIDE: Final = 112
 """The side of the images that portrait training shows to the network, in pixels."""

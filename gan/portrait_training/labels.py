@@ -117,7 +117,7 @@ def read_labels(run: Path) -> PortraitLabels | None:
             stored = {field.name: found[field.name] for field in fields(PortraitLabels)}
     except (OSError, EOFError, KeyError, ValueError, zipfile.BadZipFile) as error:
         raise CheckpointError(
-            f"cannot read the labels {path}: {error}", advice="delete the file, and training makes it again"
+            f"cannot read the labels {path}: {error}", advice="delete the file; training will create it again"
         ) from error
     return PortraitLabels(**stored | {"digest": str(stored["digest"])})
 
@@ -139,8 +139,8 @@ def label_portraits(
     chosen = choose_photographs(measured, attributes, max(KEPT_SHARE, LARGE_FACES / len(faces)))
     if chosen.sum() < FACES_MIN:
         raise DatasetError(
-            f"only {chosen.sum()} of the {len(faces):,} images of {faces.source} show a roughly frontal face from "
-            f"close up, lit and in colour, but at least {FACES_MIN} are needed",
+            f"only {chosen.sum()} of the {len(faces):,} images in {faces.source} are well-lit colour "
+            f"close-ups of a roughly frontal face, but at least {FACES_MIN} are needed",
             advice="train on FairFace with padding 0.25, or on the output of `facechain crop`",
         )
     framing, rows, embeddings = _framing(measured.placement[chosen]), np.flatnonzero(chosen), []

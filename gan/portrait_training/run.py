@@ -63,8 +63,8 @@ def open_labels(
         faces = faces.subset(np.array([image is not None for image in published]))
         if not len(faces):
             raise DatasetError(
-                f"{data} has FairFace's labels, but none of the images that they name in a folder 'train'",
-                advice="unpack the images into the folder that holds the tables",
+                f"{data} contains FairFace's labels, but none of the listed images are in a 'train' folder",
+                advice="unpack the images into the folder that contains the label tables",
             )
     known = None if published is None else [image for image in published if image is not None]
     return label_portraits(faces, known, detector(), FaceEmbedding().to(device.torch_device), on_images)
@@ -84,7 +84,7 @@ class PortraitRun(TrainingRun):
     def _make_trainer(self, config: TrainingConfig, device: Device, *, compiled: bool) -> Trainer:
         if len(self.training) < max(config.batch, FACES_MIN):
             raise DatasetError(
-                f"only {len(self.training)} good photographs are left for training, fewer than a batch of "
+                f"only {len(self.training)} usable photographs are left for training, fewer than a batch of "
                 f"{config.batch}"
             )
         labels, rows = self._labels, self._labels.rows_of(self.training)

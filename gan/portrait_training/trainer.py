@@ -105,10 +105,10 @@ class PortraitTrainer(Trainer):
         compiled: bool = False,
     ) -> None:
         if compiled:
-            raise ConfigError("a portrait generator cannot be compiled", advice="leave --compile out")
+            raise ConfigError("a portrait generator cannot be compiled", advice="omit --compile")
         if config.batch % (NEW_EVERY * group.size):
             raise ConfigError(
-                f"a batch of {config.batch} portraits cannot be divided",
+                f"a batch of {config.batch} portraits cannot be divided evenly",
                 advice=f"use a multiple of {NEW_EVERY * group.size}, as in --set batch={4 * NEW_EVERY * group.size}",
             )
         self._optimizers: list[MuonAndAdam] = []

@@ -23,13 +23,13 @@ from facechain.gan.training.train_generator import DEFAULT_HOLDOUT_SHARE, Traini
 from .attack_metrics import MIN_PEOPLE
 
 NOT_ALIGNED: Final = (
-    "these images are probably not aligned faces: many have no face at the place and size at which the built-in "
-    "generator draws it. Training uses the central square of each image as it is. For ordinary photographs, and for "
-    "CelebA's frames of 178x218 pixels, run `facechain crop PHOTOS --out FACES` first"
+    "these images are probably not aligned faces: many have no face at the position and size that the "
+    "built-in generator uses. Training takes the central square of each image without aligning it. For "
+    "ordinary photographs, and for CelebA's 178x218 images, run `facechain crop PHOTOS --out FACES` first"
 )
 UNKNOWN_PEOPLE: Final = (
-    "ε holds per image. Some images name nobody, so the ε of a person is unknown: it is much larger for someone who "
-    "is in several images"
+    "ε applies per image. Some images are not assigned to a person, so the ε per person is unknown; it is "
+    "much larger for anyone who appears in several images"
 )
 
 
@@ -64,11 +64,11 @@ def later_steps(run: TrainingRun, faces: FaceSet) -> Iterator[str]:
     training, held_out = (len(np.unique(people_of(side))) for side in (run.training, run.held_out))
     if min(training, held_out) < MIN_PEOPLE:
         yield (
-            f"privacy-report will refuse this data set: it needs {MIN_PEOPLE} people or unnamed images both in "
-            f"training and held out, and there are {training:,} and {held_out:,}"
+            "privacy-report will refuse this data set: the training and held-out sets each need "
+            f"{MIN_PEOPLE} people or unnamed images, but they have {training:,} and {held_out:,}"
         )
     elif not (any(run.training.identities) or any(run.held_out.identities)):
-        yield "privacy-report will test single images only, because nobody is named"
+        yield "privacy-report will test only individual images, because no people are named"
     if error := _filter_refusal(run, faces, run.holdout_share if share else DEFAULT_HOLDOUT_SHARE):
         yield f"produce --reference will refuse this data set: {error}. Without --reference, a batch has no release filter"
 

@@ -321,8 +321,8 @@ def _records_of(folder: Path) -> tuple[StageRecord, ...]:
     trained = training_record(read_stages(folder / STAGE_FILE))
     if trained is not None and trained.artifact != generator.digest:
         raise PrivacyError(
-            f"{folder / STAGE_FILE} describes another generator than {generator.path}",
-            advice=f"to measure a checkpoint, name its own folder in {_run_of(folder) / 'checkpoints'}",
+            f"{folder / STAGE_FILE} describes a different generator from {generator.path}",
+            advice=f"to measure a checkpoint, specify its folder in {_run_of(folder) / 'checkpoints'}",
         )
     return stages
 
@@ -334,8 +334,8 @@ def _chosen_portraits(folder: Path, about: Mapping[str, str], faces: FaceSet) ->
     labels = read_labels(folder)
     if labels is None:
         raise PrivacyError(
-            f"{folder} does not say which photographs it was trained on: {LABELS_FILE} is missing",
-            advice="run `facechain train --resume` on it, which makes that file again",
+            f"{folder} does not record which photographs it was trained on: {LABELS_FILE} is missing",
+            advice="run `facechain train --resume` on it to create that file again",
         )
     return labels.portraits(faces)
 
@@ -371,13 +371,13 @@ def _calibration(
 def _discriminator(folder: Path, loaded: LoadedGenerator) -> tuple[torch.nn.Module | None, tuple[str, ...]]:
     """Load the discriminator that was trained with this generator. If there is none, return None and the reason."""
     if loaded.config.matching_side or loaded.images_seen <= loaded.config.discriminator_lead_images:
-        return None, ("discriminator: the generator has learned nothing from it",)
+        return None, ("discriminator: the generator has not learned anything from it",)
     newest = newest_state(folder)
     if newest is None:
         return None, ("discriminator: no training state in the run folder",)
     state = load_state(newest)
     if int(str(state["step"])) * loaded.config.batch != loaded.images_seen:
-        return None, ("discriminator: the training state is of another step than the generator",)
+        return None, ("discriminator: the training state and the generator are from different steps",)
     module = make_discriminator(loaded.config.discriminator)
     module.load_state_dict(state_tensors(state, "discriminator"))
     return module, ()

@@ -39,7 +39,10 @@ from .set_people import Separation, labelled_tones, measured_tone, separate
 
 CAPTION: Final = "left: an image of the set; right: the closest real face"
 LABEL_LETTERS: Final = 30
-UNNAMED_STRANGERS: Final = "some real images name nobody, so a held-out face may match its own person, and chance may be lower than stated"
+UNNAMED_STRANGERS: Final = (
+    "some real images are not assigned to a person, so a held-out face may match another image of the "
+    "same person, and the chance rate may be lower than stated"
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -131,16 +134,19 @@ def open_set(path: Path, data: Path, sheet: Path, *, folders_are_people: bool | 
     images, real = folder.path.resolve(), data.resolve()
     is_subfolder = images.name == IMAGES and (images.parent / METADATA_FILE).is_file()
     whole = images.parent if is_subfolder or batch_at(images.parent) else images
-    for place, harm in ((whole, "may be passed on with it"), (real, "would become part of that data set")):
+    for place, harm in (
+        (whole, "could be shared along with the set"),
+        (real, "would become part of that data set"),
+    ):
         if sheet.resolve().is_relative_to(place):
             raise ConfigError(
                 f"the sheet {sheet} shows real people, and in {place} it {harm}",
-                advice="name another --sheet",
+                advice="choose another --sheet",
             )
     if real in images.parents or images in real.parents:
         raise ConfigError(
-            f"one of {path} and {data} lies inside the other, so images would match themselves",
-            advice="name separate folders",
+            f"{path} and {data} overlap (one is inside the other), so images would match themselves",
+            advice="use separate folders",
         )
     sheet.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     return folder
@@ -184,7 +190,7 @@ def report_on_set(
         found.add(part)
         on_progress("compare", len(found.pairs) + len(found.unreadable), len(folder.names))
     if not found.pairs:
-        raise DatasetError(f"no image of {folder.path} can be read: {next(iter(found.unreadable.values()))}")
+        raise DatasetError(f"cannot read any image in {folder.path}: {next(iter(found.unreadable.values()))}")
     pairs = sorted(found.pairs, key=_closeness, reverse=True)
     matches = [pair for pair in pairs if pair.by]
     without_face = [pair.image for pair in found.pairs if pair.similarity is None]

@@ -85,7 +85,9 @@ def named_files(path: Path, names: Collection[str]) -> Iterator[File]:
             missing -= own
             yield file
     if missing:
-        raise DatasetError(f"{path} changed while it was read", advice="wait until it is complete")
+        raise DatasetError(
+            f"{path} changed while it was being read", advice="try again once it has stopped changing"
+        )
 
 
 def sample_images(path: Path) -> Iterator[Pixels]:

@@ -36,9 +36,7 @@ VECTOR_LENGTHS: Final = range(8, 4097)
 FILE_BYTES_MAX: Final = 2**31
 """The most that one file of Protocol Buffers, and so of ONNX, can have."""
 RGB: Final = 3
-FORM_ADVICE: Final = (
-    "name an ONNX file that takes one aligned face of 112x112 pixels and returns one vector, as ArcFace does"
-)
+FORM_ADVICE: Final = "specify an ONNX file that takes one aligned face of 112x112 pixels and returns one vector, as ArcFace does"
 
 Face: TypeAlias = tuple[Pixels, Array]
 """An RGB image, and the five landmarks of a face in it."""
@@ -133,10 +131,10 @@ class OnnxRecognizer:
             return []  # ONNX Runtime says what is wrong with the file
         for name in names:
             if Path(name).is_absolute() or ".." in Path(name).parts:
-                raise self._refusal(f"it names weights outside its folder, in {name!r:.80}")
+                raise self._refusal(f"it refers to weights outside its folder, in {name!r:.80}")
             if not (self.path.parent / name).is_file():
                 raise ConfigError(
-                    f"the recogniser {self.path} keeps weights in the file {name!r:.80}, which is missing",
+                    f"the recogniser {self.path} stores its weights in the file {name!r:.80}, which is missing",
                     advice="put that file into the recogniser's folder",
                 )
         return [self.path.parent / name for name in names]
@@ -155,7 +153,7 @@ class OnnxRecognizer:
         if not (is_image and all(side in INPUT_SIDES for side in sides)):
             raise self._refusal(f"its input has the shape {shape!s:.80}")
         if kind != "tensor(float)":
-            raise self._refusal(f"its input is a {kind}, and not of 32-bit floats")
+            raise self._refusal(f"its input is a {kind}, not a tensor of 32-bit floats")
         return name, has_planes, sides[0], sides[1]
 
     def _crop(self, image: Pixels, landmarks: Array) -> Pixels:
@@ -170,10 +168,10 @@ class OnnxRecognizer:
                 **{self._input: image.transpose(0, 3, 1, 2) if self._has_planes else image}
             )
         except ValueError as error:
-            raise self._refusal(f"it fails on one face ({error!s:.200})") from error
+            raise self._refusal(f"it failed on a single face ({error!s:.200})") from error
         vector = np.squeeze(output)
         if vector.ndim != 1 or len(vector) not in VECTOR_LENGTHS or vector.dtype.kind != "f":
-            raise self._refusal(f"it returns {vector.dtype} values of the shape {list(np.shape(output))}")
+            raise self._refusal(f"it returns {vector.dtype} values of shape {list(np.shape(output))}")
         if not np.isfinite(vector).all():
             raise self._refusal("it returns values that are not finite")
         return vector.astype(np.float32)

@@ -76,23 +76,24 @@ def try_recognizer(reader: FaceReader, path: Path, faces: FaceSet) -> Trial:
         needed, strong, second = EDITS_FOUND_MIN, EDITS_FOUND_STRONG, "an edited copy of the photograph"
     if len(pairs) < PAIRS_MIN:
         raise FilterError(
-            f"a face is found in only {len(pairs)} of {len(found)} images that were tried of {faces.source}",
-            advice="name upright photographs of real people",
+            f"a face was found in only {len(pairs)} of the {len(found)} images sampled from {faces.source}",
+            advice="use upright photographs of real people",
         )
     recognizer = reader.recognizer
     share = _set_best_form(recognizer, pairs).share_found
     result = (
-        f"it recognises {second} for only {share:.0%} of {len(pairs)} people with its best input "
-        f"({recognizer.form}), even if {FALSE_MATCH_RATE:.0%} of strangers may match"
+        f"it recognises {second} for only {share:.0%} of {len(pairs)} people with its best input format "
+        f"({recognizer.form}), even when {FALSE_MATCH_RATE:.0%} of pairs of different people are allowed to match"
     )
     if share < needed:
         raise FilterError(
-            f"{recognizer.path} cannot tell the people of {faces.source} apart: {result}",
-            advice="name a trained face recogniser, and check that the data set's names or folders are people",
+            f"{recognizer.path} cannot tell the people in {faces.source} apart: {result}",
+            advice="use a trained face recogniser, and check that the data set's names or folders "
+            "correspond to people",
         )
     warning = (
-        f"{recognizer.path} is weak on {faces.source}, and will miss people: {result}. It may expect another range of "
-        "values or another alignment"
+        f"{recognizer.path} performs poorly on {faces.source} and will miss some people: {result}. It may "
+        "expect a different input range or alignment"
     )
     return Trial(window=Window.of([face for face, _ in pairs]), warnings=(warning,) if share < strong else ())
 

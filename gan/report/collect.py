@@ -209,7 +209,8 @@ def find_run(name: Path) -> Path:
     if str(name) == CELEBA_32.name:
         return ASSETS
     raise ReportError(
-        f"there is no run folder {name}", advice=f"name the --out of `facechain train`, or {CELEBA_32.name}"
+        f"run folder not found: {name}",
+        advice=f"specify the --out folder of `facechain train`, or {CELEBA_32.name}",
     )
 
 
@@ -235,7 +236,7 @@ def _missing(
             anchored,
             "the ledger's receipt: facechain submit --batch BATCH --wait 1 --json > FILE, then --receipt FILE",
         ),
-        (has_stats, "statistics of the training: the generator came without its run"),
+        (has_stats, "training statistics: the generator's run folder is not available"),
     )
     return [line for there, line in lines if not there]
 
@@ -294,7 +295,9 @@ def _receipt(
     if receipt is None or document is None:
         return {}, ()
     if batch is None:
-        raise ReportError("--receipt needs the batch that it belongs to", advice="add --batch BATCH")
+        raise ReportError(
+            "--receipt requires the batch that the receipt belongs to", advice="add --batch BATCH"
+        )
     try:
         content = _extract_receipt(document)
         items = {str(item["label"]): dict(item) for item in content["stages"] if item["id"] is not None}
@@ -353,7 +356,7 @@ def _pictures(sources: Sources, evaluation: Path, parts: Sequence[SubmittedPart]
         "samples": (samples[-1] if samples else None, SAMPLES_CAPTION),
         "losses": (run / LOSSES_FILE, "losses and scores over images seen"),
         "roc": (evaluation / ROC_FILE, "the discriminator on held-out people and fresh fakes"),
-        "levels": (evaluation / PIXELS_FILE, "levels of each colour in generated faces and held-out people"),
+        "levels": (evaluation / PIXELS_FILE, "colour levels in generated and held-out faces"),
     }
     if batch is not None:
         clusters = batch / CLUSTERING_FOLDER
@@ -379,11 +382,15 @@ def _drawn(sources: Sources, parts: Sequence[SubmittedPart]) -> dict[str, Report
         drawn["samples"] = _embedded(sample_grid(faces, columns=SAMPLE_COLUMNS), SAMPLES_CAPTION)
     if sources.real is not None:
         grid = sample_grid(sources.real[:REAL_FACES], columns=REAL_COLUMNS)
-        caption = "photographs of people that training never saw: the data set's terms apply to this page"
+        caption = (
+            "photographs of people who were not used for training; the data set's terms apply to this page"
+        )
         drawn["real"] = _embedded(grid, caption)
     sheet = registered_sheet(sources.batch, parts) if sources.batch is not None and parts else None
     if sheet is not None:
-        caption = "faces spread over the batch, each with its block and the first digits of its pixels' hash"
+        caption = (
+            "faces sampled from across the batch, each with its block and the first digits of its pixel hash"
+        )
         drawn["sheet"] = _embedded(sheet, caption)
     return drawn
 

@@ -23,22 +23,24 @@ CLAIMS: Final = (
     PaperClaim(
         topic="Inception score",
         paper="13.99",
-        remark="Other models of CelebA score 1.7 to 3.9, and CIFAR-10's own images 11.24: a set without "
-        "ImageNet's classes cannot reach it. Compare this run's score only with that of the real faces.",
+        remark="Other CelebA models score 1.7 to 3.9, and CIFAR-10's own images score 11.24, so a data set "
+        "without ImageNet's classes cannot reach this figure. Compare this run's score only with "
+        "that of the real faces.",
         figures=("inception_score", "is_*"),
     ),
     PaperClaim(
         topic="Fréchet distance",
         paper="35.50, called the state of the art",
-        remark="SNGAN has 5.71 and diffusion GANs 1.69 on CelebA at 64x64; the paper gives neither the number "
-        "of images, nor the resizing method, nor the weights, and its formula lacks a square. "
-        "Distances in the features of another network are not comparable.",
+        remark="SNGAN scores 5.71 and diffusion GANs 1.69 on CelebA at 64x64. The paper does not state the "
+        "number of images, the resizing method or the weights, and its formula is missing a square. "
+        "Distances measured with a different feature network are not comparable.",
         figures=("fid", "fd_*"),
     ),
     PaperClaim(
         topic="Kernel distance, precision, recall, density, coverage",
         paper="none",
-        remark="Precision says how many generated faces look real, recall how many real faces have a counterpart.",
+        remark="Precision measures how many generated faces look real, and recall how many real faces have "
+        "a generated counterpart.",
         figures=("kid", "kd_*", "precision_*", "recall_*", "density_*", "coverage_*"),
     ),
     PaperClaim(
@@ -74,14 +76,14 @@ CLAIMS: Final = (
     PaperClaim(
         topic="Reconstruction error, time to encode and decode",
         paper="MSE .0037; 11.6 and 18.2 ms",
-        remark="There is no encoder and there are no pairs: neither can be measured. The times to encode an "
-        "image as PNG and to compute its commitment are shown instead.",
+        remark="Neither can be measured, because there is no encoder and there are no image pairs. The "
+        "times to encode an image as PNG and to compute its commitment are shown instead.",
         figures=("codec",),
     ),
     PaperClaim(
         topic="Training",
         paper="8 h 27 min, 200 images a second on an RTX 3090",
-        remark="At .77 GFLOP an image that is 0.4% of the card's capacity, so loading the data was the "
+        remark="At .77 GFLOP per image, that is 0.4% of the GPU's capacity, so loading the data was the "
         "bottleneck.",
         figures=("training",),
     ),
@@ -101,20 +103,21 @@ CLAIMS: Final = (
     PaperClaim(
         topic="Mining",
         paper="1 h 14 min at four zeros",
-        remark="For all images that would be 3 million hashes a second, which the printed code does not reach; and the printed "
-        "string leaves the previous hash out, so that its blocks form no chain.",
+        remark="For all images, that would be 3 million hashes per second, which the paper's code does not "
+        "reach. The hashed string in the paper also omits the previous hash, so its blocks do not "
+        "form a chain.",
         figures=("mining",),
     ),
     PaperClaim(
         topic="“Privacy-preserving”, “anonymised”",
         paper="claimed",
-        remark="No noise, no bound, no filter and no test is described. See the section Privacy for this run.",
+        remark="The paper describes no noise, bound, filter or test. For this run, see the Privacy section.",
         figures=("privacy",),
     ),
     PaperClaim(
         topic="Seven expressions",
         paper="described, no result",
-        remark="CelebA has no labels of expressions, so an accuracy on generated faces cannot exist.",
+        remark="CelebA has no expression labels, so accuracy on generated faces cannot be measured.",
         figures=("expression",),
     ),
 )

@@ -59,21 +59,21 @@ def check_evaluation(
     """
     trained = _trained_generator(stages)
     if trained is not None and trained != generator:
-        raise ReportError(f"{folder / STAGE_FILE} belongs to another generator than the run's").with_values(
-            expected=generator, got=trained
-        )
+        raise ReportError(
+            f"{folder / STAGE_FILE} belongs to a different generator from the run's"
+        ).with_values(expected=generator, got=trained)
     if document is None:
         return
     if document.get("generator_sha256") != generator:
-        raise ReportError(f"{folder / REPORT_FILE} belongs to another generator than the run's").with_values(
-            expected=generator, got=str(document.get("generator_sha256") or "none")
-        )
+        raise ReportError(
+            f"{folder / REPORT_FILE} belongs to a different generator from the run's"
+        ).with_values(expected=generator, got=str(document.get("generator_sha256") or "none"))
     verdicts = document.get("discriminator")
     if isinstance(verdicts, dict) and not all(
         isinstance(verdicts.get(name), dict) for name in MEASURED_VERDICTS
     ):
         raise ReportError(
-            f"{folder / REPORT_FILE} was written by an earlier release and lacks confidence intervals",
+            f"{folder / REPORT_FILE} was written by an earlier release and has no confidence intervals",
             advice="run facechain evaluate again",
         )
 
@@ -82,7 +82,7 @@ def check_batch(folder: Path, stages: Sequence[StageRecord], *, generator: str) 
     """Raise `ReportError` unless the batch was made by the generator with this hash."""
     trained = _trained_generator(stages)
     if trained != generator:
-        raise ReportError(f"{folder} was made by another generator than the run's").with_values(
+        raise ReportError(f"{folder} was made by a different generator from the run's").with_values(
             expected=generator, got=trained or "none"
         )
 
@@ -100,7 +100,7 @@ def check_receipt(receipt: Path, told: Mapping[str, Any], records: Records) -> N
     named = str(told.get("group"))
     if ends[-1] != len(records) or group_id(roots).hex() != named:
         raise ReportError(
-            f"{receipt} is the receipt of another batch (group {named}, {ends[-1]} images)"
+            f"{receipt} is the receipt for a different batch (group {named}, {ends[-1]} images)"
         ).with_values(
             expected=f"the group of {len(records)} images that is in the folder",
             got=f"group {named} of {ends[-1]} images",

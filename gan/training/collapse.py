@@ -46,8 +46,8 @@ class CollapseWatch:
         self._collapsed = self._collapsed + 1 if low else 0
         if self._collapsed >= COLLAPSED_CHECKPOINTS:
             raise CollapseError(
-                f"the generator collapsed by image {images_seen}: its faces have only {share:.2%} of the "
-                f"variety of real ones, at {self._collapsed} checkpoints in a row",
+                f"the generator collapsed after {images_seen} images: its faces have only {share:.2%} of the "
+                f"variety of real faces, and variety has been too low for {self._collapsed} checkpoints in a row",
                 advice="start a new run from an earlier checkpoint, with a lower learning rate or a higher penalty",
             ).with_values(
                 expected=f"at least {COLLAPSED_SHARE:.0%} of the variety of real faces",

@@ -43,7 +43,8 @@ class ProcessGroup:
         """Return this process's slice of a global batch of size `batch`."""
         if batch % self.size:
             raise ConfigError(
-                f"a batch of {batch} cannot be shared evenly", advice=f"use a multiple of {self.size}"
+                f"a batch of {batch} cannot be divided evenly among the processes",
+                advice=f"use a multiple of {self.size}",
             ).with_values(expected=f"a multiple of {self.size}", got=str(batch))
         part = batch // self.size
         return slice(self.rank * part, (self.rank + 1) * part)
@@ -99,7 +100,7 @@ def open_group(*, cuda: bool) -> Iterator[ProcessGroup]:
         rank, size, local = (int(os.environ[name]) for name in LAUNCHED)
     except (KeyError, ValueError) as error:
         raise ConfigError(
-            f"incomplete launch of several processes ({error})",
+            f"the environment for multi-process training is incomplete ({error})",
             advice=f"use torchrun, which sets {', '.join(LAUNCHED)}",
         ).with_values(
             expected=f"{', '.join(LAUNCHED)} in the environment, as torchrun sets them", got=str(error)

@@ -86,7 +86,7 @@ class MatchingTrainer(Trainer):
         super().__init__(config, images, device, group=group, compiled=compiled)
         if len(images) < IMAGES_PER_AXIS:
             raise DatasetError(
-                f"too few faces to match moments: {len(images)} of the {IMAGES_PER_AXIS} needed"
+                f"too few faces for moment matching: found {len(images)}, but {IMAGES_PER_AXIS} are needed"
             ).with_values(expected=f"at least {IMAGES_PER_AXIS}", got=str(len(images)))
         self._teachers = self._open_teachers()
         self._moments: dict[str, tuple[RealMoments, GeneratedMoments]] = {}

@@ -41,7 +41,11 @@ class ResumedSettings:
             "--dp-unit": str(config.privacy.unit),
         }
         return [
-            *(f"{name} {value} (it has {own[name]})" for name, value in given.items() if value != own[name]),
+            *(
+                f"{name} {value} (the run uses {own[name]})"
+                for name, value in given.items()
+                if value != own[name]
+            ),
             *(f"--set {text}" for text in assignments if override(config, (text,)) != config),
         ]
 

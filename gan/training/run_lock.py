@@ -29,7 +29,7 @@ def lock_run_folder(folder: Path) -> Iterator[None]:
     except BlockingIOError as error:
         raise ConfigError(
             f"the run folder {folder} is in use by another training process",
-            advice="wait for it to end, or choose another --out",
+            advice="wait for it to finish, or choose another --out",
         ) from error
     with lock:
         yield

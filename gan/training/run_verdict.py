@@ -73,8 +73,8 @@ class RunVerdict:
 
     def describe_variety(self) -> str:
         """Return a sentence on the variety."""
-        text = f"the faces have {self.variety:.0%} of the variety of real ones"
-        return text if self.is_varied else f"{text}, so they are much alike"
+        text = f"the generated faces have {self.variety:.0%} of the variety of real faces"
+        return text if self.is_varied else f"{text}, so they look very similar to each other"
 
     def describe_losses(self) -> str:
         """Return a sentence on the equilibrium, with the figures behind it."""

@@ -89,8 +89,9 @@ class StartingWeights:
             digests = [stage.artifact.hex() for stage in stages if stage.stage_type is StageType.DATASET]
             if private_digest in (*digests, (read_document(folder / DATASET_FILE) or {}).get("digest")):
                 raise PrivacyError(
-                    f"the generator in {folder} was trained on this data set, so the stated ε would not protect it",
-                    advice="start from a generator that was trained on other, public faces",
+                    f"the generator in {folder} was trained on this data set, so the stated ε would not "
+                    "protect the data",
+                    advice="start from a generator that was trained on a different, public data set",
                 )
 
     def check_overlap(self, faces: FaceSet) -> tuple[str, ...]:
@@ -111,25 +112,29 @@ class StartingWeights:
         """
         if config.start_sha256 != self.sha256:
             raise ConfigError(
-                f"start_sha256 is {config.start_sha256 or 'empty'}, but the starting weights have "
+                f"start_sha256 is {config.start_sha256 or 'empty'}, but the hash of the starting weights is "
                 f"{self.sha256}"
             ).with_values(expected=self.sha256, got=config.start_sha256 or "none")
         if config.generator != self.generator.config.generator:
             raise ConfigError(
-                "the run cannot start from this generator, whose shape differs "
+                "cannot start from this generator: its architecture differs from the run's "
                 f"({differences(self.generator.config.generator, config.generator)})",
-                advice="choose its preset",
+                advice="use the preset that the generator was trained with",
             ).with_values(expected=str(config.generator), got=str(self.generator.config.generator))
         if self.state is not None and config.discriminator != self.generator.config.discriminator:
             raise ConfigError(
-                "the run cannot start from this discriminator, whose shape differs "
+                "cannot start from this discriminator: its architecture differs from the run's "
                 f"({differences(self.generator.config.discriminator, config.discriminator)})",
-                advice="start from the run's generator.safetensors: then the discriminator starts from scratch",
+                advice="start from that run's generator.safetensors instead, which trains the discriminator "
+                "from scratch",
             ).with_values(expected=str(config.discriminator), got=str(self.generator.config.discriminator))
 
 
 def _check_overlap(generator: LoadedGenerator, faces: FaceSet) -> Iterator[str]:
-    unchecked = "the overlap with the training images of {} was not checked, because {}. ε does not protect an image that is among them"
+    unchecked = (
+        "could not check for overlap with the training images of {}, because {}. ε does not protect any "
+        "image that is among them"
+    )
     if (built_in := built_in_generator(generator.digest)) is not None:
         yield unchecked.format(built_in.name, "facechain has no list of them")
         return
@@ -138,17 +143,23 @@ def _check_overlap(generator: LoadedGenerator, faces: FaceSet) -> Iterator[str]:
     if shared is None:
         yield unchecked.format(generator.path, f"{run / LIST_FILE} is missing or damaged")
     elif not _is_of_run(generator, run):
-        yield unchecked.format(generator.path, f"the list in {run} is that of another run")
+        yield unchecked.format(generator.path, f"the list in {run} belongs to a different run")
     elif shared and not config.privacy.active:
         raise PrivacyError(
             f"the generator in {run} was trained without privacy on {shared:,} of these images, so the stated ε "
             "would not protect them",
-            advice="start from a generator that was trained on other, public faces, or leave those images out",
+            advice="start from a generator that was trained on a different, public data set, or remove "
+            "those images",
         )
     elif shared:
-        yield f"the private run in {run} has also trained on {shared:,} of these images. For them, its ε adds to the stated one"
+        yield (
+            f"the private run in {run} was also trained on {shared:,} of these images. For those images, "
+            "its ε adds to the ε stated for this run"
+        )
     if config.start_sha256:
-        yield unchecked.format(f"the generator from which {generator.path} started", "its run is not known")
+        yield unchecked.format(
+            f"the generator from which {generator.path} started", "its training run is unknown"
+        )
 
 
 def _is_of_run(generator: LoadedGenerator, run: Path) -> bool:
@@ -211,7 +222,7 @@ def _mean(generators: Sequence[LoadedGenerator]) -> StartingWeights:
     for other in generators[1:]:
         if other.config.generator != first.config.generator:
             raise ConfigError(
-                f"cannot average {first.path} and {other.path}: the generators have different shapes"
+                f"cannot average {first.path} and {other.path}: the generators have different architectures"
             ).with_values(expected=str(first.config.generator), got=str(other.config.generator))
     weights = [generator.module.state_dict() for generator in generators]
     mean = {name: torch.stack([part[name].float() for part in weights]).mean(dim=0) for name in weights[0]}

@@ -101,9 +101,9 @@ class Trainer:
             return self.generator, self.discriminator
         if self.config.loss.penalised:
             raise ConfigError(
-                f"the loss of {self.config.preset} cannot be compiled, because its R1 and R2 penalties "
-                "differentiate twice",
-                advice="leave --compile out",
+                f"cannot compile the loss of {self.config.preset}: its R1 and R2 penalties need second "
+                "derivatives",
+                advice="omit --compile",
             ).with_values(
                 expected="a loss without penalties: torch.compile does not differentiate twice",
                 got=f"{self.config.preset} with R1 and R2",
@@ -120,7 +120,8 @@ class Trainer:
         if start is None:
             if self.config.start_sha256:
                 raise ConfigError(
-                    "start_sha256 is set without weights to start from", advice="use --from, which sets it"
+                    "start_sha256 is set, but there are no weights to start from",
+                    advice="use --from, which sets it",
                 ).with_values(expected="--from, which sets it", got="none")
             return
         start.check(self.config)
@@ -308,8 +309,9 @@ class Trainer:
         before = from_json(str(state.get("config")))
         if before != self.config:
             raise CheckpointError(
-                f"the training state belongs to another configuration ({differences(before, self.config)})",
-                advice="start a new run folder, or drop the options that changed",
+                "the training state was saved with a different configuration "
+                f"({differences(before, self.config)})",
+                advice="use a new run folder, or remove the options that changed",
             ).with_values(
                 expected="the options that it was started with", got=differences(before, self.config)
             )

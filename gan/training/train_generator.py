@@ -256,8 +256,8 @@ class TrainingRun:
             return variety(self.training.images[:VARIETY_IMAGES])
         if not self.heldout_images:
             raise PrivacyError(
-                "private training is monitored on held-out people only, but nobody is held out",
-                advice="raise the hold-out share",
+                "private training can be monitored only on held-out people, but none are held out",
+                advice="raise --holdout-share",
             )
         return variety(self.held_out.images[:VARIETY_IMAGES])
 
@@ -305,8 +305,8 @@ class TrainingRun:
         if expected:
             fault = describe_split_fault(known, self._faces)
             raise ConfigError(
-                f"the run was started on other data: it had {expected}, and now has {got}",
-                advice=f"{fault}; start a new one" if fault else "",
+                f"the run was started on different data: it had {expected}, but now has {got}",
+                advice=f"{fault}; start a new run" if fault else "",
             ).with_values(expected=expected, got=got)
 
     def _dataset_facts(self) -> dict[str, object]:

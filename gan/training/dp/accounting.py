@@ -99,8 +99,8 @@ def sample_rate(*, batch: int, records: int) -> float:
     """
     if batch > MAX_SAMPLE_RATE * records:
         raise PrivacyError(
-            f"too few records to train on privately: {records} of the {math.ceil(batch / MAX_SAMPLE_RATE)} "
-            f"that a batch of {batch} needs",
+            f"too few records for private training: found {records}, but a batch of {batch} needs "
+            f"{math.ceil(batch / MAX_SAMPLE_RATE)}",
             advice="use more data or a smaller batch",
         ).with_values(
             expected=f"at least {math.ceil(batch / MAX_SAMPLE_RATE)} for a batch of {batch}", got=str(records)
@@ -138,7 +138,7 @@ def spending(mechanism: Mechanism, steps: int) -> Spending:
             prv = float(tight.get_epsilon(mechanism.delta, eps_error=EPSILON_ERROR))
         except ValueError as error:
             raise PrivacyError(
-                f"ε cannot be computed at δ = {mechanism.delta:g} ({error})", advice="raise --dp-delta"
+                f"cannot compute ε at δ = {mechanism.delta:g} ({error})", advice="raise --dp-delta"
             ) from error
         rdp = float(loose.get_epsilon(mechanism.delta))
     if not prv <= rdp * (1 + DISAGREEMENT) + 2 * EPSILON_ERROR:

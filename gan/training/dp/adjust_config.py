@@ -32,7 +32,7 @@ def private_recipe(config: TrainingConfig) -> TrainingConfig:
         )
     if config.start_sha256:
         raise ConfigError(
-            "private training cannot start from trained weights, which may reveal faces",
+            "private training cannot start from pretrained weights, because they may reveal faces",
             advice="to start from a public generator, use --preset ppsa-adapt",
         ).with_values(
             expected="random ones, which no face has touched", got=f"start_sha256={config.start_sha256}"
@@ -58,19 +58,20 @@ def changes(before: TrainingConfig) -> tuple[str, ...]:
     notes = []
     if before.loss.kind is not LossKind.BCE and not before.adapt:
         notes.append(
-            "loss: relativistic pairing shows the generator scores of real images; "
-            "non-saturating cross-entropy without smoothed labels instead"
+            "loss: using non-saturating cross-entropy without label smoothing, because relativistic pairing "
+            "would expose the scores of real images to the generator"
         )
     if before.loss.penalised and not before.adapt:
-        notes.append("R1 and R2 are off: they differentiate twice, which gradients per record do not allow")
+        notes.append(
+            "R1 and R2 are disabled, because they need second derivatives, which per-record gradients "
+            "do not support"
+        )
     if before.discriminator.init is not Init.DCGAN and not before.adapt:
         notes.append(
-            "the discriminator starts with DCGAN's small weights, so that clipping leaves more of its gradients"
+            "the discriminator starts with DCGAN's small weights, so that less of its gradient is lost to clipping"
         )
     if before.bf16:
-        notes.append(
-            "float32 instead of bfloat16: clipping bounds what is computed, so it is computed exactly"
-        )
+        notes.append("using float32 instead of bfloat16, so that gradient clipping is computed accurately")
     return tuple(notes)
 
 
@@ -78,7 +79,7 @@ def check_recipe(config: TrainingConfig) -> None:
     """Raise ConfigError if a configuration has settings that differentially private training cannot support."""
     if with_init(private_recipe(config), config.discriminator.init) != config:  # an older run keeps its own
         raise ConfigError(
-            "this is not a configuration for private training "
+            "this configuration is not suitable for private training "
             f"({'; '.join(changes(config)) or config.preset})",
             advice="apply private_recipe first",
         ).with_values(

@@ -109,8 +109,8 @@ def _run(network: nn.Module, images: Tensor, loss: Loss) -> list[_LayerPass]:
     flat = all(inputs.dim() == 2 for layer, inputs, _ in seen if isinstance(layer, nn.Linear))
     if not flat or of_layers != [id(weight) for weight in network.parameters()]:
         raise ConfigError(
-            f"{type(network).__name__} cannot be trained privately: it may only have convolutions and linear "
-            "layers that run once, in the order of their parameters"
+            f"{type(network).__name__} cannot be trained privately: it must consist only of convolutional "
+            "and linear layers that each run once, in the order of their parameters"
         ).with_values(
             expected="convolutions and linear layers that run once, in the order of their parameters",
             got=type(network).__name__,

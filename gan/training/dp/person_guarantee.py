@@ -21,10 +21,10 @@ It is present only if the run has a differential privacy guarantee per person.
 
 SEVERAL_FOLDERS: Final = "a person with several folders, because people were guessed from folder names"
 GUESS_UNUSED: Final = (
-    "a private run does not guess people from folder names, because one more file could change the guess for all "
-    "images. Photographs of one person may be both trained on and held out, so privacy-report cannot test "
-    "whole people. If each folder is a person, start "
-    "again with --folders-are-people"
+    "a private run does not guess people from folder names, because adding one file could change the guess "
+    "for every image. Photographs of the same person may end up in both the training and held-out sets, so "
+    "privacy-report cannot test at the person level. If each folder is one person, start again with "
+    "--folders-are-people"
 )
 
 
@@ -110,8 +110,9 @@ def person_guarantee(guarantee: Mapping[str, object], faces: FaceSet, training: 
 
     epsilon = group_epsilon(guarantee, images=images)
     sentence = (
-        f"ε = {guarantee['dp_epsilon']} holds per image. For the person with the most training images ({images:,}), "
-        f"ε is up to {epsilon:,} at the same δ. To protect whole people, train with --dp-unit identity"
+        f"ε = {guarantee['dp_epsilon']} applies per image. For the person with the most training images "
+        f"({images:,}), ε is up to {epsilon:,} at the same δ. To protect each person rather than each image, "
+        "train with --dp-unit identity"
     )
     return PersonGuarantee(
         facts={"dp_person_images": images, "dp_person_epsilon": epsilon}, warnings=(*warnings, sentence)

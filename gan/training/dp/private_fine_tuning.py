@@ -61,8 +61,8 @@ class PrivateAdaptingTrainer(AdaptingTrainer):
         noise = privacy.noise_multiplier or least
         if noise < least:
             raise PrivacyError(
-                f"privacy.noise_multiplier={noise:g} is too little noise for ε = {privacy.epsilon:g}",
-                advice=f"leave it out, or set at least {least:g}",
+                f"privacy.noise_multiplier={noise:g} is too low for ε = {privacy.epsilon:g}",
+                advice=f"omit the setting, or set it to at least {least:g}",
             )
         super().__init__(
             replace(config, privacy=replace(privacy, noise_multiplier=noise)), faces.images, device

@@ -88,7 +88,7 @@ def require_secret(secret: Secret | None) -> Secret:
     """
     if secret is None:
         raise PrivacyError(
-            "the secret of this run is gone: secret/noise.key is missing from the run folder",
+            "this run's secret key, secret/noise.key, is missing from the run folder",
             advice="start a new run, because repeating the steps since the checkpoint would spend the "
             "privacy budget twice",
         )

@@ -83,7 +83,7 @@ def records_of(faces: FaceSet, unit: PrivacyUnit) -> list[Indices]:
     unnamed = faces.identities.count("")
     if unnamed:
         raise PrivacyError(
-            f"a guarantee per person needs the person of every image, but {unnamed} images have none",
+            f"a per-person guarantee requires an identity for every image, but {unnamed} images have none",
             advice="add their identities to labels.csv, or give each person a folder and add --folders-are-people",
         ).with_values(expected="an identity for each image in labels.csv", got=f"{unnamed} images without")
     people = faces.images_by_person()
@@ -117,7 +117,7 @@ def open_secret(folder: Path, *, group: ProcessGroup, compiled: bool) -> Secret 
             support.
     """
     if group.size > 1 or compiled:
-        raise ConfigError("private training runs only in one process, without --compile").with_values(
+        raise ConfigError("private training must run in a single process, without --compile").with_values(
             expected="one process, without --compile",
             got=f"{group.size} processes" + (", compiled" if compiled else ""),
         )
@@ -171,8 +171,8 @@ class PrivateTrainer(Trainer):
         """
         if self.step >= self._allowed:
             raise PrivacyError(
-                f"the privacy budget is spent: ε = {self.config.privacy.epsilon:g} allows {self._allowed} "
-                "steps"
+                f"the privacy budget is spent: ε = {self.config.privacy.epsilon:g} allows only "
+                f"{self._allowed} steps"
             ).with_values(
                 expected=f"at most {self._allowed} steps at ε = {self.config.privacy.epsilon:g}",
                 got=f"step {self.step + 1}",
@@ -336,12 +336,12 @@ class PrivateTrainer(Trainer):
         expected = [[self.mechanism.noise_multiplier, self.mechanism.sample_rate, self.step]]
         if state.get("dp_history") != expected:
             raise CheckpointError(
-                f"the accountant's history in the checkpoint is {state.get('dp_history')}, but this run's is "
-                f"{expected}"
+                f"the privacy accountant's history in the checkpoint is {state.get('dp_history')}, but this "
+                f"run expects {expected}"
             ).with_values(expected=str(expected), got=str(state.get("dp_history")))
         self._drawn = str(state.get(DRAWS, BY_POSITION if self.step else PER_RECORD))
         known = state.get("dp_secret")
         if self._secret is not None and known and known != self._secret.fingerprint:
             raise CheckpointError(
-                "secret/noise.key is the secret of another run", advice="restore this run's key"
+                "secret/noise.key belongs to a different run", advice="restore this run's key"
             ).with_values(expected=str(known), got=self._secret.fingerprint)

@@ -217,7 +217,7 @@ def test_option_is_off_by_default_and_refused_for_a_private_batch(produced, caps
     assert b"published_labels" not in (produced / "plain/batch.json").read_bytes()
     for option in ("--private", "--encrypt"):
         assert produce(produced, "private", "--publish-labels", option) != 0
-        assert "labels can be names" in capsys.readouterr().err
+        assert "omit --publish-labels" in capsys.readouterr().err
 
 
 def test_labels_beyond_the_limit_are_refused_before_the_images_are_read(produced, capsys, monkeypatch):

@@ -95,10 +95,10 @@ def test_stranger_with_only_the_link_regenerates_a_trained_model_offline(
     said("train --data photos --out run --preset tiny --images 64")
     produce = f"{PRODUCE} --generator run --false-match-rate 0.0001 --holdout-share 0.5"
     text = said(f"{produce} --reference others --first 10 --out wrong")
-    assert "warning: release filter: the reference has other faces" in text
+    assert "warning: release filter: the reference set includes none" in text
     assert "compared with other faces, and not with the training data" in page(link_in(text))
     text = said(f"{produce} --reference photos --publish-model --out batch")
-    for phrase in ("reveal its training faces", "redraw an erased image", "has all of the training data"):
+    for phrase in ("reveal its training faces", "redraw an erased image", "all of the training data"):
         assert phrase in text
     link, weights = link_in(text), Path("run/generator.safetensors").read_bytes()
     assert [path.read_bytes() for path in stored()] == [weights]
@@ -154,7 +154,7 @@ def test_only_a_public_batch_of_an_own_generator_publishes_its_model(said):
     for option in ("--private", "--encrypt"):
         assert "private or encrypted" in said(f"{OWN} --publish-model {option} --out other", 3)
         assert "private or encrypted" in said(f"submit --batch batch {option} {SIGNED}", 3)
-    assert "--images has none" in said(
+    assert "--publish-model requires a generator" in said(
         f"{PRODUCE} --images batch/images --model m --publish-model --out other", 3
     )
     assert "has no effect" in said(f"{PRODUCE} --generator portraits --publish-model --out built-in")

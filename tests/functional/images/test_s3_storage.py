@@ -223,7 +223,7 @@ def test_a_producer_stores_its_images(url):
     store = ImageStore(url)
     store.check()
     assert store.get(store.put(ONE.data)) == ONE.data
-    with pytest.raises(ImageStoreError, match="has no bucket"):
+    with pytest.raises(ImageStoreError, match=r"bucket .* does not exist"):
         ImageStore("s3://mistyped/faces").check()
 
 

@@ -44,7 +44,7 @@ def test_the_same_command_submits_a_private_batch_after_an_outage(silent, data_d
     assert run([*command, "--api", silent]) == 4
     (kept,) = (data_dir / "seeds").glob("*.seed")
     assert str(kept) in capsys.readouterr().err
-    assert "already exists, with 2 private images" in refusal(capsys, *OWN, "--out", "batch")
+    assert "already exists and contains 2 private images" in refusal(capsys, *OWN, "--out", "batch")
     seed = output(capsys, *command)["seed"]
     assert seed == kept.read_text().strip()
     audit = ("audit", "batch/images/00000001.png", "--regenerate", "--generator", "g.onnx", "--seed", seed)

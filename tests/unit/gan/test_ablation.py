@@ -67,7 +67,7 @@ def test_a_folder_of_another_budget_is_not_mixed_in(
     options = study.AblationOptions(images=8, seeds=1, count=5, clusters=2, holdout_share=0.4)
     study.run_trainings(TINY, FACES, network, tmp_path, options=options, device=cpu)
     other = study.AblationOptions(images=8, seeds=1, count=6, clusters=2, holdout_share=0.4)
-    with pytest.raises(ConfigError, match="another budget"):
+    with pytest.raises(ConfigError, match="different budget"):
         study.run_trainings(TINY, FACES, network, tmp_path, options=other, device=cpu)
 
 
@@ -99,10 +99,10 @@ def test_training_within_clusters_is_a_further_variant_with_curves(tmp_path, cpu
     for row in rows:
         assert list(row.curves[0]) == [str(TINY.batch), str(2 * TINY.batch)]
         assert row.curves[0][str(2 * TINY.batch)] == round(row.distances[0], 3)
-    with pytest.raises(ConfigError, match="another budget"):
+    with pytest.raises(ConfigError, match="different budget"):
         study.run_trainings(TINY, FACES, network, tmp_path, options=replace(options, clusters=3), device=cpu)
     (tmp_path / "within-clusters-0/row.json").unlink()
-    with pytest.raises(ConfigError, match="another budget"):
+    with pytest.raises(ConfigError, match="different budget"):
         study.run_trainings(TINY, FACES, network, tmp_path, options=replace(options, clusters=3), device=cpu)
 
 

@@ -136,7 +136,7 @@ def test_auto_skips_a_card_that_cannot_compute(run_folder, tmp_path, caplog):
     with pretend_cuda(TOO_OLD) as machine:
         assert run(["generate", "--checkpoint", str(run_folder), "--count", "2", "--out", str(tmp_path)]) == 0
     assert set(machine.convolutions) == {"cpu"}
-    assert "cannot compute on GPU 0 (CUDA error: no kernel image" in caplog.text
+    assert "cannot use GPU 0 (CUDA error: no kernel image" in caplog.text
     assert ("device", "cpu") in read_stages(tmp_path / "stage.json")[-1].details
     with pretend_cuda(TOO_OLD, A100) as machine:
         device = open_device("auto", bf16=True)
@@ -181,7 +181,8 @@ def test_each_process_of_torchrun_selects_its_own_card(joined):
 
 
 @pytest.mark.parametrize(
-    "cards, error, text", [((A100,), ConfigError, "no GPU 1"), ((A100, TOO_OLD), DeviceError, "on GPU 1")]
+    "cards, error, text",
+    [((A100,), ConfigError, "no GPU 1"), ((A100, TOO_OLD), DeviceError, "cannot use GPU 1")],
 )
 def test_a_process_of_torchrun_without_a_card_stops_before_it_joins(joined, cards, error, text):
     with pretend_cuda(*cards), pytest.raises(error, match=text), open_group(cuda=True):

@@ -186,7 +186,7 @@ def test_a_resumed_run_ends_with_the_same_model(finished, data, tmp_path, monkey
 def test_a_run_is_neither_overwritten_nor_continued_with_other_options(finished, data):
     with pytest.raises(ConfigError, match="add --resume"):
         train_anonymizer(data, finished[0], detector, **STEPS)
-    with pytest.raises(ConfigError, match="started with other data or options"):
+    with pytest.raises(ConfigError, match="different data or options"):
         train_anonymizer(data, finished[0], detector, **STEPS, seed=1, resume=True)
 
 
@@ -199,7 +199,7 @@ def test_attributes_are_read_as_celeba_writes_them(split, tmp_path):
     expected = [[1, 0, 0, 0], [np.nan, 1, 1, 1], [np.nan] * 4]
     assert np.array_equal(read_attributes(tmp_path, faces), expected, equal_nan=True)
     (tmp_path / "labels.csv").write_text("file,identity\n")
-    with pytest.raises(DatasetError, match="does not label the attributes"):
+    with pytest.raises(DatasetError, match="attribute labels"):
         read_attributes(tmp_path, faces)
 
 
@@ -208,7 +208,7 @@ def test_pose_comes_from_the_landmarks(split):
     pose = label(crops, attributes, detector).values[:, POSE]
     assert np.corrcoef(pose[:, 0], crops.mean(axis=(1, 2, 3)))[0, 1] > 0.99
     assert np.allclose(pose[:, 1], 0, atol=1e-4)
-    with pytest.raises(DatasetError, match="finds no face in 100%"):
+    with pytest.raises(DatasetError, match=r"no face .* 100%"):
         label(crops, attributes, lambda _: np.empty((0, 15)))
 
 

@@ -77,5 +77,5 @@ def test_an_unreadable_age_names_its_line(data):
 
 def test_labels_without_their_images_are_refused(data):
     shutil.rmtree(data / "train")
-    with pytest.raises(DatasetError, match="none of the images that they name in a folder 'train'"):
+    with pytest.raises(DatasetError, match=r"FairFace's labels.*'train'"):
         read_fairface(data)

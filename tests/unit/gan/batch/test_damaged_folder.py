@@ -58,7 +58,7 @@ def test_a_short_file_is_completed_and_an_edited_image_is_kept(capsys):
         assert contents(BATCH) == whole
     assert "already exists" in refusal(capsys)
     image.write_bytes(b"edited")
-    assert "were changed" in refusal(capsys)
+    assert "modified" in refusal(capsys)
 
 
 def test_another_command_changes_nothing_and_publishes_no_private_seed(capsys):
@@ -67,7 +67,7 @@ def test_another_command_changes_nothing_and_publishes_no_private_seed(capsys):
     empty_unsynced(BATCH, keeps_description=True)
     assert "its batch is private" in refusal(capsys)
     for other in (("--count", "7"), ("--clusters", "1"), ("--seed", "8")):
-        assert "does not make the same files" in refusal(capsys, "--private", *other)
+        assert "the same files" in refusal(capsys, "--private", *other)
     output(capsys, *COMMAND, "--private")
     assert contents(BATCH) == whole
 
@@ -75,7 +75,7 @@ def test_another_command_changes_nothing_and_publishes_no_private_seed(capsys):
 def test_without_the_seed_the_advice_makes_a_new_batch(capsys):
     output(capsys, *COMMAND)
     empty_unsynced(BATCH, keeps_description=False)
-    assert "give its --seed, or move the folder away" in refusal(capsys)
+    assert "--seed, or move the folder" in refusal(capsys)
     shutil.move(BATCH, "away")
     assert output(capsys, *COMMAND)["images"] == 6
 

@@ -68,7 +68,7 @@ def test_unnamed_faces_in_the_framing_of_fairface_are_shown_whole(people):
 
 
 def test_the_filter_needs_reference_faces_with_several_images_of_a_person(tmp_path):
-    with pytest.raises(FilterError, match="two images"):
+    with pytest.raises(FilterError, match="fewer than two people"):
         choose_framing(made_faces(people=30, per_person=1))
     done = CliRunner().invoke(produce, ["--filter", "face", "--no-submit", "--out", str(tmp_path / "batch")])
     assert "no faces to compare with" in str(done.exception)

@@ -116,7 +116,7 @@ def test_transparent_pixels_become_white(caplog, mode, suffix):
     (image,) = pixels()
     assert image[:, :8].min() == 255
     assert image[:, 8:].max() < 210
-    assert f"transparent parts become white, first in a.{suffix}" in caplog.text
+    assert f"white, starting with a.{suffix}" in caplog.text
 
 
 def test_a_colour_key_of_16_bits_counts_and_an_opaque_alpha_channel_does_not(caplog):
@@ -184,11 +184,11 @@ def test_a_table_labels_only_its_own_folder_and_what_does_not_fit_is_reported():
     (FACES / "labels.xlsx").touch()
     assert table() == {"age": [2, None, None], "smile": [None, False, None]}
     assert open_image_folder(FACES).statistics.remarks[:5] == [
-        "tables that are not read, unlike labels.csv and metadata.jsonl: 1, first labels.xlsx",
-        "rows that fit several images: 1, first labels.csv line 2",
-        "labels that replace another label of the same image: 1, first 'age' in train/metadata.csv line 3",
-        "rows that name no image: 1, first train/metadata.csv line 4",
-        "images that no table lists: 1, first val/0.png",
+        "tables ignored because they are not named like labels.csv or metadata.jsonl: 1, starting with labels.xlsx",
+        "rows that match several images: 1, starting with labels.csv line 2",
+        "labels that override an earlier label for the same image: 1, starting with 'age' in train/metadata.csv line 3",
+        "rows that match no image: 1, starting with train/metadata.csv line 4",
+        "images not listed in any table: 1, starting with val/0.png",
     ]
 
 

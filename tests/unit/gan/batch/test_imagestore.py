@@ -80,7 +80,7 @@ def test_a_bucket_is_never_created() -> None:
     assert [path.lstrip("/") for path in Buckets.uploads] == [f"faces/batch/{name.hex()[:2]}/{name.hex()}"]
     assert store.get(name) == b"face"
     mistyped = ImageStore("oci://fases/batch")
-    with pytest.raises(ImageStoreError, match="has no bucket"):
+    with pytest.raises(ImageStoreError, match=r"bucket .* does not exist"):
         mistyped.check()
     with pytest.raises(ImageStoreError, match="cannot write"):
         mistyped.put(b"face")

@@ -97,7 +97,7 @@ def test_filter_refuses_what_it_cannot_calibrate() -> None:
     few = HELD_OUT.subset(np.arange(len(HELD_OUT)) < 8)
     with pytest.raises(FilterError, match="identities"):
         ReferenceFilter(TRAINING, few)
-    with pytest.raises(FilterError, match="both sides"):
+    with pytest.raises(FilterError, match="both the training"):
         ReferenceFilter(TRAINING, TRAINING)
 
 

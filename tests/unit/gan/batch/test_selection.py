@@ -61,7 +61,7 @@ def test_a_source_that_ends_gives_what_it_has():
 
 
 def test_a_generator_that_draws_one_image_is_told_so():
-    with pytest.raises(FilterError, match="repeats itself"):
+    with pytest.raises(FilterError, match="too many duplicates"):
         select_images(Given(IMAGES[[0] * 60]), count=2, micro_batch=5)
 
 
@@ -140,10 +140,10 @@ def test_a_ray_worker_with_other_reference_faces_or_another_generator_refuses(wo
     work = replace(work, make_filter=make, reference_digest=make().reference_digest)
     assert len(ray_engine._render(uuid4(), work, 0).accepted) == 4
     write_zip(faces.subset(np.arange(len(faces)) >= 3), path)
-    with pytest.raises(FilterError, match="other reference faces"):
+    with pytest.raises(FilterError, match=r"reference faces.*Ray worker"):
         ray_engine._render(uuid4(), work, 0)
     write_generator(work.generator, seed=1)
-    with pytest.raises(CheckpointError, match="another generator"):
+    with pytest.raises(CheckpointError, match=r"generator.*Ray worker"):
         ray_engine._render(uuid4(), work, 0)
 
 

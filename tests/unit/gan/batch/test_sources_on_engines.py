@@ -104,7 +104,7 @@ def test_copies_of_real_faces_are_dropped_from_a_folder(capsys):
     output(capsys, *options, "--out", "local")
     assert all(row["source"] == f"{index:08d}.png" for index, row in check_images("local").items())
     assert run([*options, *RAY, "--out", "ray"]) == 3
-    assert "--engine ray runs a generator" in capsys.readouterr().err
+    assert "--engine ray requires a generator" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("generator", ["p.onnx", "g.onnx"])
@@ -119,7 +119,7 @@ def test_a_worker_with_other_reference_faces_refuses(monkeypatch, capsys):
     write_folder(made_faces(people=210, per_person=1), Path("real"))
     monkeypatch.setitem(sys.modules, "ray", PretendedRay(CPU=2, on_init=Path("real/0000/000.png").unlink))
     assert run([*BATCH, "--generator", "g.onnx", *FILTER, *RAY, "--out", "ray"]) == 3
-    assert "other reference faces" in capsys.readouterr().err
+    assert "reference faces on one of the Ray workers" in capsys.readouterr().err
 
 
 def test_a_worker_takes_a_built_in_generator_from_its_own_installation():

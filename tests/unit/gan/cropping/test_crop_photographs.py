@@ -246,12 +246,12 @@ def test_changed_and_removed_photographs_are_reported(photos, out, crop):
     (photos / "b.png").unlink()
     save(photos, {"a.png": photograph(1)[:, 4:]})
     report = crop()
-    assert "another photograph of this name" in str(report.failed[0].error)
+    assert "different photograph" in str(report.failed[0].error)
     assert "single/b.png-1.png" in report.warnings[0]
     (out / "single/a.png-1.png").unlink()
     report = crop()
     assert list(report.people) == ["single/a.png-1.png", "single/b.png-1.png"]
-    assert "cropped again: single/a.png-1.png" in report.warnings[0]
+    assert "has changed: single/a.png-1.png" in report.warnings[0]
 
 
 def with_metadata(image, change):
@@ -283,7 +283,7 @@ def test_a_replaced_photograph_does_not_take_the_name_of_its_former_copy(photos,
     (out / "single/img.png-1.png").unlink()
     report = crop()
     assert report.people == {"single/img.png-1.png": "", f"single/{copy}-1.png": "Ann"} == crop().people
-    assert f"cropped again: single/{copy}-1.png." in report.warnings[0]
+    assert f"has changed: single/{copy}-1.png." in report.warnings[0]
 
 
 def test_a_wrong_name_in_a_folder_of_an_earlier_release_is_corrected(photos, out, crop):

@@ -73,7 +73,7 @@ def test_what_is_left_out_is_counted_by_kind(tmp_path: Path) -> None:
         "found 8: 2 images used, 1 table read; left out: .rar files (1), .txt files (2), "
         "hidden or system files (1), other files (1)"
     )
-    assert lines[1] == ".rar archives are not read: unpack them if they contain images"
+    assert lines[1] == ".rar archives are not supported; unpack them if they contain images"
 
 
 def test_every_damaged_picture_is_named_at_once(tmp_path: Path) -> None:
@@ -209,7 +209,7 @@ def test_native_size_must_be_one_size(tmp_path: Path) -> None:
     (tmp_path / "a.png").write_bytes(png(np.zeros((9, 9, 3), dtype=np.uint8)))
     assert open_dataset(tmp_path, resolution=None).images.shape == (1, 9, 9, 3)
     (tmp_path / "b.png").write_bytes(png(np.zeros((8, 9, 3), dtype=np.uint8)))
-    with pytest.raises(DatasetError, match="differs in size"):
+    with pytest.raises(DatasetError, match="not the same size"):
         open_dataset(tmp_path, resolution=None)
 
 

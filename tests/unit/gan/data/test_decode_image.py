@@ -49,7 +49,7 @@ def test_a_scan_of_16_bits_whose_zero_is_white_is_no_negative(most_pixels, monke
 
 @pytest.mark.parametrize("kind", [np.int32, np.float32])
 def test_grey_of_32_bits_is_not_guessed(kind: type) -> None:
-    with pytest.raises(DatasetError, match=r"a\.tif has samples of 32 bits, .*; save it with 8 or 16 bits"):
+    with pytest.raises(DatasetError, match=r"a\.tif has 32-bit.*; save it with 8 or 16 bits"):
         decode_image("a.tif", saved(Image.fromarray(SLOPE.astype(kind)), "TIFF"), None)
 
 
@@ -103,12 +103,14 @@ def test_a_tiff_that_is_in_memory_twice_counts_twice(options, monkeypatch):
     monkeypatch.setattr(decoding, "MAX_DECODER_BYTES", 5 * 2**20)
     picture = Image.new("RGB", (1_024, 1_024), "teal")
     assert (decode_image("a", saved(picture, "TIFF", compression="tiff_lzw"), 16) == (0, 128, 128)).all()
-    with pytest.raises(DatasetError, match=r"b is too large.*takes 8 MiB"):
+    with pytest.raises(DatasetError, match=r"b is too large.* 8 MiB, and"):
         decode_image("b", saved(picture, "TIFF", compression="tiff_lzw", **options), 16)
 
 
 def test_what_would_take_too_much_memory_is_refused_by_name(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(decoding, "MAX_DECODER_BYTES", 2**20)
     data = saved(Image.new("RGB", (1_000, 600)), "PNG")
-    with pytest.raises(DatasetError, match=r"a is too large.*1000x600 pixels takes 9 MiB.*; save it smaller"):
+    with pytest.raises(
+        DatasetError, match=r"a is too large.*1000x600 pixels.* 9 MiB.*; save it at a smaller size"
+    ):
         decode_image("a", data, 16)

@@ -35,7 +35,7 @@ def test_folder_names_become_identities_with_a_remark(tmp_path: Path) -> None:
         pictures("lfw/Ann_Lee/Ann_Lee_0001.jpg", "lfw/Ann_Lee/Ann_Lee_0002.jpg", "lfw/Bo/Bo_0001.jpg"),
     )
     assert faces.identities == ("Ann_Lee", "Ann_Lee", "Bo")
-    assert faces.census.remarks == ["2 people, one for each folder (labels.csv would override this)"]
+    assert faces.census.remarks == ["2 people, one per folder (labels.csv would override this)"]
 
 
 def test_folders_that_restart_file_numbers_are_identities(tmp_path: Path) -> None:
@@ -58,8 +58,7 @@ def test_other_folder_layouts_give_no_identities_and_a_warning(
     faces = opened(tmp_path, pictures(*names))
     assert set(faces.identities) == {""}
     assert (
-        "no people are named: photographs of one person may be both trained on and held out"
-        in faces.census.remarks[0]
+        "no people are named, so photographs of the same person may end up in both" in faces.census.remarks[0]
     )
 
 
@@ -67,7 +66,7 @@ def test_identity_table_overrides_folder_names(tmp_path: Path) -> None:
     files = pictures("n01/0001.png", "n02/0001.png") | {"labels.csv": "file,identity\nn01/0001.png,Ann\n"}
     faces = opened(tmp_path, files)
     assert faces.identities == ("Ann", "")
-    assert faces.census.remarks[0].startswith("1 of 2 images have no person named")
+    assert faces.census.remarks[0].startswith("1 of 2 images are not assigned")
 
 
 @pytest.mark.parametrize("letters", ["labels.csv", "Labels.CSV"])
@@ -94,7 +93,7 @@ def test_ambiguous_rows_leave_an_image_without_identity(tmp_path: Path) -> None:
 def test_table_without_an_identity_column_is_reported(tmp_path: Path) -> None:
     faces = opened(tmp_path, pictures("1.png") | {"labels.csv": "image;hair\n1.png;red\n"})
     assert faces.census.left_out == {"tables of other content": 1}
-    assert "needs the columns file and identity, but starts with 'image;hair'" in faces.census.remarks[0]
+    assert "`file` and `identity` columns, but starts with 'image;hair'" in faces.census.remarks[0]
 
 
 @pytest.mark.parametrize("is_packed", [False, True])
@@ -164,7 +163,7 @@ def test_stray_image_does_not_affect_other_identities(tmp_path):
     faces = opened(tmp_path, pictures("Ann/Ann_1.png", "Ann/scan.png", "Bo/Bo_1.png", "cover.png"))
     assert faces.identities == ("Ann", "Ann", "Bo", "")
     assert faces.census.remarks[0].startswith("2 people")
-    assert faces.census.remarks[1].startswith("1 of 4 images have no person named")
+    assert faces.census.remarks[1].startswith("1 of 4 images are not assigned")
 
 
 def test_folders_below_a_person_are_not_taken_for_people(tmp_path):
@@ -209,6 +208,6 @@ def test_conflicting_identities_for_one_image_are_reported(tmp_path):
     faces = opened(tmp_path, pictures("0.png") | {"labels.csv": table})
     assert faces.identities == ("Bo",)
     assert (
-        "a different person to an already listed image in 1 of its rows, first in line 4"
+        "a different person to an already listed image in 1 of its rows, starting at line 4"
         in faces.census.remarks[0]
     )

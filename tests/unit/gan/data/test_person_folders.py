@@ -48,7 +48,7 @@ def release(*arguments):
     ],
 )
 def test_folders_of_dates_occasions_and_copies_are_refused(folders, is_declared, tmp_path):
-    with pytest.raises(DatasetError, match="do not seem to be one per person") as refusal:
+    with pytest.raises(DatasetError, match="one folder per person") as refusal:
         open_people(write(tmp_path, folders), folders_are_people=is_declared)
     assert "labels.csv" in refusal.value.diagnostics()
 
@@ -76,7 +76,7 @@ def test_names_that_may_be_dates_are_warned_of_unless_declared(folders, tmp_path
 
 @pytest.mark.parametrize("folders", [("train", "test"), ("Ann/summer", "Ann/winter", "Bo/spring")])
 def test_a_declaration_does_not_make_parts_of_the_data_people(folders, tmp_path):
-    with pytest.raises(DatasetError, match="do not seem to be one per person"):
+    with pytest.raises(DatasetError, match="one folder per person"):
         open_people(write(tmp_path, folders), folders_are_people=True)
 
 

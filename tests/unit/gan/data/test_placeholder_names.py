@@ -25,14 +25,14 @@ def test_names_and_numbers_are_people(cell):
 @pytest.mark.parametrize(
     "header, cells, people, remark",
     [
-        ("identity", ["Ann Lee", "unknown", "#N/A", "?"], ["Ann Lee", "", "", ""], "3 of its rows, first 'unknown' in line 3"),
-        ("identity", ['"Lee, Ann"', "Bob", "Lee, Ann", "Lee,Bob"], ["Lee, Ann", "Bob", "", ""], "2 of its rows, first in line 4"),
-        ("identity,", ["Bob,", "Lee, Ann", "Cy,", "Di,"], ["Bob", "", "Cy", "Di"], "first in line 3"),
-        ("identity,note", ["Bob,", "Lee, Ann,", "Cy,dark", "Lee, Ann,dark"], ["Bob", "", "Cy", ""], "first in line 3"),
+        ("identity", ["Ann Lee", "unknown", "#N/A", "?"], ["Ann Lee", "", "", ""], "3 of its rows, starting with 'unknown' on line 3"),
+        ("identity", ['"Lee, Ann"', "Bob", "Lee, Ann", "Lee,Bob"], ["Lee, Ann", "Bob", "", ""], "2 of its rows, starting at line 4"),
+        ("identity,", ["Bob,", "Lee, Ann", "Cy,", "Di,"], ["Bob", "", "Cy", "Di"], "starting at line 3"),
+        ("identity,note", ["Bob,", "Lee, Ann,", "Cy,dark", "Lee, Ann,dark"], ["Bob", "", "Cy", ""], "starting at line 3"),
         ("identity", ["Ann,", "Bob,,", "Cy", "Di, "], ["Ann", "Bob", "Cy", "Di"], None),
         ("identity,age", ["Ann,30,", "Bob,40", "Cy,50,", "Di,60"], ["Ann", "Bob", "Cy", "Di"], None),
         ("identity", ["Ann,0.98", "Bob,1", "Cy,0.5", "Di,2e-3"], ["Ann", "Bob", "Cy", "Di"], None),
-        ("identity", ["Lee, Ann,0.98", "Bob,1", "Cy,0.5", "Di,0"], ["", "Bob", "Cy", "Di"], "first in line 2"),
+        ("identity", ["Lee, Ann,0.98", "Bob,1", "Cy,0.5", "Di,0"], ["", "Bob", "Cy", "Di"], "starting at line 2"),
     ],
 )  # fmt: skip
 def test_a_doubtful_row_names_nobody_and_is_reported(tmp_path, header, cells, people, remark):

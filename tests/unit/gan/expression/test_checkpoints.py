@@ -52,7 +52,7 @@ def test_files_that_are_no_classifier_are_refused(classifier: LoadedClassifier, 
     with pytest.raises(CheckpointError, match="not a facechain expression classifier"):
         load_classifier(other)
     classes = with_metadata(classifier.path, tmp_path / "b.safetensors", classes=["glad"])
-    with pytest.raises(CheckpointError, match="was trained for other classes"):
+    with pytest.raises(CheckpointError, match="not trained on the classes"):
         load_classifier(classes)
 
 
@@ -63,7 +63,7 @@ def test_a_configuration_that_does_not_fit_the_weights_is_refused(
     classes = ["angry", "disgust", "fear", "happy", "sad", "surprise", "neutral"]
     config["classifier"]["hidden"] = 17
     wrong = with_metadata(classifier.path, tmp_path / "a.safetensors", classes=classes, config=config)
-    with pytest.raises(CheckpointError, match="does not fit its own configuration"):
+    with pytest.raises(CheckpointError, match="its own configuration"):
         load_classifier(wrong)
     config["classifier"]["hidden"] = "many"
     broken = with_metadata(classifier.path, tmp_path / "b.safetensors", classes=classes, config=config)

@@ -79,7 +79,7 @@ def test_without_need_of_labels_none_are_looked_for(tmp_path: Path) -> None:
         ({"bored/a.png": grey_png(GREY)}, "bored/a.png has no known class"),
         ({"a.png": grey_png(GREY)}, "one of the folders angry, disgust"),
         ({"happy/a.png": b"no image"}, "happy/a.png cannot be decoded"),
-        ({"readme.txt": b"no faces"}, "no images in the data set"),
+        ({"readme.txt": b"no faces"}, "no images found"),
         (
             {"happy/a.png": grey_png(GREY), "labels.csv": b"file,name\nhappy/a.png,sad\n"},
             "happy by its folder, and sad in labels.csv",
@@ -94,7 +94,7 @@ def test_without_need_of_labels_none_are_looked_for(tmp_path: Path) -> None:
         ),
         (
             {"happy/a.png": grey_png(GREY), "labels.csv": b"file,identity\nhappy/a.png,x\n"},
-            "not a table of expressions: it starts with 'file,identity'; it needs the columns file and name or label",
+            "not a table of expressions: it starts with 'file,identity'; it needs a `file` column",
         ),
         (
             {"happy/a.png": grey_png(GREY), "labels.csv": b"file,name\n\xff\xfe,sad\n"},
@@ -310,7 +310,7 @@ def test_other_places_that_tell_what_is_for_training(names, rows, tmp_path):
 
 def test_ferplus_votes_bring_the_table_beside_them_or_ask_for_it(tmp_path):
     votes = unpacked({"fer2013new.csv": VOTES}, tmp_path) / "fer2013new.csv"
-    with pytest.raises(DatasetError, match=r"votes but no faces; put fer2013\.csv into one folder"):
+    with pytest.raises(DatasetError, match=r"votes but no faces; put fer2013\.csv"):
         open_faces(votes, resolution=SIDE)
     (tmp_path / "fer2013.csv").write_bytes(table(FER))
     faces = open_faces(votes, resolution=SIDE)

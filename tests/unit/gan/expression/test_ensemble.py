@@ -65,16 +65,16 @@ def test_each_output_is_rounded_by_its_own_step():
 
 @pytest.mark.parametrize("steps", [{}, {"w.step": torch.ones(3)}])
 def test_whole_numbers_without_their_steps_are_refused(steps):
-    with pytest.raises(ProducerError, match="lack their scales"):
+    with pytest.raises(ProducerError, match=r"scales .* missing"):
         dequantize_weights({"w": torch.ones(3, 3, dtype=torch.int8), **steps})
 
 
 def test_what_does_not_belong_together_is_not_joined(expression_run, expression_faces, tmp_path):
     refused = {
-        "at least 2 classifiers, not 1": [],
+        "at least 2 classifiers .* not 1": [],
         "at most 8 networks, not 9": [expression_run] * 8,
-        "trained on other data": [untrained(tmp_path / "a", "11" * 32)],
-        "image sides of 24 and 26": [untrained(tmp_path / "b", expression_faces.digest, resolution=26)],
+        "not trained on the same data": [untrained(tmp_path / "a", "11" * 32)],
+        "image sizes.*24 and 26": [untrained(tmp_path / "b", expression_faces.digest, resolution=26)],
     }
     for told, others in refused.items():
         with pytest.raises(ConfigError, match=told):
@@ -84,7 +84,9 @@ def test_what_does_not_belong_together_is_not_joined(expression_run, expression_
         join_classifiers([tmp_path / "a"] * 2, tmp_path / "a")
 
 
-@pytest.mark.parametrize("partners, told", [(3, "a list"), ([3], "must be an object"), ([], "does not fit")])
+@pytest.mark.parametrize(
+    "partners, told", [(3, "a list"), ([3], "must be an object"), ([], "its own configuration")]
+)
 def test_a_file_that_misnames_its_networks_is_refused(partners, told, expression_run, tmp_path):
     path = join_classifiers([expression_run] * 2, tmp_path / "two").path
     found = read_model(path, what="classifier", form=FORMAT)

@@ -62,7 +62,7 @@ def change(number: int, **values: object) -> Callable[[Lines], Lines]:
         (change(3, expression="bored"), "line 4: expected"),
         (lambda lines: lines[:3], "has 2 images, but its header says 3"),
         (lambda lines: [lines[0], lines[2], lines[1], lines[3]], "describes a different 00000001.png"),
-        (lambda lines: [lines[0] | {"count": 2}, *lines[1:3]], "describes other images: 2 instead of 3"),
+        (lambda lines: [lines[0] | {"count": 2}, *lines[1:3]], "images: 2 instead of 3"),
         (lambda _: [], "not a table of expressions"),
     ],
 )

@@ -83,10 +83,12 @@ def test_the_end_of_a_run_may_be_moved_until_its_rate_falls(
     ExpressionTrainer(steeper, expression_faces, cpu).restore(trainer.state())
     for _ in range(2):
         trainer.run_step()
-    with pytest.raises(CheckpointError, match=r"end cannot change.*after 154 images; the run is at 160"):
+    with pytest.raises(
+        CheckpointError, match=r"cannot change the length.*after 154 images; the run is at 160"
+    ):
         ExpressionTrainer(longer, expression_faces, cpu).restore(trainer.state())
     other = dataclasses.replace(SHORT, seed=5)
-    with pytest.raises(CheckpointError, match=f"another configuration.*seed: was {SHORT.seed}, now 5\\);"):
+    with pytest.raises(CheckpointError, match=f"different configuration.*seed: was {SHORT.seed}, now 5\\);"):
         ExpressionTrainer(other, expression_faces, cpu).restore(trainer.state())
 
 
@@ -100,7 +102,7 @@ def test_a_folder_with_a_run_is_not_overwritten_and_other_data_not_mixed_in(
     with pytest.raises(ConfigError, match="--resume"):
         start(tmp_path / "run", expression_faces, cpu)
     other = dataclasses.replace(expression_faces, digest="11" * 32)
-    with pytest.raises(ConfigError, match="started on other data"):
+    with pytest.raises(ConfigError, match="different data"):
         start(tmp_path / "run", other, cpu, resume=True)
 
 

@@ -140,4 +140,4 @@ def test_generated_images_name_the_checkpoint_and_its_evaluation_spares_the_runs
     assert training_record(read_stages(out / "stage.json")).artifact == file_digest(run / EARLY / FILE)
     data = write_zip(made_faces(people=12, per_person=3), tmp_path / "faces.zip")
     _, line = failure(capsys, "evaluate", *chosen, "--data", str(data), "--no-distances", "--out", str(run))
-    assert "whose records the evaluation would replace" in line
+    assert "would replace its records" in line

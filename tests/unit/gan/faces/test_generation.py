@@ -84,7 +84,7 @@ def test_who_stops_listening_stops_the_rendering(loaded: LoadedGenerator, cpu: D
 def test_renderer_refuses_disorder_and_bad_micro_batches(loaded: LoadedGenerator, cpu: Device) -> None:
     renderer = Renderer(loaded, seed=SEED, device=cpu)
     for indices in ([2, 1], [1, 1], [-1], [2**32 - 1, 2**32]):
-        wrong = f"must ascend between 0 and 4294967295, but go from {indices[0]} to {indices[-1]}"
+        wrong = f"ascending .* 0 and 4294967295, .* from {indices[0]} to {indices[-1]}"
         with pytest.raises(ConfigError, match=wrong):
             list(renderer.render(indices))
     with pytest.raises(ConfigError, match="micro-batch"):

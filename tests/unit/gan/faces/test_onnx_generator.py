@@ -265,13 +265,13 @@ def test_other_files_get_a_message_that_names_the_cause(tmp_path, monkeypatch):
         "half.onnx": (path.read_bytes()[:5_000], "is incomplete"),
         "page.onnx": (b"<!DOCTYPE html>", "not an ONNX file"),
         "empty.onnx": (b"", "cannot load"),
-        "network.pkl": (pickle.dumps({"G_ema": None}), "loads no pickles"),
+        "network.pkl": (pickle.dumps({"G_ema": None}), "is a pickle"),
     }
     for name, (content, words) in files.items():
         (tmp_path / name).write_bytes(content)
         assert words in refusal(tmp_path / name)
     assert "one of celeba-32, portraits" in refusal("portrait")
-    assert "has neither" in refusal(tmp_path)
+    assert "contains neither" in refusal(tmp_path)
     monkeypatch.setattr(onnx_generator, "MAX_ONNX_BYTES", 1_000)
     assert "too large" in refusal(path)
 

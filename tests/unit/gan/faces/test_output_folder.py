@@ -139,4 +139,4 @@ def test_a_run_that_would_replace_an_image_changes_nothing(capsys, other):
     FIRST.unlink()
     before = files()
     code, error = failure(capsys, *COMMAND, *other, *(() if "--with" in other else ("--with", "age=adult")))
-    assert (code, f"would not make, such as {SECOND.name}" in error, files()) == (3, True, before)
+    assert (code, f"would not generate, such as {SECOND.name}" in error, files()) == (3, True, before)

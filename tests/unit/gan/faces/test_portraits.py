@@ -47,7 +47,7 @@ def test_it_needs_no_extra():
 def test_indices_work_as_in_a_list():
     portraits = Portraits(bytes(32), count=3)
     assert portraits.labels(-1) == portraits.labels(np.int64(2)) != portraits.labels(1)
-    with pytest.raises(IndexError, match="no image 3 among 3"):
+    with pytest.raises(IndexError, match=r"index 3 .* 3 portraits"):
         portraits[3]
 
 

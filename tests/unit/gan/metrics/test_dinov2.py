@@ -44,5 +44,5 @@ def test_missing_and_other_files_are_refused(tmp_path: Path) -> None:
     with pytest.raises(CheckpointError, match=r"cannot read .*config\.json"):
         open_network("dinov2", dinov2_weights=tmp_path)
     (tmp_path / "config.json").write_text("{}")
-    with pytest.raises(CheckpointError, match=r"is not config\.json of facebook/dinov2-small"):
+    with pytest.raises(CheckpointError, match=r"does not match config\.json from facebook/dinov2-small"):
         open_network("dinov2", dinov2_weights=tmp_path)

@@ -44,7 +44,7 @@ def test_evaluation_refuses_faces_that_cannot_answer(run_folder: Path, cpu: Devi
     with pytest.raises(DatasetError, match="too few faces"):
         evaluate(loaded, FACES, [], options=few, device=cpu)
     large = made_faces(people=12, per_person=3, side=32)
-    with pytest.raises(DatasetError, match="another size"):
+    with pytest.raises(DatasetError, match="image size"):
         evaluate(loaded, large, [], options=OPTIONS, device=cpu)
     alone = tmp_path / "alone.safetensors"
     alone.write_bytes((run_folder / "generator.safetensors").read_bytes())
@@ -79,7 +79,7 @@ def test_generator_is_not_judged_by_a_later_discriminator(cpu: Device, tmp_path:
 def test_a_training_state_of_another_run_is_not_asked(run_folder: Path, cpu: Device, tmp_path: Path) -> None:
     loaded = load_generator(run_folder / "generator.safetensors")
     other = replace(loaded, config=replace(loaded.config, seed=77))
-    with pytest.raises(CheckpointError, match="another run"):
+    with pytest.raises(CheckpointError, match="different runs"):
         evaluate(other, FACES, [], options=OPTIONS, device=cpu)
 
 

@@ -59,7 +59,7 @@ def test_canonical_weights_are_taken_from_the_cache_and_never_downloaded(
     cached = tmp_path / "hub/checkpoints" / INCEPTION_FILE
     cached.parent.mkdir(parents=True)
     cached.write_bytes(b"no weights")
-    with pytest.raises(ConfigError, match="not contain weights of Inception"):
+    with pytest.raises(ConfigError, match="not contain Inception weights"):
         open_network("inception")
 
 
@@ -69,7 +69,7 @@ def test_weights_that_would_run_code_are_refused(tmp_path: Path) -> None:
             return (Path.touch, (tmp_path / "ran",))
 
     torch.save({"fc.weight": Runs()}, tmp_path / "bad.pth")
-    with pytest.raises(ConfigError, match="not contain weights"):
+    with pytest.raises(ConfigError, match="not contain Inception weights"):
         InceptionV3(tmp_path / "bad.pth")
     assert not (tmp_path / "ran").exists()
 

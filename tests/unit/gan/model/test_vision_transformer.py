@@ -46,5 +46,5 @@ def test_a_local_file_takes_the_place_of_the_download_and_is_checked(tmp_path, m
     monkeypatch.setattr(torch.hub, "get_dir", lambda: tmp_path)
     (tmp_path / "checkpoints").mkdir()
     (tmp_path / "checkpoints" / LOCAL_FILE).write_bytes(b"another file")
-    with pytest.raises(CheckpointError, match=f"{LOCAL_FILE} is not model.safetensors"):
+    with pytest.raises(CheckpointError, match=f"{LOCAL_FILE} does not match model.safetensors"):
         FrozenTransformer(INPUT_SIDE)

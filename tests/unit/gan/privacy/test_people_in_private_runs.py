@@ -147,7 +147,7 @@ def test_a_blank_identity_falls_back_to_the_row_with_the_file_name(tmp_path):
 
 def test_a_guarantee_per_person_is_refused_if_one_more_file_changes_the_guess(data, start):
     (data / "extra.png").write_bytes(EXTRA)
-    with pytest.raises(PrivacyError, match="needs the person of every image"):
+    with pytest.raises(PrivacyError, match="an identity for every image"):
         start(private(PrivacyUnit.IDENTITY))
 
 

@@ -228,7 +228,7 @@ def test_a_stopped_run_keeps_the_initialisation_with_which_it_began(cpu: Device,
     older.run(stop=lambda: older.trainer.step == 1)
     resumed = TrainingRun(tmp_path, config=config, faces=FACES, device=cpu, resume=True)
     assert (resumed.config, resumed.trainer.step) == (older.config, 1)
-    assert "no usable faces on a CPU" in slow_start_notice(config)
+    assert "not produce usable faces on a CPU" in slow_start_notice(config)
 
 
 def test_a_resumed_private_run_ends_with_the_same_weights(cpu: Device, tmp_path: Path) -> None:
@@ -258,7 +258,7 @@ def test_a_run_whose_secret_was_lost_does_not_go_on(cpu: Device, tmp_path: Path)
     with pytest.raises(PrivacyError, match="secret"):
         TrainingRun(tmp_path, config=config, faces=FACES, device=cpu, resume=True).run()
     SecretFolder.of(tmp_path).create()
-    with pytest.raises(CheckpointError, match="another run"):
+    with pytest.raises(CheckpointError, match="different run"):
         TrainingRun(tmp_path, config=config, faces=FACES, device=cpu, resume=True)
 
 
@@ -304,7 +304,7 @@ def test_presets_become_private_and_say_how() -> None:
 def test_what_cannot_be_private_is_refused(cpu: Device, make: Make, tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="private_recipe"):
         make(replace(private(), bf16=True))
-    with pytest.raises(ConfigError, match="one process"):
+    with pytest.raises(ConfigError, match="single process"):
         open_private_trainer(
             tmp_path, config=private(), training=FACES, device=cpu, group=ProcessGroup(size=2), compiled=False
         )
@@ -314,7 +314,7 @@ def test_what_cannot_be_private_is_refused(cpu: Device, make: Make, tmp_path: Pa
         with_noise_multiplier(private(delta=1e-3), made_faces(people=1_000, per_person=1))
     with pytest.raises(PrivacyError, match="one step"):
         make(private(epsilon=0.1, noise_multiplier=0.5))
-    with pytest.raises(PrivacyError, match="nobody"):
+    with pytest.raises(PrivacyError, match="none are held out"):
         TrainingRun(tmp_path, config=private(), faces=FACES, device=cpu, holdout_share=0.0)
 
 

@@ -39,7 +39,11 @@ def test_the_whole_way_without_names(tmp_path, capsys, cpu):
     data, folder, batch = write_folder(FACES, tmp_path / "data"), tmp_path / "run", tmp_path / "batch"
     tiny = ("--preset=tiny", "--images=8", "--holdout-share=0.5")
     _, said = command(capsys, "train", "--data", data, "--out", folder, *tiny)
-    for announced in ("produce needs --holdout-share 0.5", "single images only", "raise --false-match-rate"):
+    for announced in (
+        "produce needs --holdout-share 0.5",
+        "only individual images",
+        "raise --false-match-rate",
+    ):
         assert announced in said
 
     report, _ = command(

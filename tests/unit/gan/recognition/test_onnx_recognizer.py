@@ -33,8 +33,8 @@ def test_one_person_is_found_wherever_the_face_is(tmp_path, shape):
         (lambda path: path.touch(), "ONNX Runtime cannot load it"),
         (write_generator, r"its input has the shape \['N', 16\]"),
         (lambda path: write_recognizer(path, shape=(1, 3, 640, 640)), "its input has the shape"),
-        (lambda path: write_recognizer(path, shape=(4, 3, 112, 112)), "it fails on one face"),
-        (lambda path: write_recognizer(path, flat=False), r"values of the shape \[1, 2, 7, 6\]"),
+        (lambda path: write_recognizer(path, shape=(4, 3, 112, 112)), "failed on a single face"),
+        (lambda path: write_recognizer(path, flat=False), r"values of shape \[1, 2, 7, 6\]"),
         (lambda path: write_recognizer(path, gain=np.nan), "values that are not finite"),
     ],
 )

@@ -19,7 +19,7 @@ def test_the_same_face_at_two_checkpoints_in_a_row_ends_the_run() -> None:
     watch = CollapseWatch(variety(REAL), grace_images=100)
     assert watch.look(ONE_FACE, images_seen=100) == 0
     assert watch.look(ONE_FACE, images_seen=101) == 0
-    with pytest.raises(TrainingDivergedError, match="collapsed by image 102"):
+    with pytest.raises(TrainingDivergedError, match="collapsed after 102 images"):
         watch.look(ONE_FACE, images_seen=102)
 
 

@@ -71,7 +71,7 @@ def test_the_noise_is_the_least_that_meets_the_budget(epsilon):
 
 def test_settings_that_cannot_work_are_refused(cpu):
     weak = replace(PRIVATE, privacy=replace(PRIVATE.privacy, noise_multiplier=0.4))
-    with pytest.raises(PrivacyError, match="too little noise"):
+    with pytest.raises(PrivacyError, match=r"noise_multiplier.* too low"):
         PrivateAdaptingTrainer(weak, FACES, cpu, secret=None)
     with pytest.raises(PrivacyError, match="above the limit of 1000"):
         single_release_noise(epsilon=1e-4, delta=1e-9)

@@ -93,5 +93,5 @@ def test_what_does_not_go_with_matching_is_refused(changes, told):
 
 
 def test_three_faces_have_no_moments(cpu):
-    with pytest.raises(DatasetError, match="3 of the 4 needed"):
+    with pytest.raises(DatasetError, match="found 3, but 4"):
         MatchingTrainer(replace(SMALL, batch=2), IMAGES[:3], cpu)

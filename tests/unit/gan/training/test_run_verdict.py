@@ -33,4 +33,4 @@ def test_a_run_without_a_discriminator_loss_is_judged_by_the_other():
 def test_far_less_variety_than_real_faces_is_named(variety, is_varied):
     verdict = RunVerdict.of(variety, [])
     assert verdict.is_varied is is_varied
-    assert ("much alike" in verdict.describe_variety()) is not is_varied
+    assert ("very similar" in verdict.describe_variety()) is not is_varied

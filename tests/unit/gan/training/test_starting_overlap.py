@@ -39,7 +39,7 @@ def test_a_generator_without_its_list_is_reported_and_each_averaged_one_is_check
     alone = str(shutil.copy(run_folder / "generator.safetensors", tmp_path))
     for name in (alone, "embedded"):
         (warning,) = open_start(name).check_overlap(FACES)
-        assert "was not checked" in warning
+        assert "could not check" in warning
     with pytest.raises(PrivacyError):
         open_start(alone, str(run_folder)).check_overlap(FACES)
 

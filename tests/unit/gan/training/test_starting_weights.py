@@ -111,7 +111,7 @@ def test_named_weights_that_are_missing_or_others_are_refused(
     cpu: Device, run_folder: Path, tmp_path: Path
 ) -> None:
     start = open_start(str(run_folder))
-    with pytest.raises(ConfigError, match="start_sha256 is set without weights"):
+    with pytest.raises(ConfigError, match="start_sha256 is set, but there are no weights"):
         TrainingRun(tmp_path / "run", config=from_weights(start), faces=FACES, device=cpu)
     with pytest.raises(ConfigError, match="start_sha256"):
         TrainingRun(tmp_path / "run", config=TINY, faces=FACES, device=cpu, start=start)
@@ -127,5 +127,5 @@ def test_a_discriminator_of_another_shape_is_refused(cpu: Device, run_folder: Pa
 
 
 def test_private_training_begins_with_random_weights() -> None:
-    with pytest.raises(ConfigError, match="cannot start from trained weights"):
+    with pytest.raises(ConfigError, match="cannot start from pretrained weights"):
         private_recipe(replace(TINY, start_sha256="0" * 64))

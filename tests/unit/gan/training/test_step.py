@@ -110,13 +110,13 @@ def test_resume_refuses_other_data_and_other_configuration(cpu: Device, tmp_path
     TrainingRun(tmp_path, config=TINY, faces=FACES, device=cpu).run(stop=lambda: True)
     with pytest.raises(ConfigError, match="--resume"):
         TrainingRun(tmp_path, config=TINY, faces=FACES, device=cpu)
-    with pytest.raises(ConfigError, match="other data"):
+    with pytest.raises(ConfigError, match="different data"):
         TrainingRun(tmp_path, config=TINY, faces=FACES, device=cpu, holdout_share=0.4, resume=True)
     other = replace(TINY, seed=1, loss=replace(TINY.loss, penalty_interval=TINY.loss.penalty_interval + 1))
     with pytest.raises(CheckpointError, match="configuration") as caught:
         TrainingRun(tmp_path, config=other, faces=FACES, device=cpu, resume=True)
     assert caught.value.message == (
-        "the training state belongs to another configuration "
+        "the training state was saved with a different configuration "
         f"(loss.penalty_interval: was {TINY.loss.penalty_interval}, now {other.loss.penalty_interval}; "
         f"seed: was {TINY.seed}, now 1)"
     )
@@ -177,7 +177,7 @@ def test_losses_beyond_reason_end_the_run_though_they_are_finite(cpu: Device, tm
 
 
 def test_a_loss_with_penalties_is_not_compiled(cpu: Device) -> None:
-    with pytest.raises(ConfigError, match="differentiate twice"):
+    with pytest.raises(ConfigError, match="R1 and R2"):
         Trainer(TINY, FACES.images, cpu, compiled=True)
 
 

@@ -138,7 +138,7 @@ def test_a_finished_run_is_judged_and_leads_on(capsys):
     assert run([*TRAIN, "--set", "batch=4", "--json"]) == 0
     printed = capsys.readouterr()
     result = json.loads(printed.out)
-    assert re.search(r"warning: the faces have \d+% of the variety of real ones", printed.err)
+    assert re.search(r"warning: the generated faces have \d+% of the variety", printed.err)
     assert (result["variety"] < 0.4, result["variety_is_low"]) == (True, True)
     assert (result["losses_settled"], "too short to tell" in printed.err) == (None, True)
     follow(printed.err, "generate")
@@ -184,7 +184,7 @@ def test_the_advice_after_a_generator_that_never_learned_works(capsys, monkeypat
             collapse, "COLLAPSED_SHARE", 0.3
         )  # this small generator begins with more than the usual limit
         said = train(capsys, "--checkpoint-images", 16, *rates(1e-9), code=2)
-    assert "collapsed by image 64" in said
+    assert "collapsed after 64 images" in said
     assert config_of(follow(said)).optimizer == TINY.optimizer
 
 

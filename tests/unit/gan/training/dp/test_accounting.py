@@ -17,7 +17,7 @@ MECHANISM = Mechanism(noise_multiplier=4.0, sample_rate=0.1, delta=1e-3)
 
 def test_a_step_samples_at_most_half_of_the_records():
     assert accounting.sample_rate(batch=8, records=16) == 0.5
-    with pytest.raises(PrivacyError, match="15 of the 16 that a batch of 8 needs") as caught:
+    with pytest.raises(PrivacyError, match=r"found 15, .*batch of 8 needs 16") as caught:
         accounting.sample_rate(batch=8, records=15)
     assert (caught.value.expected, caught.value.got) == ("at least 16 for a batch of 8", "15")
     assert caught.value.advice == "use more data or a smaller batch"
@@ -31,7 +31,7 @@ def test_delta_must_be_below_the_share_of_one_record():
 
 
 def test_a_delta_too_small_to_compute_with_is_refused():
-    with pytest.raises(PrivacyError, match=r"cannot be computed at δ = 1e-20 .*; raise --dp-delta$"):
+    with pytest.raises(PrivacyError, match=r"cannot compute ε at δ = 1e-20 .*; raise --dp-delta$"):
         spending(Mechanism(noise_multiplier=4.0, sample_rate=0.1, delta=1e-20), 1)
 
 

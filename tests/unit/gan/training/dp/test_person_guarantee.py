@@ -59,7 +59,7 @@ def test_a_persons_epsilon_is_that_of_the_most_training_images(whole, trained, i
     assert found.facts == {"dp_person_images": images, "dp_person_epsilon": epsilon}
     earlier, sentence = found.warnings
     assert earlier == "copies"
-    assert "ε = 2 holds per image" in sentence
+    assert "ε = 2 applies per image" in sentence
     assert f"({images}), ε is up to {epsilon} " in sentence
 
 
