@@ -53,10 +53,10 @@ def checkpoint() -> None:
 def create(*, height: int | None, signing: Signing) -> None:
     """Sign a checkpoint for the block at HEIGHT.
 
-    Your signature is a vote to make that block final. Without HEIGHT, the command signs the block 6 below the
-    tip. It relies on the node to say which block that is, so use your own node. The command records each vote
-    in the data directory, and never signs for two different chains. If the node already has this key's vote for
-    that block, the command says so and succeeds.
+    Your signature is a vote to make that block final. Without HEIGHT, the command signs the block that is 6
+    blocks below the tip. It relies on the node to say which block that is, so use your own node. The command
+    records each vote in the data directory, and never signs for two different chains. If the node already has
+    this key's vote for that block, the command reports that and exits successfully.
     """
     from facechain.node.client.base.admin_approval_counts import votes_for_checkpoint
     from facechain.node.client.witnessing.checkpoint_signer import create_checkpoint
@@ -101,7 +101,8 @@ def create(*, height: int | None, signing: Signing) -> None:
     default=BLOCKS_BETWEEN,
     show_default=True,
     metavar="BLOCKS",
-    help="Sign every Nth block, besides those with registrations. N is a power of two, and must be the same for all witnesses of a network.",
+    help="Sign every Nth block, in addition to blocks with registrations. N must be a power of two, and "
+    "the same for all of a network's witnesses.",
 )
 @click.option(
     "--depth",
@@ -109,7 +110,8 @@ def create(*, height: int | None, signing: Signing) -> None:
     default=MARGIN_BLOCKS,
     show_default=True,
     metavar="BLOCKS",
-    help="Sign a block only when this many blocks follow it. Lower it only if a single producer mines.",
+    help="Wait until this many blocks follow a block before signing it. Lower this only if a single "
+    "producer is mining.",
 )
 @key_option
 @passphrase_file_option
@@ -172,7 +174,10 @@ async def _witness(api: str, author: Author, data_dir: DataDir, **how: Any) -> N
 @data_dir_option
 @json_option
 def show(*, api: str, data_dir: DataDir, as_json: bool) -> None:
-    """Print the newest checkpoint, how far proof files verify elsewhere, and whose votes are missing."""
+    """Show the newest checkpoint and any missing votes.
+
+    The output also shows up to which block proof files can be verified on other machines.
+    """
     from facechain.node.client.administering.proof_reach import check_proof_reach
     from facechain.node.client.base.api_tokens import ask_node
 

@@ -45,7 +45,7 @@ def submit_all(signing: Signing, steps: Sequence[tuple[str, RoleProposal | RoleA
     )
     code = report_decisions(signing, [(what, item) for (what, _), item in zip(steps, decisions, strict=True)])
     if waiting := lacking_approvals(decisions):
-        advise(Step("other administrators now run ", approve_command(waiting)))
+        advise(Step("ask the other administrators to run ", approve_command(waiting)))
     signing.await_final(item.statement for item in decisions)
     return code
 
@@ -65,7 +65,7 @@ def report_decisions(signing: Signing, results: Sequence[tuple[str, Decision]], 
         ((item.proposal or b"").hex(), what, "failed" if item.failure else str(item.approvals or "submitted"))
         for what, item in results
     ]
-    lines = columns(("PROPOSAL", "STEP", "DECISION"), rows) if rows else ["Nothing is left to do."]
+    lines = columns(("PROPOSAL", "STEP", "DECISION"), rows) if rows else ["There is nothing left to do."]
     content = {"decisions": [_as_json(what, item) for what, item in results], **more}
     emit(content, as_json=signing.as_json, lines=lines)
     for what, item in results:

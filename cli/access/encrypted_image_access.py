@@ -38,7 +38,7 @@ OUT = file_option(
     cls=LongNameOption,
     required=True,
     metavar="FILE",
-    help="New file to write. Only you can read it.",
+    help="File to create. It will be readable only by you.",
 )
 
 
@@ -52,9 +52,9 @@ UNPROTECTED = (
 def view() -> None:
     """Share encrypted batches with viewers.
 
-    First the viewer creates a key (`view key`), and administrators grant the role with it (`role propose
-    --grant viewer --encryption-key`). The author of an encrypted batch (`submit --encrypt`) then grants
-    access (`view grant`), and the viewer decrypts the images (`view show`).
+    First the viewer creates a key (`view key`), and the administrators grant them the viewer role (`role
+    propose --grant viewer --encryption-key`). The author of an encrypted batch (`submit --encrypt`) then
+    grants access (`view grant`), and the viewer decrypts the images (`view show`).
     """
 
 
@@ -69,7 +69,7 @@ def view() -> None:
 @passphrase_file_option
 @json_option
 def key(*, out: Path, no_passphrase: bool, passphrase_file: Path | None, as_json: bool) -> None:
-    """Create the key with which a viewer decrypts private images.
+    """Create a viewer's key for decrypting private images.
 
     The command prints the public key. Administrators need it to grant you the viewer role.
     """
@@ -103,8 +103,8 @@ def key(*, out: Path, no_passphrase: bool, passphrase_file: Path | None, as_json
     exists=True,
     cls=LongNameOption,
     metavar="FILE",
-    help="The batch's content key: a file of 32 bytes that only you can read. It is tested on the stored images.  [default: that of `submit "
-    "--encrypt`]",
+    help="The batch's content key: a 32-byte file that only you can read. The key is tested against the "
+    "stored images.  [default: the key that `submit --encrypt` used]",
 )
 @click.option(
     "--until",
@@ -112,19 +112,20 @@ def key(*, out: Path, no_passphrase: bool, passphrase_file: Path | None, as_json
     cls=LongNameOption,
     type=click.IntRange(min=1, max=2**63 - 1),
     metavar="HEIGHT",
-    help="Last block at which the grant is valid. Needs protocol version 2.  [default: no end]",
+    help="Last block at which the grant is valid. Requires protocol version 2.  [default: no end]",
 )
 @statement_options
 def grant(
     *, batch: str, viewer: str, content_key: Path | None, until_height: int | None, signing: Signing
 ) -> None:
-    """Give VIEWER access to the encrypted batch with the link or id BATCH.
+    """Give VIEWER access to an encrypted batch.
 
-    VIEWER is a public key, or the name of one of your keys. Only the batch's author can grant access. The
-    command relies on the node for the viewer's encryption key, so use your own node.
+    BATCH is the batch's link or id. VIEWER is a public key, or the name of one of your keys. Only the batch's
+    author can grant access. The command relies on the node for the viewer's encryption key, so use your own
+    node.
 
-    A grant cannot be taken back, because the viewer may keep the content key. After --until, `view open` and
-    `view show` refuse the grant.
+    A grant cannot be revoked, because the viewer may keep the content key. Once the chain passes the --until
+    height, `view open` and `view show` reject the grant.
     """
     from facechain.node.client.decrypting import draft_grant
 
@@ -179,10 +180,10 @@ def open_grant(
     data_dir: DataDir,
     as_json: bool,
 ) -> None:
-    """Save the key that decrypts a batch to a file.
+    """Save a batch's decryption key to a file.
 
-    GRANT is the id of the statement by which the batch's author gave you access (`view grant`). That
-    statement holds the batch's key, encrypted for your view key.
+    GRANT is the id of the statement in which the batch's author gave you access (`view grant`). That
+    statement contains the batch's key, encrypted for your view key.
     """
     from facechain.media.dataset.seed_store import SeedStore
     from facechain.node.client.base.api_tokens import ask_node
@@ -255,14 +256,14 @@ def show(
 ) -> None:
     """Decrypt the images of a batch that was submitted with --encrypt.
 
-    Name a BATCH by its link or id, or one IMAGE by its hash or file. Each image is checked against its record on the
-    chain.
+    Specify a BATCH by its link or id, or a single IMAGE by its hash or file. Each image is checked against
+    its record on the chain.
     """
     from facechain.cli.common.decrypted_images import fetch_images
     from facechain.node.client.base.api_tokens import ask_node
 
     if [view_key, content_key, key].count(None) != 2:
-        raise UsageError("give exactly one of --view-key, --content-key and --key")
+        raise UsageError("specify exactly one of --view-key, --content-key and --key")
     passphrases = Passphrases(file=passphrase_file)
     opener: DecryptionKey
     if content_key is not None:
@@ -292,5 +293,7 @@ def _content_key(path: Path) -> bytes:
     secret = read_private_file(path, max_bytes=CONTENT_KEY_BYTES)
     if len(secret) != CONTENT_KEY_BYTES:
         size = len(secret) if len(secret) < CONTENT_KEY_BYTES else "more"
-        raise UsageError(f"{path} is not a content key: it must have {CONTENT_KEY_BYTES} bytes, not {size}")
+        raise UsageError(
+            f"{path} is not a content key: it must be {CONTENT_KEY_BYTES} bytes long, not {size}"
+        )
     return secret

@@ -45,8 +45,8 @@ UNPROTECTED = "warning: key {name} has no passphrase: anyone who can read {path}
 def key() -> None:
     """Create and manage signing keys.
 
-    Keys are encrypted PKCS#8 files in the folder `keys` of the data directory. No other copy exists, so
-    export each key to a safe place.
+    Keys are encrypted PKCS#8 files in the data directory's `keys` folder. No other copy exists, so export
+    each key to a safe place.
     """
 
 
@@ -67,8 +67,8 @@ def new(
 ) -> None:
     """Create a signing key, and print its public key.
 
-    Other commands take NAME as --key. Before the key can register images or mine, an administrator must grant
-    its public key a role, with `facechain role propose`.
+    To use the key in other commands, pass --key NAME. Before the key can register images or mine, an
+    administrator must grant its public key a role, with `facechain role propose`.
     """
     from facechain.node.keys.keystore import Keystore
 
@@ -82,7 +82,7 @@ def new(
 @data_dir_option
 @json_option
 def list_keys(*, data_dir: DataDir, as_json: bool) -> None:
-    """List the keys of the data directory."""
+    """List the keys in the data directory."""
     from facechain.node.keys.keystore import Keystore, KeystoreError
     from facechain.node.keys.owner_only_files import UnsafePermissions
 
@@ -119,7 +119,7 @@ def list_keys(*, data_dir: DataDir, as_json: bool) -> None:
 @data_dir_option
 @json_option
 def show(name: str, *, data_dir: DataDir, as_json: bool) -> None:
-    """Print the public key of NAME, a key's name or file."""
+    """Print a public key, given the key's name or file."""
     info = ledger_key_info(data_dir, name)
     emit(_as_json(info), as_json=as_json, lines=[info.public.hex()])
 
@@ -134,14 +134,14 @@ def show(name: str, *, data_dir: DataDir, as_json: bool) -> None:
 @NAME_ARGUMENT
 @path_option("--out", required=True, help="File to write; must not exist.")
 @passphrase_file_option
-@click.option("--check", is_flag=True, help="Ask for the key's passphrase, and refuse a wrong one.")
+@click.option("--check", is_flag=True, help="Ask for the key's passphrase, and fail if it is wrong.")
 @click.option(
-    "--new-passphrase", is_flag=True, help="Encrypt the copy under another passphrase, asked for twice."
+    "--new-passphrase", is_flag=True, help="Encrypt the copy with a new passphrase, which you enter twice."
 )
 @file_option(
     "--new-passphrase-file",
     exists=True,
-    help=f"File with the copy's passphrase; otherwise {NEW_PASSPHRASE}, otherwise the prompt.",
+    help=f"File containing the copy's passphrase. Without it, {NEW_PASSPHRASE} is used, or you are prompted.",
 )
 @data_dir_option
 @json_option
@@ -168,8 +168,8 @@ def export(
     keystore = Keystore(data_dir.keys)
     if keystore.info(name).external:
         raise RefusedError(
-            f"key {name} stays with its signing command, so it cannot be exported",
-            advice="back it up with the tools of its HSM or KMS",
+            f"cannot export key {name}: it is held externally and used through a signing command",
+            advice="back it up with your HSM or KMS tools",
         )
     if keystore.info(name).encrypted and not new_passphrase and new_passphrase_file is None:
         source = click.get_current_context().get_parameter_source("passphrase_file")
@@ -203,7 +203,7 @@ def _check_passphrase(keystore: Keystore, name: str, passphrases: Passphrases, *
         if is_required:
             raise
         return f"warning: the passphrase from {passphrases.source} is wrong for key {name}, so {unchecked}"
-    return "the passphrase was checked: it opens the copy"
+    return "the passphrase was checked, and it opens the copy"
 
 
 @key.command("import", epilog=examples("facechain key import alice /media/safe/alice.pem"))
@@ -224,8 +224,8 @@ def import_key(
 ) -> None:
     """Import an Ed25519 key file as NAME.
 
-    An encrypted key keeps its passphrase. Files from other programs work too, such as those of `openssl
-    genpkey -algorithm ed25519`.
+    An encrypted key keeps its passphrase. Files from other programs work too, such as those created by
+    `openssl genpkey -algorithm ed25519`.
     """
     from facechain.node.keys.keystore import Keystore
 
@@ -248,10 +248,11 @@ def import_key(
 @data_dir_option
 @json_option
 def link(name: str, public_key: Path, *, sign_command: str, data_dir: DataDir, as_json: bool) -> None:
-    """Add a key that stays in an HSM or a KMS as NAME.
+    """Add a key held in an HSM or KMS, under the name NAME.
 
-    PUBLIC_KEY is a file with its Ed25519 public key, in PEM or DER. The signing command is tested now, and run
-    for each later signature. It must not log signatures, because one of them decrypts a private batch.
+    PUBLIC_KEY is a file containing the Ed25519 public key, in PEM or DER format. The signing command is
+    tested immediately, and then run whenever a signature is needed. It must not log signatures, because a
+    signature can be used to decrypt a private batch.
     """
     from facechain.node.keys.keystore import Keystore
 
@@ -268,22 +269,24 @@ def link(name: str, public_key: Path, *, sign_command: str, data_dir: DataDir, a
 @click.option(
     "--force",
     is_flag=True,
-    help="Rotate an administrator's key even if new proof files then stop verifying elsewhere.",
+    help="Rotate an administrator's key even if new proof files would no longer verify on other machines.",
 )
 @file_option(
     "--new-passphrase-file",
     exists=True,
-    help=f"File with the passphrase of NEW; otherwise {NEW_PASSPHRASE}. The usual passphrase is tried too.",
+    help=f"File containing the passphrase for NEW. Without it, {NEW_PASSPHRASE} is used. Your usual "
+    "passphrase is also tried.",
 )
 @statement_options
 def rotate(
     *, new_key: str, signing: Signing, force: bool = False, new_passphrase_file: Path | None = None
 ) -> None:
-    """Transfer all roles of --key to NEW, one of your keys that has no role yet.
+    """Transfer all roles from --key to another key, NEW.
 
-    The old key cannot sign statements afterwards, and its registrations stay under its name. NEW cannot grant
-    viewers access to the old key's private batches, so do that first. A node that mines needs NEW as its
-    mining key. Restart marking clients with NEW: it registers the images that wait under the old key.
+    NEW must be one of your keys that has no role yet. Afterwards, the old key can no longer sign statements,
+    but its registrations stay under its name. Grant viewers access to the old key's private batches first,
+    because NEW cannot do so. If a node mines with the old key, make NEW its mining key. Restart any marking
+    clients with NEW, which then registers the images that are still queued under the old key.
     """
     from facechain.consensus.base.signing import Purpose
     from facechain.consensus.payloads import KeyRotate

@@ -53,8 +53,8 @@ def role() -> None:
     An admin votes on roles. A producer mines blocks and registers images. A submitter only registers images.
     A viewer can be given encrypted images.
 
-    A change takes effect once a quorum of administrators has approved it. A proposal counts as its author's
-    approval.
+    A change takes effect once a quorum of administrators has approved it. Proposing a change counts as
+    approving it.
     """
 
 
@@ -77,20 +77,22 @@ role.add_command(trace)
 )
 @click.argument("role_name", metavar="ROLE", type=click.Choice(ROLE_NAMES))
 @click.argument("subject", type=PATH_OR_TEXT)
-@click.option("--grant", is_flag=True, help="Give the role to SUBJECT.")
-@click.option("--revoke", is_flag=True, help="Take the role from SUBJECT.")
+@click.option("--grant", is_flag=True, help="Grant the role to SUBJECT.")
+@click.option("--revoke", is_flag=True, help="Revoke the role from SUBJECT.")
 @click.option(
     "--suspect-since",
     type=click.IntRange(min=0),
     metavar="HEIGHT",
-    help="With --revoke: mark the key as compromised. Its statements from this height on are disputed.",
+    help="With --revoke: mark the key as compromised. Its statements from this height onwards become "
+    "disputed.",
 )
 @click.option("--encryption-key", metavar="HEX", help="With --grant viewer: the viewer's X25519 key.")
 @click.option("--note", default="", help="Reason for the change. It is public on the chain.")
 @click.option(
     "--name",
     metavar="TEXT",
-    help="With --grant producer or submitter: the name that audits and pages show for the key. A key that is a producer already gets the role submitter with it.",
+    help="With --grant producer or submitter: the name that audits and pages show for the key. If the key "
+    "is already a producer, it is granted the submitter role to carry the name.",
 )
 @statement_options
 def propose(
@@ -113,7 +115,7 @@ def propose(
     from facechain.node.client.administering.role_checks import check_proposal
 
     if grant == revoke:
-        raise UsageError(f"give either --grant or --revoke{', not both' if grant else ''}")
+        raise UsageError(f"specify either --grant or --revoke{', not both' if grant else ''}")
     if grant and role_name == "viewer" and encryption_key is None:
         raise UsageError(
             "--grant viewer needs the viewer's public key",
@@ -130,7 +132,9 @@ def propose(
             name, note, role=role_name, subject=subject_key, api=signing.api, data_dir=signing.data_dir
         )
         if role_name != asked:
-            say(f"note: the key has the role {asked} already, so the name comes with the role {role_name}")
+            say(
+                f"note: the key already has the {asked} role, so the name is attached to a grant of the {role_name} role"
+            )
     payload = RoleProposal(
         action=RoleAction[(GRANT if grant else REVOKE).upper()],
         role=Role[role_name.upper()],
@@ -149,10 +153,10 @@ def propose(
 @click.option("--note", default="", help="Reason for the change. It is public on the chain.")
 @statement_options
 def quorum(*, number: int, note: str, signing: Signing) -> None:
-    """Propose that NUMBER administrators must agree on future decisions.
+    """Propose changing the quorum to NUMBER administrators.
 
-    NUMBER must be more than half of all administrators, and should leave a key to spare. The present quorum has to approve the change. Needs
-    protocol version 2.
+    NUMBER must be more than half of all administrators, and should be low enough that you can afford to lose
+    a key. The current quorum has to approve the change. Requires protocol version 2.
     """
     from facechain.consensus.payloads import RoleProposal
     from facechain.consensus.statement import ABSENT
@@ -200,13 +204,16 @@ def approve(*, proposal_id: str, signing: Signing, more: tuple[str, ...] = (), f
 
 @role.command("list", epilog=examples("facechain role list", "facechain role list --at 1200 --json"))
 @click.option(
-    "--at", type=click.IntRange(min=0), metavar="HEIGHT", help="Roles at this height.  [default: next]"
+    "--at",
+    type=click.IntRange(min=0),
+    metavar="HEIGHT",
+    help="Show the roles at this height.  [default: the next block]",
 )
 @api_option
 @data_dir_option
 @json_option
 def list_roles(*, at: int | None, api: str, data_dir: DataDir, as_json: bool) -> None:
-    """List the quorum, who holds which role, and the proposals that wait for approvals."""
+    """List the quorum, role holders and pending proposals."""
     from facechain.node.client.base.api_tokens import ask_node
 
     async def ask(client: NodeApi) -> tuple[Roles, Proposals]:
@@ -217,7 +224,7 @@ def list_roles(*, at: int | None, api: str, data_dir: DataDir, as_json: bool) ->
     held = [entry for entry in roles.entries if entry.held]
     administrators = sum(entry.role == "admin" for entry in held)
     # The node reports only the present quorum.
-    needed = f"{proposals.quorum} of {administrators}" if at is None else f"{proposals.quorum} at present"
+    needed = f"{proposals.quorum} of {administrators}" if at is None else f"{proposals.quorum} (current)"
     lines = [f"height {roles.height}", f"quorum {needed}"]
     lines += columns(("ROLE", "KEY", "NAME", "HEIGHTS", ""), [_role_row(entry) for entry in held])
     if waiting:
@@ -242,14 +249,14 @@ def list_roles(*, at: int | None, api: str, data_dir: DataDir, as_json: bool) ->
     "--height",
     type=click.IntRange(min=0),
     metavar="HEIGHT",
-    help="Height to check.  [default: the tip's]",
+    help="Height to check.  [default: the newest block]",
 )
 @file_option(
     "--out",
     cls=LongNameOption,
     required=True,
     metavar="FILE",
-    help="File for the proof, which `facechain verify` checks without a node.",
+    help="File to write the proof to. `facechain verify` can check it offline.",
 )
 @network_option("--network")
 @api_option
@@ -266,9 +273,9 @@ def prove(
     data_dir: DataDir,
     as_json: bool,
 ) -> None:
-    """Save a proof of the heights at which KEY had ROLE, or that it never had it.
+    """Save a proof of when KEY held ROLE, if ever.
 
-    The proof is then checked as `facechain verify` would, against the headers in the data directory.
+    The proof is then checked against the headers in the data directory, as `facechain verify` would check it.
     """
     from facechain.cli.output_formatting.role_proof import judge
     from facechain.node.client.auditing.trust.role_proof import fetch_with_headers
@@ -290,7 +297,7 @@ def prove(
 
 def _role_row(entry: RoleHolding) -> tuple[str, str, str, str, str]:
     spans = ", ".join(
-        f"{start} on" if until is None else f"{start} to {until - 1}" for start, until in entry.intervals
+        f"{start} onwards" if until is None else f"{start} to {until - 1}" for start, until in entry.intervals
     )
     disputed = "" if entry.suspect_since is None else f"disputed from {entry.suspect_since}"
     return entry.role, entry.key.hex(), entry.name or "", spans, disputed
@@ -310,9 +317,9 @@ def _proposal_rows(proposals: list[Proposal], quorum: int) -> list[tuple[str, st
 
 def _approval_status(item: Proposal, quorum: int) -> str:
     if item.is_disputed:
-        return "DO NOT APPROVE: a thief's, its proposer's key is revoked as stolen"
+        return "DO NOT APPROVE: the proposer's key has been revoked as stolen"
     if item.reported_stolen_in:
-        return "DO NOT APPROVE: may be a thief's, its proposer's key is reported as stolen"
+        return "DO NOT APPROVE: the proposer's key has been reported as stolen"
     return f"{item.counted} of {quorum}"
 
 

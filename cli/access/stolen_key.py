@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from facechain.node.settings.data_dir import DataDir
 
 _IMAGE_OF_BATCH: Final = re.compile(r"([0-9a-fA-F]{64}):([0-9]{1,7})")
-_REVOKED: Final = "The key is revoked: neither it nor a successor holds a role."
+_REVOKED: Final = "The key is revoked: neither it nor any successor holds a role."
 
 _suspect_since_option = click.option(
     "--suspect-since",
@@ -50,15 +50,17 @@ _note_option = click.option("--note", default="", help="Reason for the change. I
 @_note_option
 @statement_options
 def revoke_stolen(*, subject: str, suspect_since: int, note: str, signing: Signing) -> int:
-    """Propose to revoke every role of a stolen key and of its successors.
+    """Propose to revoke a stolen key and its successors.
 
-    SUBJECT is the stolen key. Its successors are the keys to which it was rotated since that height. What all
-    of them registered since then becomes disputed, and their attestations no longer count. If another
-    administrator has proposed the same, the command approves that.
+    SUBJECT is the stolen key. Its successors are the keys it has been rotated to since the --suspect-since
+    height. These keys lose all their roles, everything they registered since that height becomes disputed,
+    and their attestations no longer count. If another administrator has already made the same proposal, the
+    command approves it.
 
-    Each administrator of a quorum runs the command, until it says that the key is revoked. In the JSON, that is
-    `revoked`, and `final` says whether a checkpoint covers the revocation. The exit code is 0 also while approvals
-    or a block are awaited, and 2 if the thief is a key ahead.
+    A quorum of administrators must each run the command, repeating it until it reports that the key is
+    revoked. In the JSON output, `revoked` shows this, and `final` shows whether a checkpoint covers the
+    revocation. The exit code is 0 even while approvals or a block are pending, and 2 if the thief has already
+    rotated to another key.
     """
     from facechain.node.client.administering.revoking import revoke_stolen_key
     from facechain.node.client.administering.role_checks import check_stolen_roles
@@ -112,10 +114,10 @@ def _say_what_remains(done: Revocation) -> None:
     say(f"NOT FINISHED. Still held: {held}." if held else "NOT FINISHED. Not every key is disputed yet.")
     command = revoke_stolen_command(theft.keys[0].hex(), theft.since)
     if done.is_outrun and done.stops_rotations:
-        say("The thief's rotations reach the blocks before they reach this node.")
-        step = Step("use the node of an honest producer, and run ", command, kind=StepKind.REPEATS)
+        say("The thief's key rotations are being mined before this node sees them.")
+        step = Step("switch to an honest producer's node, and run ", command, kind=StepKind.REPEATS)
     elif lacking_approvals(step for _, step in done.steps):
-        step = Step("other administrators now run ", command)
+        step = Step("ask the other administrators to run ", command)
     else:
         step = Step("run ", command, " again", kind=StepKind.REPEATS)
     if done.stops_rotations:
@@ -132,13 +134,16 @@ def _say_what_remains(done: Revocation) -> None:
 @data_dir_option
 @json_option
 def trace(*, subject: str, suspect_since: int, api: str, data_dir: DataDir, as_json: bool) -> None:
-    """List the roles of a stolen key and its successors, and all that they signed.
+    """List a stolen key's successors, roles and statements.
 
-    SUBJECT is the stolen key. Each withdrawal is shown with its target, as `facechain reinstate` takes it.
+    SUBJECT is the stolen key. The list includes everything that the key and its successors signed since
+    --suspect-since. Each withdrawal is shown with its target, in the form that `facechain reinstate` accepts.
     """
     theft = _trace(subject, suspect_since, api, data_dir)
     roles = [(entry.key.hex(), entry.role, _role_status(theft, entry)) for entry in theft.roles]
-    roles += [(entry.key.hex(), entry.role, "ABOUT TO GET IT by a rotation") for entry in theft.incoming]
+    roles += [
+        (entry.key.hex(), entry.role, "ABOUT TO GET IT through a key rotation") for entry in theft.incoming
+    ]
     rows = [
         (
             str(item.height),
@@ -169,7 +174,7 @@ def trace(*, subject: str, suspect_since: int, api: str, data_dir: DataDir, as_j
     signed = (
         columns(("BLOCK", "KEY", "KIND", "ABOUT"), rows)
         if rows
-        else [f"Nothing was signed since block {theft.since}."]
+        else [f"Nothing has been signed since block {theft.since}."]
     )
     emit(content, as_json=as_json, lines=[*columns(("KEY", "ROLE", "STATUS"), roles), "", *signed])
     if theft.batches():
@@ -178,9 +183,10 @@ def trace(*, subject: str, suspect_since: int, api: str, data_dir: DataDir, as_j
         retract = Command("facechain retract BATCH --reason 'Stolen key' --key ADMIN --wait 1")
         advise(
             Plan(
-                "look at each batch, to see whether it is the thief's",
+                "check each batch to see whether the thief registered it",
                 Step(
-                    "if it repeats the owner's files, which an erasure would delete too, withdraw it with ",
+                    "if a batch contains the owner's files, erasing it would delete those too, so withdraw "
+                    "it with ",
                     retract,
                 ),
                 Step("erase the thief's other batches with ", erase),
@@ -205,7 +211,7 @@ def trace(*, subject: str, suspect_since: int, api: str, data_dir: DataDir, as_j
     "--withdrawn-by",
     metavar="KEY",
     type=PATH_OR_TEXT,
-    help="Everything that only this stolen key and its successors have withdrawn.",
+    help="Reinstate everything that was withdrawn only by this stolen key or its successors.",
 )
 @click.option(
     "--suspect-since",
@@ -219,10 +225,10 @@ def trace(*, subject: str, suspect_since: int, api: str, data_dir: DataDir, as_j
     cls=LongNameOption,
     multiple=True,
     metavar="TARGET",
-    help="Leave this withdrawn. Repeatable.",
+    help="Do not reinstate this target. Repeatable.",
 )
 @_note_option
-@click.option("--dry-run", is_flag=True, help="List the targets, and propose nothing.")
+@click.option("--dry-run", is_flag=True, help="List the targets without proposing anything.")
 @statement_options
 def reinstate(
     *,
@@ -236,9 +242,10 @@ def reinstate(
 ) -> int:
     """Propose to undo withdrawals of images, batches or stages.
 
-    TARGET is an image file, its hash, a batch's link, the id of a batch or stage, or BATCH:N for record N of a batch, from 0.
-    A quorum of administrators must agree, by running the same command or `facechain role approve`. A target
-    that is withdrawn again meanwhile stays withdrawn, and an erased file stays erased. Needs protocol version 3.
+    TARGET is an image file, its hash, a batch's link, the id of a batch or stage, or BATCH:N for record N of
+    a batch, counting from 0. A quorum of administrators must agree, by running the same command or `facechain
+    role approve`. A target that is withdrawn again in the meantime stays withdrawn, and an erased file stays
+    erased. Requires protocol version 3.
     """
     from facechain.node.client.administering.reinstating import (
         check_can_reinstate,
@@ -248,7 +255,7 @@ def reinstate(
     from facechain.node.settings.quorum_advice import Concern, revoke_stolen_command
 
     if (withdrawn_by is None) != (suspect_since is None) or not (targets or withdrawn_by):
-        raise UsageError("give a TARGET, or --withdrawn-by together with --suspect-since")
+        raise UsageError("specify a TARGET, or --withdrawn-by together with --suspect-since")
     named, left_out = ([_read_target(text, signing) for text in texts] for texts in (targets, excepted))
     found = []
     if not dry_run:
@@ -258,7 +265,9 @@ def reinstate(
         found = theft.wrongly_withdrawn()
         if theft.revocations():
             command = revoke_stolen_command(theft.keys[0].hex(), theft.since)
-            warn_of([Concern("not every role of this key is revoked as stolen", Step("run ", command))])
+            warn_of(
+                [Concern("some of this key's roles have not been revoked as stolen", Step("run ", command))]
+            )
     chosen = signing.ask(lambda client: choose_targets(client, named, found=found, excepted=left_out))
     if dry_run:
         emit({"targets": list(map(str, chosen))}, as_json=signing.as_json, lines=map(str, chosen))
@@ -304,7 +313,7 @@ def _role_status(theft: Theft, entry: RoleHolding) -> str:
 def _summary(theft: Theft, item: SuspectStatement) -> str:
     payload = item.payload.content
     if item.erased is not None:
-        return f"the files of {item.erased}, which cannot be undone"
+        return f"the files of {item.erased} (this cannot be undone)"
     if item.target is not None:
         status = "withdrawn" if item.withdrawn_by else "reinstated"
         if theft.is_rightly_withdrawn(item):

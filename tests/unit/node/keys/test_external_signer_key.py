@@ -57,7 +57,7 @@ def test_a_linked_key_is_neither_exported_nor_imported(tmp_path, capsys):
     code, line = failure(
         capsys, "key", "export", "alice", "--out", str(tmp_path / "copy"), "--data-dir", str(tmp_path)
     )
-    assert (code, "cannot be exported" in line) == (5, True)
+    assert (code, "cannot export" in line) == (5, True)
     with pytest.raises(KeyFileInvalid):
         keystore.import_file("bob", keystore.path("alice"), ask=pytest.fail, passphrase=None)
 
