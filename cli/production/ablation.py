@@ -21,7 +21,7 @@ from facechain.cli.common.stop_signals import stop_on_signals
         "facechain ablation --data faces.zip --images 200000 --seeds 3 --count 5000 --out ablation/",
     )
 )
-@path_option("--data", exists=True, required=True, help="Real faces with identities.")
+@path_option("--data", exists=True, required=True, help="Data set of real faces, labelled by identity.")
 @path_option(
     "--out", required=True, help="Folder for the training runs. Unfinished runs in it are continued."
 )
@@ -31,13 +31,15 @@ from facechain.cli.common.stop_signals import stop_on_signals
     default="ppsa-paper",
     help="The preset to vary.",
 )
-@click.option("--images", type=click.IntRange(1), default=20_000, help="Images shown in each training.")
-@click.option("--seeds", type=click.IntRange(1), default=2, help="Training runs for each variant.")
+@click.option(
+    "--images", type=click.IntRange(1), default=20_000, help="Length of each training run, in images shown."
+)
+@click.option("--seeds", type=click.IntRange(1), default=2, help="Number of training runs per variant.")
 @click.option(
     "--count",
     type=click.IntRange(10),
     default=1_000,
-    help="Faces to generate for each distance and for clustering.",
+    help="Number of faces to generate for each distance measurement and for clustering.",
 )
 @click.option("--clusters", type=click.IntRange(2), default=125, help="Number of clusters.")
 @click.option(
@@ -65,8 +67,8 @@ def ablation(
     """Repeat the paper's ablation study on a small budget.
 
     The command trains the preset unchanged, without attention and without smoothed labels, each with several
-    seeds. It also clusters the first variant's faces in three feature spaces. A difference that is smaller
-    than the spread between seeds shows no effect.
+    seeds. It also clusters the first variant's faces in three feature spaces. A difference smaller than the
+    spread between seeds is not evidence of an effect.
     """
     from facechain.gan import ablation as study
     from facechain.gan.device import open_device

@@ -34,15 +34,18 @@ if TYPE_CHECKING:
 @path_option(
     "--images",
     required=True,
-    help="Folder or zip of synthetic faces, or a NumPy file of uint8 (N, H, W, 3), which need not fit into "
-    "memory.",
+    help="Folder or zip of synthetic faces, or a NumPy file of uint8 (N, H, W, 3), which does not have to "
+    "fit in memory.",
 )
-@path_option("--out", required=True, help="Folder for the result.")
+@path_option("--out", required=True, help="Folder for the results.")
 @clustering_options
 @click.option(
-    "--components", type=click.IntRange(1), default=64, help="Number of principal components to cluster in."
+    "--components",
+    type=click.IntRange(1),
+    default=64,
+    help="Number of principal components to use for clustering.",
 )
-@click.option("--umap", is_flag=True, help="Draw a UMAP scatter, too (extra 'umap').")
+@click.option("--umap", is_flag=True, help="Also draw a UMAP scatter plot. Requires the 'umap' extra.")
 @click.option("--seed", default="0", help="Seed: 64 hex digits, or any text.")
 @json_option
 def cluster(
@@ -57,8 +60,9 @@ def cluster(
 ) -> None:
     """Sort faces into clusters by mini-batch k-means.
 
-    The command clusters by the pixels or by the face. It writes the model, a table of labels, charts, and the
-    face nearest to each centroid, and prints how well the clusters are separated.
+    Images are clustered either by their pixels or by their facial features. The command writes the model, a
+    table of labels, charts, and the face nearest to each centroid, and prints how well the clusters are
+    separated.
     """
     from facechain.gan.clusters.files import write_clustering, write_umap
     from facechain.gan.clusters.stage_record import clustering_record

@@ -37,18 +37,19 @@ if TYPE_CHECKING:
     "--min-sharpness",
     type=click.FloatRange(0, 1),
     default=0.3,
-    help="Drop faces that are more blurred than this. A sharp face has about 0.5, and 0 keeps all.",
+    help="Drop faces whose sharpness is below this value. A sharp face scores about 0.5; use 0 to keep all "
+    "faces.",
 )
 @click.option(
     "--folders-are-people",
     is_flag=True,
-    help="Declare that each folder has the photographs of one person, and that nobody has two folders. A labels.csv "
-    "overrides this.",
+    help="Declare that each folder contains photographs of one person, and that nobody appears in two "
+    "folders. A labels.csv file overrides this.",
 )
 @file_option(
     "--detector",
     exists=True,
-    help="The file of the face detector YuNet. [default: downloaded once from huggingface.co]",
+    help="Model file for the YuNet face detector. [default: downloaded once from huggingface.co]",
 )
 @json_option
 def crop(
@@ -64,10 +65,10 @@ def crop(
 ) -> None:
     """Find, align and crop the faces in photographs, for training.
 
-    PHOTOS is a folder or zip archive. Faces that are small, blurred, doubtful or duplicates are dropped. A
+    PHOTOS is a folder or zip archive. Faces that are small, blurred, uncertain or duplicated are dropped. A
     person's name is carried over to labels.csv only from a photograph that shows one face.
 
-    Run the command again to continue after a stop, or to add new photographs.
+    Run the command again to continue after an interruption, or to add new photographs.
     """
     from facechain.gan.cropping.crop_photographs import crop_photographs
     from facechain.gan.cropping.face_crops import CropOptions

@@ -65,10 +65,14 @@ def _generator_options(command: Callable[..., object]) -> Callable[..., object]:
     "--data",
     exists=True,
     required=True,
-    help="The training data set, with identities. Generated faces are compared with its held-out people.",
+    help="The training data set, labelled by identity. Generated faces are compared with its held-out "
+    "people.",
 )
 @click.option(
-    "--count", type=click.IntRange(10), default=5_000, help="Faces to generate, and to compare with."
+    "--count",
+    type=click.IntRange(10),
+    default=5_000,
+    help="Number of faces to generate, and of real faces to compare them with.",
 )
 @click.option(
     "--network",
@@ -77,30 +81,34 @@ def _generator_options(command: Callable[..., object]) -> Callable[..., object]:
     type=click.Choice(NETWORKS),
     multiple=True,
     default=NETWORKS[:1],
-    help="Feature network; may be repeated. Both Inception networks give a FID and an Inception score, but "
-    "only 'inception' has the canonical weights.",
+    help="Feature network. Both Inception networks give an FID and an Inception score, but only "
+    "'inception' uses the canonical weights. Repeatable.",
 )
 @file_option(
     "--inception-weights",
     exists=True,
-    help="Weights of 2015 as torch-fidelity converted them. [default: torch's cache; never downloaded]",
+    help="The 2015 Inception weights, as converted by torch-fidelity. [default: torch's cache; never "
+    "downloaded]",
 )
 @file_option(
     "--torchvision-weights",
     exists=True,
-    help="A copy of model.safetensors of timm/inception_v3.tv_in1k, for inception-torchvision. [default: downloaded "
-    "from huggingface.co]",
+    help="A copy of model.safetensors from timm/inception_v3.tv_in1k, for inception-torchvision. [default: "
+    "downloaded from huggingface.co]",
 )
 @evaluation_holdout_option
 @click.option(
-    "--rounds", type=click.IntRange(0), default=5, help="Resamples for the interval of a Fréchet distance."
+    "--rounds",
+    type=click.IntRange(0),
+    default=5,
+    help="Number of resamples for a Fréchet distance's confidence interval.",
 )
 @click.option("--seed", type=click.IntRange(0), default=0, help="Seed for latents, pairs and resamples.")
 @click.option(
     "--distances/--no-distances",
     default=True,
-    help="Whether to measure distances in a feature network. Without them you get only the discriminator, "
-    "pixel statistics and speed.",
+    help="Whether to measure distances in a feature network. Without them you get only the discriminator's "
+    "accuracy, pixel statistics and speed.",
 )
 @folder_option(
     "--beside",
@@ -113,7 +121,8 @@ def _generator_options(command: Callable[..., object]) -> Callable[..., object]:
 @folder_option(
     "--dinov2-weights",
     exists=True,
-    help="Folder with config.json and model.safetensors of facebook/dinov2-small. [default: downloaded from huggingface.co]",
+    help="Folder with config.json and model.safetensors from facebook/dinov2-small. [default: downloaded "
+    "from huggingface.co]",
 )
 @device_option
 @json_option
@@ -215,7 +224,8 @@ def _held_out_share(
     chosen = limit(asked)
     if asked is not None and chosen != asked:
         say_warning(
-            f"--holdout-share is lowered to the run's {chosen:g}, because the other people were trained on"
+            f"--holdout-share was lowered to the run's value of {chosen:g}, because the generator was "
+            "trained on everyone else"
         )
     return chosen
 
@@ -229,8 +239,9 @@ def _lines(result: "Evaluation") -> list[str]:
         lines.append(f"{measure.name:<34} {measure.value:>10.4g}{interval}  {measure.left}{against}{stamp}")
     if any(measure.name.endswith("_inception_torchvision") for measure in result.measures):
         lines.append(
-            "fd_inception_torchvision and is_inception_torchvision are the FID and the Inception score with "
-            "torchvision's weights. Published figures usually use TensorFlow's, and differ."
+            "fd_inception_torchvision and is_inception_torchvision are the FID and the Inception score "
+            "with torchvision's weights. Published figures usually use TensorFlow's weights, so they will "
+            "differ."
         )
     if result.judgement is not None:
         matrix = result.judgement
@@ -246,7 +257,8 @@ def _lines(result: "Evaluation") -> list[str]:
         f"{codec.commit_ms:g} ms, {codec.png_bytes} bytes per image"
     )
     lines += [
-        f"speed at {item.batch}: {item.images_per_second:g} images/s, {item.latency_ms:g} ms per call"
+        f"speed at batch size {item.batch}: {item.images_per_second:g} images/s, {item.latency_ms:g} ms per "
+        "call"
         for item in result.speed
     ]
     return lines

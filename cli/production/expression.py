@@ -54,9 +54,9 @@ classifier_option = path_option(
 def expression() -> None:
     """Recognise facial expressions.
 
-    There are seven classes: angry, disgust, fear, happy, sad, surprise and neutral. The classifier says what
-    a face looks like, not what anyone feels. Accuracy can be measured only on labelled photographs, so for
-    synthetic faces you get the distribution of the predictions.
+    There are seven classes: angry, disgust, fear, happy, sad, surprise and neutral. The classifier describes
+    what a face looks like, not what anyone feels. Accuracy can be measured only on labelled photographs, so
+    for synthetic faces you get the distribution of the predictions.
     """
 
 
@@ -75,7 +75,8 @@ def expression() -> None:
 @path_option(
     "--data",
     required=True,
-    help="Folder, zip or FER2013 table; trains on usage Training, selects on PublicTest.",
+    help="Folder, zip archive or FER2013 table. The Training split is used for training, and PublicTest "
+    "for choosing the best checkpoint.",
 )
 @path_option("--out", required=True, help="Run folder.")
 @click.option("--preset", type=click.Choice(PRESETS), default=PRESETS[0], help="Network and recipe.")
@@ -85,7 +86,8 @@ def expression() -> None:
     "parent",
     cls=LongNameOption,
     default=None,
-    help="A new run begins with the weights of this classifier or run, of the same preset and data.",
+    help="Start a new run from the weights of this classifier or run, which must have the same preset and "
+    "data.",
 )
 @click.option(
     "--images",
@@ -97,7 +99,7 @@ def expression() -> None:
     "--decay-share",
     type=click.FloatRange(0, 1, min_open=True),
     default=None,
-    help="The final share of the run, during which the learning rate falls. [default: the preset's]",
+    help="Fraction of the run, at its end, during which the learning rate decays. [default: the preset's]",
 )
 @click.option(
     "--learning-rate",
@@ -130,11 +132,11 @@ def train(
 ) -> int:
     """Train a classifier of facial expressions.
 
-    It learns from the images that the data set assigns to the split "Training", and keeps the checkpoint that
-    scores best on the split "PublicTest".
+    The command trains on the data set's "Training" split, and keeps the checkpoint that scores best on the
+    "PublicTest" split.
 
-    A run that was interrupted continues with --resume exactly as if it had not been. Its --images and
-    --decay-share may be changed as long as the learning rate has not begun to fall.
+    With --resume, an interrupted run continues exactly as if it had never stopped. You can change --images
+    and --decay-share as long as the learning rate has not begun to decay.
     """
     config = _resolve(
         preset, seed=seed, total_images=images, decay_share=decay_share, learning_rate=learning_rate
@@ -198,14 +200,14 @@ def _run(run: "ExpressionRun", checkpoint_images: int) -> dict[str, Any]:
 @click.argument("classifiers", nargs=-1, required=True, type=PathType(exists=True))
 @file_option("--out", required=True, help="File to write.")
 @click.option(
-    "--small", is_flag=True, help="Round the weights to 8 bits instead of 16, which halves the file."
+    "--small", is_flag=True, help="Round the weights to 8 bits instead of 16, which halves the file size."
 )
 @json_option
 def join(*, classifiers: tuple[Path, ...], out: Path, small: bool, as_json: bool) -> None:
     """Combine several classifiers into one that averages their predictions.
 
-    CLASSIFIERS are files or run folders, trained on the same data. Networks of different presets complement
-    each other best. The result is as slow as all of them together.
+    CLASSIFIERS are files or run folders, trained on the same data. Networks from different presets complement
+    each other best. The combined classifier takes as long to run as all of them together.
     """
     from facechain.gan.expression.ensemble import join_classifiers
 
@@ -226,7 +228,8 @@ def join(*, classifiers: tuple[Path, ...], out: Path, small: bool, as_json: bool
 @path_option(
     "--data",
     required=True,
-    help="Labelled photographs: folder, zip or FER2013 table with classes in folders or labels.csv.",
+    help="Labelled photographs: a folder, zip archive or FER2013 table. Classes are read from folder names "
+    "or labels.csv.",
 )
 @click.option(
     "--usage",
@@ -234,7 +237,7 @@ def join(*, classifiers: tuple[Path, ...], out: Path, small: bool, as_json: bool
     cls=LongNameOption,
     multiple=True,
     metavar="NAME",
-    help="Take only images of this usage (repeat for more). [default: all but Training]",
+    help="Use only images from this split. Repeatable. [default: all but Training]",
 )
 @classifier_option
 @device_option
@@ -244,9 +247,10 @@ def evaluate(
 ) -> None:
     """Score the classifier on labelled photographs.
 
-    Images of any size are cut to their central square, resized and turned to grey. Prints accuracy with Wilson's
-    interval, macro-F1 with a bootstrap interval, each class, and the confusion matrix. With --json the result is one
-    line. Folders of synthetic faces are refused: nobody labelled them.
+    Images of any size are cropped to their central square, resized and converted to greyscale. The command
+    prints accuracy with a Wilson interval, macro-F1 with a bootstrap interval, per-class scores and the
+    confusion matrix. With --json, the result is a single line. Folders of synthetic faces are rejected,
+    because they have no true labels.
     """
     from facechain.gan.data.reading_rules import recorded_rules
     from facechain.gan.expression.accuracy_metrics import score
@@ -303,14 +307,15 @@ def _choose(faces: "LabelledFaces", usages: tuple[str, ...]) -> "LabelledFaces":
     if len(chosen) == 0:
         raise UsageError(
             f"no images have the usage {' or '.join(wanted)}" if wanted else "all images are for training",
-            advice=f"choose with --usage from {_counts(counts)}" if wanted else "add --usage Training",
+            advice=f"use --usage to choose from {_counts(counts)}" if wanted else "add --usage Training",
         )
     left_out = {name: count for name, count in counts.items() if name not in wanted}
     if left_out:
         say(f"left out: {_counts(left_out)} (choose with --usage)")
     if unknown := len(chosen) - len(chosen.of_usage(*USAGES.values())):
         say(
-            f"{unknown:,} images have no known usage: if the classifier was trained on them, the score is too good"
+            f"{unknown:,} images have no known usage; if the classifier was trained on them, the score is "
+            "inflated"
         )
     return chosen
 
@@ -327,7 +332,7 @@ def _counts(counts: dict[str, int]) -> str:
     )
 )
 @click.argument("images", nargs=-1, required=True, type=PathType(exists=True))
-@file_option("--out", default=None, help="Write a JSON line per image.")
+@file_option("--out", default=None, help="File to write, with one line of JSON per image.")
 @click.option("--annotate", is_flag=True, help="Write expressions.jsonl into the batch folder IMAGES.")
 @classifier_option
 @device_option

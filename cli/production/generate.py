@@ -15,7 +15,7 @@ from facechain.cli.output_formatting.short_texts import images_text
 from facechain.media.pixels.copies import MAX_SIZE, CopyOptions
 
 _NOT_REGISTERED: Final = (
-    "They are neither filtered nor registered. For images to publish, use `facechain produce`."
+    "They are neither filtered nor registered. To make images for publishing, use `facechain produce`."
 )
 
 
@@ -40,12 +40,13 @@ _NOT_REGISTERED: Final = (
 @click.option(
     "--workers",
     type=click.IntRange(1),
-    help="Most micro-batches to generate at once. [default: one per processor, as far as memory allows]",
+    help="Maximum number of micro-batches to generate at once. [default: one per CPU, memory permitting]",
 )
 @click.option(
     "--border",
     is_flag=True,
-    help="Centre each image on a plain ground of twice its side. Many face detectors need that.",
+    help="Centre each image on a plain background twice as wide and high. Many face detectors need this "
+    "margin.",
 )
 @click.option(
     "--size", type=click.IntRange(1, MAX_SIZE), help="Scale each image's longer side to this many pixels."
@@ -65,8 +66,9 @@ def generate(
 ) -> None:
     """Generate synthetic faces as PNG files.
 
-    On the same machine, the same generator, seed, options and index always give the same file. So with --seed, a run
-    can be repeated into its own folder. The faces are not filtered, so use `produce` for images that you will publish.
+    On the same machine, the same generator, seed, options and index always produce the same file, so a run
+    with --seed can be repeated in the same folder. The faces are not filtered, so use `produce` for images
+    that you will publish.
     """
     from facechain.gan.batch.generate_folder import generate_folder
     from facechain.gan.faces.generation import Renderer

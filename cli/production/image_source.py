@@ -36,7 +36,9 @@ class SourceOptions:
         from facechain.gan.batch.source import BatchSource
 
         if self.terms is not None and is_model_registered:
-            raise UsageError("--terms cannot be added to the stage that --model-statement names")
+            raise UsageError(
+                "--terms cannot be used with --model-statement, because that model's stage is already registered"
+            )
         if self.images is None:
             return BatchSource.of_generator(
                 *self.choice.open(begun_with), model=self.model, terms=self.terms, is_published=is_published
@@ -48,9 +50,13 @@ class SourceOptions:
         from facechain.gan.batch.image_folder import open_image_folder
 
         if self.choice.source is not None:
-            raise UsageError("--images and a generator are two sources of faces", advice="give only one")
+            raise UsageError(
+                "--images cannot be combined with a generator", advice="use only one source of faces"
+            )
         if self.model is None and not is_model_registered:
-            raise UsageError("--images needs the model that made them", advice="add --model NAME")
+            raise UsageError(
+                "--images needs the name of the model that made the images", advice="add --model NAME"
+            )
         folder = open_image_folder(path, folders_are_people=self.folders_are_people)
         report_ingest_statistics(path.name, replace(folder.statistics, pictures=len(folder.names)))
         return folder

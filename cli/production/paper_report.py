@@ -40,7 +40,7 @@ SEARCHER = "facechain.node.mining.hashlib_nonce_search on one core"
 @folder_option(
     "--evaluation", exists=True, help="Output folder of 'evaluate --out'. [default: the run folder]"
 )
-@folder_option("--batch", exists=True, help="A batch folder of this generator.")
+@folder_option("--batch", exists=True, help="A batch folder produced with this generator.")
 @file_option(
     "--receipt",
     exists=True,
@@ -51,8 +51,8 @@ SEARCHER = "facechain.node.mining.hashlib_nonce_search on one core"
 @path_option(
     "--faces",
     exists=True,
-    help="Real faces with identities, as in the training run. Puts 64 photographs of held-out people beside the generated "
-    "faces: the page is then under the data set's terms.",
+    help="The real faces used in the training run, labelled by identity. Shows 64 photographs of held-out "
+    "people next to the generated faces, which makes the page subject to the data set's terms.",
 )
 @click.option(
     "--mining-blocks",
@@ -64,7 +64,7 @@ SEARCHER = "facechain.node.mining.hashlib_nonce_search on one core"
     "--watts",
     type=click.FloatRange(0, min_open=True),
     default=DEFAULT_WATTS,
-    help="Power that the energy estimate assumes for the whole machine.",
+    help="Power draw of the whole machine, for the energy estimate.",
 )
 @json_option
 def report(
@@ -82,8 +82,8 @@ def report(
 ) -> None:
     """Write a page with the paper's tables and figures for a run.
 
-    RUN is a run folder, or celeba-32 for the built-in generator. The result is one self-contained HTML file. For
-    anything that was not measured, it names the command that measures it.
+    RUN is a run folder, or celeba-32 for the built-in generator. The result is one self-contained HTML file.
+    For anything that was not measured, the page shows the command that measures it.
     """
     from facechain.gan.report.collect import Sources, find_run, gather
     from facechain.gan.report.page import render
@@ -91,7 +91,7 @@ def report(
 
     run = find_run(run)
     if out is None and DEFAULT_OUT.exists():
-        raise UsageError(f"{DEFAULT_OUT} exists already", advice="name the file to write with --out")
+        raise UsageError(f"{DEFAULT_OUT} already exists", advice="specify the output file with --out")
     out = out or DEFAULT_OUT
     sources = Sources(
         run=run,

@@ -53,13 +53,14 @@ def dp_options(command: Command) -> Command:
             "--dp-delta",
             type=float,
             default=None,
-            help="δ of the guarantee; below 1 / number of records. [default: 1e-05]",
+            help="The δ of the guarantee. It must be less than 1 / (number of records). [default: 1e-05]",
         ),
         click.option(
             "--dp-unit",
             type=click.Choice(UNITS),
             default=None,
-            help="What the guarantee protects: one image, or all images of one person. With 'image', the ε of a person with several images is much larger. [default: image]",
+            help="What the guarantee protects: one image, or all images of one person. With 'image', ε is "
+            "much larger for a person who has several images. [default: image]",
         ),
     )
 
@@ -98,7 +99,7 @@ def made_private(config: "TrainingConfig", *, lists_changes: bool = True) -> "Tr
         for line in changes(config):
             say(f"private training: {line}")
     elif changes(config):
-        say("private training changes some settings of the recipe, which --dry-run lists")
+        say("private training changes some of the preset's settings; --dry-run lists them")
     return private_recipe(config)
 
 
@@ -132,47 +133,53 @@ def made_private(config: "TrainingConfig", *, lists_changes: bool = True) -> "Tr
     "--recognizer",
     exists=True,
     default=None,
-    help="Check a finished set with this face recogniser of your own: an ONNX file in ArcFace's form.",
+    help="Check a finished set with your own face recogniser, an ArcFace-style ONNX file.",
 )
 @file_option(
     "--detector",
     exists=True,
     default=None,
-    help="The file of the face detector YuNet, for --recognizer. [default: downloaded once from huggingface.co]",
+    help="Model file for the YuNet face detector, used with --recognizer. [default: downloaded once from "
+    "huggingface.co]",
 )
 @file_option(
     "--sheet",
     cls=LongNameOption,
     default=None,
-    help="PNG file for a set's closest pairs, which show real people. [default: in the data directory's folder "
-    "'operator-only']",
+    help="PNG file for a set's closest pairs, which show real people. [default: in the data directory's "
+    "'operator-only' folder]",
 )
 @click.option(
     "--folders-are-people/--no-folders-are-people",
     default=None,
-    help="Whether each subfolder of the set is one person, if no table names the people. [default: guessed from "
-    "their names]",
+    help="Whether each subfolder of the set is one person, if no table identifies the people. [default: "
+    "guessed from the folder names]",
 )
 @click.option(
-    "--generated", type=click.IntRange(1), default=2_000, help="Images to generate and compare with."
+    "--generated",
+    type=click.IntRange(1),
+    default=2_000,
+    help="Number of images to generate for the comparison.",
 )
 @click.option(
     "--probes",
     type=click.IntRange(1),
     default=3_000,
-    help="Training images to attack, and as many of held-out people; whole people are drawn.",
+    help="Number of training images to attack. The same number of held-out images is used, and both are "
+    "sampled by person.",
 )
 @click.option(
     "--false-match-rate",
     type=float,
     default=1e-5,
-    help="Share of pairs of different people that the release filter and the face verifier may take for a match.",
+    help="Fraction of pairs of different people that the release filter and the face verifier may mistake "
+    "for a match.",
 )
 @click.option(
     "--verifier/--no-verifier",
     default=True,
-    help="Measure how often a face verifier accepts a generated face as a training person (extra 'face'). "
-    "It takes about 10 ms for each face in the data set.",
+    help="Measure how often a face verifier accepts a generated face as someone in the training data. This "
+    "requires the 'face' extra, and takes about 10 ms per face in the data set.",
 )
 @device_option
 @data_dir_option
@@ -198,8 +205,9 @@ def privacy_report(
     For a training RUN, the command runs privacy attacks, and adds their summary figures to RUN/stage.json. It also
     writes a sheet of the nearest training faces to RUN/operator-only.
 
-    With --recognizer, it checks a SET: a folder or zip archive of synthetic faces from any source. It names the
-    images that match a real person, says what chance would give, and changes nothing in the set.
+    With --recognizer, it checks a SET: a folder or zip archive of synthetic faces from any source. It lists
+    the images that match a real person, and shows how many matches to expect by chance. The set is not
+    modified.
 
     The sheets show real people, so do not share them.
     """
@@ -246,7 +254,7 @@ def _check_mode(path: Path, *, is_set: bool) -> None:
     is_run = any(path.glob("generator.*")) and (path / "checkpoints").is_dir()
     if is_set and is_run:
         raise UsageError(
-            f"--recognizer checks a set of images, and {path} is a training run",
+            f"--recognizer checks a set of images, but {path} is a training run",
             advice="make a set with `facechain generate`, or leave out --recognizer",
         )
     if not is_set and not any(path.glob("generator.*")) and (path.is_file() or _has_images(path)):
@@ -268,18 +276,16 @@ def _has_images(folder: Path) -> bool:
 
 def _lines(report: "PrivacyReport") -> list[str]:
     nearer = report.measured["nearer_to_training_than_to_held_out"]
-    copies = f'Copies show in "nearer to training", which is {nearer:.2f} here: chance is 0.5, and a copier gets 1.'
+    copies = f'Copying shows up in "nearer to training", which is {nearer:.2f} here (0.5 is chance, 1 is pure copying).'
     if report.framing_warning is not None:
-        copies = (
-            'The generated faces are framed unlike the training data, so "nearer to training" means nothing.'
-        )
+        copies = 'The generated faces are framed differently from the training data, so "nearer to training" means nothing.'
     elif not report.tests_copying:
         copies = 'The generated faces are so alike that "nearer to training" means nothing. Look for copies on the sheet.'
     return [
         f"guarantee: {report.statement}",
         *(f"  {line}" for line in facts(report.guarantee.items())),
         "",
-        "membership inference (0.5 is guessing; intervals hold 95%)",
+        "membership inference (0.5 is guessing; 95% confidence intervals)",
         *columns(
             ("attack", "unit", "members", "others", "AUC", "interval", "TPR at 0.1% FPR", "TPR at 1% FPR"),
             [*(_row(attack) for attack in report.attacks), *_guarantee_row(report)],
@@ -304,8 +310,11 @@ def _verifier_lines(report: "PrivacyReport") -> list[str]:
         return []
     return [
         "",
-        f"A face verifier accepts {measured['verifier_accepts_generated']:.1%} of the generated faces as a training person,",
-        f"and {measured['verifier_accepts_strangers']:.1%} of the real faces of strangers.",
+        (
+            f"A face verifier accepts {measured['verifier_accepts_generated']:.1%} of the generated faces as "
+            "someone in the training data,"
+        ),
+        f"and {measured['verifier_accepts_strangers']:.1%} of the real faces of people who are not in it.",
     ]
 
 

@@ -87,10 +87,10 @@ if TYPE_CHECKING:
 STORE_FOLDER = "images"
 CLUSTERING_SEED = "0"
 """Seeds the clustering of a batch that has no seed of its own, as it does by default in `facechain cluster`."""
-_NAME_REFERENCE = "name the training set with --reference FACES"
+_NAME_REFERENCE = "specify the training set with --reference FACES"
 GUESSABLE_SEED = (
     "this --seed can be guessed. The chain shows a hash of the seed, so anyone can test guesses, and then "
-    "generate all images of this private batch if they have the generator. Leave out --seed to get a random one"
+    "generate all images of this private batch if they have the generator. Omit --seed to get a random one"
 )
 
 
@@ -115,7 +115,9 @@ class _FilterOptions:
         if self.recognizer is not None and self.faces is None:
             raise UsageError("--recognizer has no faces to compare with", advice=_NAME_REFERENCE)
         if self.recognizer is not None and self.filter_kind != "pixels":
-            raise UsageError("--recognizer takes the place of --filter face", advice="give only one of them")
+            raise UsageError(
+                "--recognizer cannot be combined with --filter face", advice="use only one of them"
+            )
 
     def for_source(self, source: "BatchSource", detector: Path | None) -> "ReferenceFaces | None":
         if self.faces is None:
@@ -165,7 +167,10 @@ class _BatchOptions:
         if source.available is not None:
             count = min(count, source.available) if is_given("count") else source.available
         elif self.first and self.seed is None:
-            raise UsageError("--first adds people to an earlier batch", advice="give that batch's --seed")
+            raise UsageError(
+                "--first adds people to an earlier batch, so it needs that batch's seed",
+                advice="pass that batch's --seed",
+            )
         return ProduceOptions(
             count=count,
             first=self.first,
@@ -232,7 +237,7 @@ class _ProducerOptions:
             "--micro-batch",
             "--model-statement",
         ],
-        "Faces or a model of your own": [
+        "Your own faces or model": [
             "--images",
             "--folders-are-people",
             "--model",
@@ -295,12 +300,13 @@ class _ProducerOptions:
     "--first",
     type=click.IntRange(0),
     default=0,
-    help="Generator index at which to start. To add new people to a batch, give its --seed and the 'next first' that "
-    "--verbose or --json showed.",
+    help="Generator index at which to start. To add new people to a batch, pass its --seed and the 'next "
+    "first' value from its --verbose or --json output.",
 )
 @path_option(
     "--out",
-    help="Batch folder to write. With --every or --batches, the folder for all of them.  [default: named after --title]",
+    help="Batch folder to write. With --every or --batches, the parent folder of all batches.  [default: "
+    "named after --title]",
 )
 @title_option
 @replaces_option
@@ -311,18 +317,20 @@ class _ProducerOptions:
     "--images",
     exists=True,
     default=None,
-    help="Instead of generating, take the faces of this folder or zip archive, which --model made. They must have "
-    "one size.",
+    help="Use the faces in this folder or zip archive, made by --model, instead of generating any. They "
+    "must all be the same size.",
 )
 @click.option(
     "--folders-are-people/--no-folders-are-people",
     default=None,
-    help="Whether each subfolder of --images is one person, if no table names the people. [default: guessed from "
-    "their names]",
+    help="Whether each subfolder of --images is one person, if no table identifies the people. [default: "
+    "guessed from the folder names]",
 )
 @model_options
 @click.option(
-    "--terms", metavar="TEXT", help="Terms of use of your own model's images. They go on the chain."
+    "--terms",
+    metavar="TEXT",
+    help="Terms of use for your own model's images. They are recorded on the chain.",
 )
 @clustering_options
 @path_option(
@@ -338,13 +346,14 @@ class _ProducerOptions:
     "--false-match-rate",
     type=float,
     default=1e-5,
-    help="Share of pairs of different people that the release filter may take for a match.",
+    help="Fraction of pairs of different people that the release filter may mistake for a match.",
 )
 @click.option(
     "--holdout-share",
     type=click.FloatRange(0, 0.9),
     default=0.125,
-    help="Share of the people on whom the release filter's threshold is measured. It compares with all faces.",
+    help="Fraction of people used to calibrate the release filter's threshold. The filter still compares "
+    "against all faces.",
 )
 @click.option(
     "--filter",
@@ -352,15 +361,16 @@ class _ProducerOptions:
     cls=LongNameOption,
     type=click.Choice(("pixels", "face")),
     default="pixels",
-    help="How the release filter compares: 'pixels' finds copies of a photograph; 'face' is slower and recognises "
-    "more other images of the same person, but misses noisy copies (extra 'face').",
+    help="How the release filter compares images. 'pixels' finds copies of a photograph. 'face' is slower "
+    "and better at recognising other images of the same person, but misses noisy copies; it requires "
+    "the 'face' extra.",
 )
 @file_option(
     "--recognizer",
     exists=True,
     default=None,
-    help="ONNX file of your own face recogniser, in ArcFace's form. The release filter then compares people with it, "
-    "and pixels only to find copies. It finds the faces with --detector.",
+    help="Your own face recogniser, as an ArcFace-style ONNX file. The release filter uses it to compare "
+    "people, and compares pixels only to find copies. Faces are located with --detector.",
 )
 @click.option(
     "--store",
@@ -369,7 +379,7 @@ class _ProducerOptions:
     type=PATH_OR_TEXT,
     cls=LongNameOption,
     default=None,
-    help="Folder or URL in which to store the images. [default: the folder 'images' in the data directory]",
+    help="Folder or URL in which to store the images. [default: the 'images' folder in the data directory]",
 )
 @click.option(
     "--expression",
@@ -381,15 +391,16 @@ class _ProducerOptions:
     "is_marked",
     cls=LongNameOption,
     is_flag=True,
-    help="Add Content Credentials to each image before it is registered. Needs the extra 'c2pa'.",
+    help="Add Content Credentials to each image before it is registered. Requires the 'c2pa' extra.",
 )
 @watermark_options(
-    "Add an invisible watermark that leads to the registration: facechain's own, or Adobe's with 'trustmark'. Needs "
-    "images of at least 256 pixels a side."
+    "Add an invisible watermark that points to the registration: facechain's own, or Adobe's with "
+    "'trustmark'. Images must be at least 256 pixels on each side."
 )
 @mark_signer_options
 @engine_options(
-    "Micro-batches to generate at a time. [default: by the processors or GPUs of this machine, or of the Ray cluster]",
+    "Number of micro-batches to generate at once. [default: based on the CPUs or GPUs of this machine or "
+    "the Ray cluster]",
     note=" They use GPUs only with --device cuda.",
 )
 @click.option(
@@ -400,19 +411,20 @@ class _ProducerOptions:
 @click.option(
     "--encrypt",
     is_flag=True,
-    help="As --private, and upload the images encrypted, for viewers that you choose.",
+    help="Like --private, but upload the images in encrypted form, for viewers you choose.",
 )
 @click.option(
     "--publish-labels",
     is_flag=True,
-    help="Let your node hand out the labels of --images and --expression, including the people's names, but not the "
-    "column 'source'. Not for a private batch.",
+    help="Let your node serve the labels from --images and --expression, including people's names but not "
+    "the 'source' column. Not available for private batches.",
 )
 @click.option(
     "--publish-model",
     is_flag=True,
-    help="Let your node hand out your generator's file, so that anybody can regenerate the images, even erased ones. "
-    "Without differential privacy, it can reveal its training faces. Not for a private batch.",
+    help="Let your node serve your generator file, so that anyone can regenerate the images, even erased "
+    "ones. Without differential privacy, the file can reveal the training faces. Not available for "
+    "private batches.",
 )
 @click.option(
     "--model-statement",
@@ -423,8 +435,8 @@ class _ProducerOptions:
 @click.option(
     "--no-objects",
     is_flag=True,
-    help="Upload no files. Anyone can still fetch public portraits, which are regenerated. With --keep, other public "
-    "batches are refused.",
+    help="Do not upload any files. Anyone can still fetch public portraits, because they can be "
+    "regenerated. With --keep, other public batches are refused.",
 )
 @click.option("--submit/--no-submit", default=True, help="Sign and send the batch to a node.")
 @usual_key_option
@@ -457,7 +469,7 @@ def produce(
     """Generate, filter, cluster and register a batch of faces.
 
     The faces come from a generator, or with --images from another program. The batch is first written to a
-    folder. If the command is stopped, or the node is down, give the same command again to continue.
+    folder. If the command is stopped, or the node is down, run the same command again to continue.
 
     With --every, it keeps registering new people until Ctrl-C or SIGTERM, and prints a line for each batch. It
     waits while the node is down or a disk or quota is full.
@@ -540,12 +552,12 @@ def _folder_of_title(title: str | None) -> Path:
 
     if title is None:
         raise UsageError(
-            "the batch has no folder, because neither --out nor --title is given",
+            "cannot choose a folder for the batch: neither --out nor --title was specified",
             advice=changed_command({"--out": unused_name("faces")}),
         )
     if (name := folder_of_title(title)) is None:
         raise UsageError(
-            f"no folder can be named after the title {title!r}",
+            f"cannot make a folder name from the title {title!r}",
             advice=changed_command({"--out": unused_name("faces")}),
         )
     return Path(name)
@@ -622,7 +634,7 @@ def _warn(producer: "BatchProducer") -> list[str]:
     if reference is None or producer.release_filter is None:
         # Only the built-in generators have a card that says how close their faces come to real ones.
         (say_detail if _is_built_in(producer) else say)(
-            "no --reference is given, so the faces are not compared with real people"
+            "no --reference was given, so the faces are not compared with real people"
         )
     else:
         census = producer.release_filter.census
@@ -681,7 +693,9 @@ def _report(
     if has_watermarks and batch.without_watermark:
         say(f"{batch.without_watermark} images carry no watermark: their texture is too dense")
     if producer.description.options.publish_labels and not batch.published_labels:
-        say("--publish-labels had no effect: the batch has no labels but 'source' and those on the chain")
+        say(
+            "--publish-labels had no effect: the batch has no labels other than 'source' and those already on the chain"
+        )
     result: dict[str, object] = {
         "batch": str(batch.path),
         "images": batch.count,
@@ -719,7 +733,7 @@ def _full_lines(
         del shown["terms"]  # the receipt has them
     shown["published_labels"] = plain(tuple(batch.published_labels)) if batch.published_labels else None
     if batch.next_first is not None:
-        shown["next_first"] = f"{batch.next_first} (to add people, give this as --first with the same seed)"
+        shown["next_first"] = f"{batch.next_first} (to add people, pass this as --first with the same seed)"
     if producer.watermarks is None:
         del shown["without_watermark"]
     labels = {"batch": "folder", "filter": "release filter"}
@@ -753,11 +767,11 @@ def _check_options(asked: _BatchOptions, *, submit: bool, key: str | None, data_
     if submit and key is not None:
         ledger_key_info(data_dir, key)
     if asked.no_objects and not submit:
-        say_warning("the folder does not record --no-objects, so give it again when you submit the batch")
+        say_warning("the folder does not record --no-objects, so pass it again when you submit the batch")
     elif asked.no_objects and (asked.publish_labels or asked.encrypt):
         kept = "the encrypted files" if asked.encrypt else "the labels"
-        say_warning(f"--no-objects also keeps back {kept}, until you submit the folder without it")
+        say_warning(f"--no-objects also withholds {kept} until you submit the folder without it")
     if asked.no_objects and submit and asked.publish_model:
-        say_warning("--no-objects also keeps back the model, until you submit the folder without it")
+        say_warning("--no-objects also withholds the model until you submit the folder without it")
     if (model_statement := asked.model_statement) is not None and not is_statement_id(model_statement):
         raise UsageError(f"--model-statement must be 64 lower-case hex digits, not {model_statement!r}")

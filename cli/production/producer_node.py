@@ -64,7 +64,7 @@ class Schedule:
             raise UsageError(f"--every can be at most {EVERY_DAYS_MAX}d")
         if self.keep is not None and not (self.repeats and submit):
             raise UsageError(
-                "--keep deletes the delivered batches of a producer that keeps running",
+                "--keep applies only to a producer that keeps running and submits its batches",
                 advice="use it with --every or --batches, and without --no-submit",
             )
         if self.repeats and not submit and self.batches is None:
@@ -72,7 +72,8 @@ class Schedule:
         for option, is_given in of_one_batch.items():
             if self.repeats and is_given:
                 raise UsageError(
-                    f"{option} describes one batch, but each round makes new people from a random seed",
+                    f"{option} applies to a single batch, but each round generates new people from a random "
+                    "seed",
                     advice="leave it out, or leave out --every and --batches",
                 )
 
@@ -107,20 +108,23 @@ def schedule_options(command: Callable[..., object]) -> Callable[..., object]:
         click.option(
             "--every",
             metavar="DURATION",
-            help="Keep running, and start a batch of new people this often, such as 30s, 10m, 6h or 1d. Each gets a "
-            "folder in --out.",
+            help="Keep running, and start a batch of new people at this interval, such as 30s, 10m, 6h or "
+            "1d. Each batch gets its own folder in --out.",
         ),
         click.option(
             "--batches",
             type=click.IntRange(1),
             metavar="N",
-            help="Stop when N batches were made in --out, counting earlier runs. Without --every, they follow at once.",
+            help="Stop once N batches have been produced in --out, including those from earlier runs. "
+            "Without --every, there is no pause between batches.",
         ),
         click.option(
             "--keep",
             type=click.IntRange(0),
             metavar="N",
-            help="Keep only the newest N delivered batches, in --out and in --store. The outbox keeps up to 256 MiB of the others' statements, for a restore. [default: all]",
+            help="Keep only the newest N delivered batches, in --out and in --store. The outbox keeps up "
+            "to 256 MiB of the deleted batches' statements, in case the node has to be restored. "
+            "[default: all]",
         ),
     )
 
@@ -227,7 +231,7 @@ def run_rounds(
         batches=schedule.batches,
         keep=schedule.keep,
         passing_errors=(CheckFailedError, NotFoundError, RefusedError, UnreachableError),
-        on_wait=lambda error: _log(f"waiting, and trying again: {describe(error)}", is_warning=True),
+        on_wait=lambda error: _log(f"waiting to try again: {describe(error)}", is_warning=True),
     )
     if deliver is not None:
         target, outbox = deliver.target, deliver.submitter.outbox

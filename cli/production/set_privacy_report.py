@@ -69,7 +69,7 @@ def _lines(report: "SetReport") -> list[str]:
     ]
     shares = (
         ("images that match a real person", report.matched, report.interval),
-        ("real strangers who do, by chance", report.strangers, report.strangers_interval),
+        ("other real people who match by chance", report.strangers, report.strangers_interval),
     )
     method = report.method
     return [
@@ -103,9 +103,7 @@ def _verdict(report: "SetReport") -> str:
         return f"{found}The comparison was unreliable, so the set may show more real people than were found."
     if copies:
         return f"The set has copies of real images ({copies:,}). Its share of matches is not clearly above chance."
-    return (
-        "That is not clearly more than chance gives. A single match may still be real, so look at the sheet."
-    )
+    return "That is not clearly above chance. A single match may still be real, so look at the sheet."
 
 
 def _people_lines(people: "PeopleReport") -> list[str]:
@@ -118,9 +116,12 @@ def _people_lines(people: "PeopleReport") -> list[str]:
     rows = [row("all", people.everybody), *(row(*item) for item in people.by_skin_tone.items())]
     return [
         "",
-        f"pairs of the set's images that match, where {VERIFICATION_RATE:.1%} of the pairs of real strangers do",
+        (
+            f"matching pairs within the set, at a threshold where {VERIFICATION_RATE:.1%} of pairs of different "
+            "real people match"
+        ),
         *columns((tone, "people", "one person", "different people"), rows),
-        f"pairs of one real person: {_share(people.real_same_person)}",
+        f"pairs of the same real person: {_share(people.real_same_person)}",
     ]
 
 

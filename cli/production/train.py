@@ -132,7 +132,7 @@ class _RecipeOptions:
     ),
 )
 @path_option(
-    "--data", help="Folder or zip of aligned faces, as `facechain crop` writes them, or CelebA's root."
+    "--data", help="Folder or zip of aligned faces, as written by `facechain crop`, or CelebA's root folder."
 )
 @path_option("--out", help="Run folder.")
 @click.option(
@@ -163,19 +163,22 @@ class _RecipeOptions:
     metavar="GENERATOR",
     type=PATH_OR_TEXT,
     multiple=True,
-    help="Begin with trained weights: a generator file, a run folder, or a built-in generator: portraits, or "
-    "celeba-32, which is also called 'embedded'. If you give several, their weights are averaged. [default: random weights]",
+    help="Start from trained weights: a generator file, a run folder, or a built-in generator (portraits, "
+    "or celeba-32, also called 'embedded'). If you pass several, their weights are averaged. "
+    "[default: random weights]",
 )
 @file_option(
     "--detector",
     exists=True,
-    help="YuNet's file, with which the preset portraits finds the faces. [default: from huggingface.co]",
+    help="Model file for the YuNet face detector, used by the portraits preset. [default: from "
+    "huggingface.co]",
 )
 @click.option(
     "--evaluate",
     type=click.IntRange(0),
     default=0,
-    help="At the end, generate this many faces and measure their distance from held-out faces. It is lowered if fewer are held out.",
+    help="At the end, generate this many faces and measure their distance from held-out faces. The number "
+    "is reduced if fewer faces are held out.",
 )
 @click.option(
     "--set",
@@ -183,7 +186,7 @@ class _RecipeOptions:
     cls=LongNameOption,
     multiple=True,
     metavar="FIELD=VALUE",
-    help="Replace a field of the preset, as in loss.penalty_start=0.5; may be repeated.",
+    help="Override a field of the preset, as in loss.penalty_start=0.5. Repeatable.",
 )
 @click.option(
     "--compile",
@@ -195,7 +198,8 @@ class _RecipeOptions:
 @click.option(
     "--dry-run",
     is_flag=True,
-    help="Print the resolved configuration and its cost as JSON, and stop. With --data, first make the checks of a real run.",
+    help="Print the resolved configuration and its cost as JSON, and stop. With --data, first perform the "
+    "same checks as a real run.",
 )
 @dp_options
 @device_option
@@ -220,12 +224,13 @@ def train(
 ) -> int:
     """Train a generator on real faces.
 
-    Give --data and --out. `facechain produce --generator` takes the run folder afterwards. Without a terminal, the
-    command prints the losses and the time left at each checkpoint, and at least once a minute.
+    Specify --data and --out. Afterwards, you can pass the run folder to `facechain produce --generator`. When
+    not run interactively, the command prints the losses and the time left at each checkpoint, and at least
+    once a minute.
 
-    Ctrl-C and SIGTERM finish the current step, write a checkpoint and exit with 130. With --resume, the run
-    then continues, on a CPU exactly as if it had not been interrupted. For several GPUs, start it as
-    `torchrun --nproc-per-node 4 -m facechain.cli train …`.
+    Ctrl-C and SIGTERM finish the current step, write a checkpoint and exit with code 130. Use --resume to
+    continue; on a CPU, the result is exactly the same as without the interruption. For several GPUs, start it
+    as `torchrun --nproc-per-node 4 -m facechain.cli train …`.
     """
     from facechain.gan.model.config import override
     from facechain.gan.training.resumed_settings import read_resumed_settings
@@ -383,7 +388,7 @@ def _run_maker(
             out, data, faces, lambda: open_detector(detector).network, device=device, on_images=advance
         )
     if group.leads:
-        say(f"{faces.source}: {len(labels.names):,} good photographs were chosen")
+        say(f"{faces.source}: {len(labels.names):,} suitable photographs were selected")
     return partial(PortraitRun, out, labels=labels, **options)  # type: ignore[arg-type]
 
 
@@ -490,7 +495,8 @@ def _check_weights(
         weights.check(config)
     if are_needed and config.preset in FINE_TUNING_PRESETS and not config.start_sha256:
         raise click.UsageError(
-            f"{config.preset} improves a trained generator. Name one: --from RUN, or --from embedded for the built-in one."
+            f"{config.preset} fine-tunes a trained generator. Specify one with --from RUN, or --from "
+            "embedded for the built-in one."
         )
 
 
@@ -519,15 +525,15 @@ def _announce(run: "TrainingRun") -> None:
         f"{run.training_images + run.heldout_images:,} for training; {trainer.device.label}"
     )
     if count := len(deviations(preset)):
-        say(f"this preset deviates from the paper in {count} ways, which --dry-run lists")
+        say(f"this preset deviates from the paper in {count} ways; --dry-run lists them")
     if trainer.images_seen:
         say(f"resumed after {trainer.images_seen:,} images")
     elif notice := slow_start_notice(run.config):
         say(notice)
     if run.has_discarded_attempt:
         say(
-            f"removed the statistics and samples of an earlier attempt in {run.folder}. The ε of this run does not "
-            "count them, so delete any copy too"
+            f"removed the statistics and samples of an earlier attempt in {run.folder}. The ε of this run "
+            "does not count them, so delete any copies too"
         )
 
 
@@ -537,7 +543,9 @@ def _warn_of_data(run: "TrainingRun", faces: "FaceSet") -> tuple[str, ...]:
     from facechain.gan.privacy.dataset_warnings_before_training import data_warnings, later_steps
 
     if run.training_images < run.config.batch:
-        say(f"fewer faces than a batch of {run.config.batch}: they are repeated, and will be memorised")
+        say(
+            f"there are fewer faces than the batch size of {run.config.batch}, so they will be repeated and memorised"
+        )
     for line in later_steps(run, faces):
         say(line)
     checks_framing = run.config.generator.family is not Family.PORTRAIT
@@ -597,7 +605,8 @@ def _check_evaluation(run: "TrainingRun", count: int) -> None:
     possible = count and evaluated_count(count, training=run.training_images, held_out=run.heldout_images)
     if possible < count and run.group.leads:
         say(
-            f"--evaluate is lowered to {possible:,} faces, because it needs as many held-out and training faces"
+            f"--evaluate is lowered to {possible:,} faces, because it needs that many held-out faces and "
+            "that many training faces"
         )
 
 

@@ -25,34 +25,41 @@ from .training_advice import advising_to_resume
 @click.argument("data", type=PathType(exists=True))
 @folder_option("--out", required=True, help="Folder for the model and checkpoints.")
 @click.option(
-    "--steps", type=click.IntRange(1), default=14_000, help="Steps of the network that paints faces."
+    "--steps",
+    type=click.IntRange(1),
+    default=14_000,
+    help="Training steps for the network that paints faces.",
 )
 @click.option(
     "--probe-steps",
     type=click.IntRange(1),
     default=3_500,
-    help="Steps of the network that estimates pose and attributes.",
+    help="Training steps for the network that estimates pose and attributes.",
 )
 @click.option(
     "--enlarger-steps",
     type=click.IntRange(1),
-    help="Steps of the last stage, which adds the fine detail.  [default: as many as --steps]",
+    help="Training steps for the last stage, which adds fine detail.  [default: same as --steps]",
 )
 @click.option(
     "--perceptual",
     is_flag=True,
-    help="Also judge the faces with two pretrained networks: slower steps, cleaner faces. Needs the extras 'perceptual' and 'face'.",
+    help="Also score the faces with two pretrained networks, which is slower but gives cleaner faces. "
+    "Requires the 'perceptual' and 'face' extras.",
 )
 @click.option(
-    "--seed", type=click.IntRange(0, 2**63 - 1), default=0, help="Decides initial weights, order and noise."
+    "--seed", type=click.IntRange(0, 2**63 - 1), default=0, help="Seed for initial weights, order and noise."
 )
 @click.option(
-    "--resume", is_flag=True, help="Continue from the newest checkpoint in --out; repeat the other options."
+    "--resume",
+    is_flag=True,
+    help="Continue from the newest checkpoint in --out. Pass the same options as before.",
 )
 @file_option(
     "--detector",
     exists=True,
-    help="YuNet's file, which aligns the faces and labels their pose. [default: from huggingface.co]",
+    help="Model file for the YuNet face detector, used to align the faces and label their pose. [default: "
+    "from huggingface.co]",
 )
 @json_option
 def train_anonymizer(
@@ -70,12 +77,13 @@ def train_anonymizer(
 ) -> None:
     """Train the networks that replace faces in photographs.
 
-    DATA is a folder or zip with FairFace as it is published: its folder train and its table of labels. It may instead hold
-    face crops that are aligned like CelebA's, with a labels.csv that has the columns file and identity, and 0 or 1 in
-    Smiling, Male, Eyeglasses and Young for at least some faces.
+    DATA is a folder or zip archive containing FairFace as published, with its `train` folder and label table.
+    Alternatively, it can contain face crops aligned like CelebA's, with a labels.csv file. That file needs
+    `file` and `identity` columns and, for at least some faces, a 0 or 1 in the Smiling, Male, Eyeglasses and
+    Young columns.
 
-    The default run takes about three and a half hours on one core and needs the extra 'onnx'. Every 500 steps it writes a
-    checkpoint, and samples.png shows the progress.
+    The default run takes about three and a half hours on one core and requires the 'onnx' extra. Every 500
+    steps it writes a checkpoint, and samples.png shows the progress.
     """
     from facechain.gan.anonymizer_training import train_and_export
     from facechain.media.anonymization import open_detector

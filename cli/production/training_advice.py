@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from facechain.gan.model.config import TrainingConfig
     from facechain.gan.training.next_run import NextRun
 
-_SMALLER: Final = "train smaller networks, or on fewer faces"
+_SMALLER: Final = "train smaller networks, or use fewer faces"
 _UNKNOWN_START: Final = "GENERATOR"
 
 
@@ -78,7 +78,7 @@ class TrainingAdvice:
         if (own := read_finished_settings(self.out)) is not None:
             further = replace(self, config=own.config, holdout_share=own.holdout_share).train_further()
             advice = joined("; ", "choose another --out", further)
-            raise ConfigError(f"{self.out} already contains a training run, which is finished", advice=advice)
+            raise ConfigError(f"{self.out} already contains a finished training run", advice=advice)
 
     def train_further(self) -> str | None:
         """Return advice with a command that trains a finished run further.
@@ -104,7 +104,7 @@ class TrainingAdvice:
         if self.config.privacy.active:
             remark = "; its ε adds to what this run has spent"
         elif plan.start is None and newest_state(self.out) is not None:
-            remark = ", because no checkpoint is sound enough for --from"
+            remark = ", because no checkpoint is good enough to use with --from"
         return Step(f"start {where} {how}{remark}: ", self._run(plan))
 
     def _run(self, plan: NextRun) -> str:

@@ -265,7 +265,7 @@ def test_evaluate_compares_only_with_people_whom_the_run_held_out(said):
     other = (
         "evaluate --data strangers --count 20 --no-distances --generator run --holdout-share 0.6 --out other"
     )
-    assert "--holdout-share is lowered" not in said(other)
+    assert "--holdout-share was lowered" not in said(other)
     assert evaluation("other")["split"].endswith("share 0.6")
 
 
@@ -307,7 +307,7 @@ def test_dry_run_of_a_good_run_changes_nothing(said):
     assert not Path("run").exists()
     said(f"{TRAIN} --out run")
     before = {path: path.read_bytes() for path in Path("run").rglob("*") if path.is_file()}
-    assert "which is finished" in said(f"{TRAIN} --out run --dry-run", 3)
+    assert "finished training run" in said(f"{TRAIN} --out run --dry-run", 3)
     assert '"config"' in said(f"{TRAIN} --out run --resume --dry-run")
     min(Path("faces").rglob("*.png")).unlink()
     assert "started on other data" in said(f"{TRAIN} --out run --resume --dry-run", 3)

@@ -226,7 +226,7 @@ def test_options_that_do_not_fit_the_source_are_explained(capsys):
         (folder, "small.png has 8x8 pixels, but seed0000.JPG has 40x24"),
         (folder[:2], "add --model NAME"),
         (("--images", "empty", "--model", "m"), "contains no images"),
-        ((*folder, "--generator", "g.onnx"), "two sources"),
+        ((*folder, "--generator", "g.onnx"), "only one source"),
         ((*folder, "--engine", "ray"), "leave out --engine"),
         ((*folder, "--per-person", "2"), "only a portrait generator"),
         ((*folder, "--terms", "a\nb"), "one line"),

@@ -126,7 +126,7 @@ def test_one_batch_waits_for_an_absent_node_and_is_never_deleted(produce, clock,
     clock.actions = [nothing] * 6
     made, log = produce("--every", "1s", "--keep", "0", "--api", silent)
     assert (made, folders(), clock.pauses) == ([], ["batch-000001"], [1, 2, 4, 8, 16, 30, 30])
-    assert log.count("waiting, and trying again") == 1
+    assert log.count("waiting to try again") == 1
     waiting = written()
     assert "role propose submitter" in produce("--batches", "1", "--key", "stranger")[1]
     produce("--batches", "1")

@@ -125,7 +125,7 @@ def test_a_first_trial_with_fewer_faces_than_a_batch_trains_and_says_so(tmp_path
     data = write_zip(made_faces(people=3, per_person=1), tmp_path / "faces.zip")
     result = invoke("train", *options(data, tmp_path / "run"), "--images", 16, "--holdout-share", 0)
     assert result.exit_code == 0
-    assert "fewer faces than a batch of 8: they are repeated" in result.stderr
+    assert "fewer faces than the batch size of 8" in result.stderr
     assert json.loads((tmp_path / "run/dataset.json").read_text())["training_images"] == 3
 
 
@@ -218,7 +218,7 @@ def test_paper_preset_says_when_faces_appear_and_lists_its_deviations_in_a_dry_r
 def test_a_preset_that_improves_a_generator_asks_for_one(preset, tmp_path, capsys):
     assert run(["train", "--data", "missing", "--out", str(tmp_path / "run"), "--preset", preset]) == 3
     line, _ = capsys.readouterr().err.splitlines()
-    assert f"{preset} improves a trained generator" in line
+    assert f"{preset} fine-tunes" in line
 
 
 def test_dry_run_prints_the_configuration_and_writes_nothing(tmp_path: Path) -> None:

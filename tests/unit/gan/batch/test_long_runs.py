@@ -170,7 +170,7 @@ def test_two_processes_do_not_make_one_batch(capsys):
     [
         (("--count", str(2**20 + 1)), "at most 1,048,576 images"),
         (("--first", str(2**32 - 9), "--seed", "7"), "no images beyond"),
-        (("--first", "3"), "give that batch's --seed"),
+        (("--first", "3"), "that batch's --seed"),
         (("--clusters", "25"), "more clusters than images"),
     ],
 )

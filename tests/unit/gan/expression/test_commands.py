@@ -89,7 +89,7 @@ def test_evaluate_tells_people_each_class_and_every_confusion(
     result = invoke("evaluate", "--data", expression_data, "--classifier", expression_run, *chosen)
     assert result.exit_code == 0, result.exception
     assert "label \\ predicted" in result.stdout
-    assert "these images chose the checkpoint" in result.stdout
+    assert "used to choose the checkpoint" in result.stdout
     assert all(result.stdout.count(name) >= 2 for name in CLASSES)
     assert "left out" not in result.stderr
 

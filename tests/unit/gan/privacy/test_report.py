@@ -280,7 +280,7 @@ def test_private_training_and_its_report_by_command(data: Path, tmp_path: Path) 
         ],
     )
     assert trained.exit_code == 0, trained.exception
-    assert "changes some settings of the recipe, which --dry-run lists" in trained.stderr
+    assert "settings; --dry-run lists" in trained.stderr
     assert "R1 and R2" not in trained.stderr
     planned = CliRunner().invoke(producer.train, ["--dry-run", "--dp-epsilon", "9", "--preset", "tiny"])
     assert "private training: R1 and R2 are off" in planned.stderr
@@ -291,7 +291,7 @@ def test_private_training_and_its_report_by_command(data: Path, tmp_path: Path) 
     assert reported.exit_code == 0, reported.exception
     assert f"guarantee: ε = {told['dp_epsilon']}, δ = 0.001 per identity" in reported.stdout
     assert "membership inference" in reported.stdout
-    assert "of the real faces of strangers" in reported.stdout
+    assert "of the real faces of people" in reported.stdout
     # All there is to say fits into one record.
     assert "not measured" not in reported.stdout
     strict, loose = (min(1.0, math.exp(told["dp_epsilon"]) * rate + 0.001) for rate in (0.001, 0.01))

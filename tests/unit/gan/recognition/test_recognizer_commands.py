@@ -184,7 +184,10 @@ def test_a_saved_filter_is_opened_again_and_notices_another_recognizer(real, tmp
         ("privacy-report set --data real --recognizer real/labels.csv", "is not a face recogniser"),
         ("privacy-report real/p1 --data real --recognizer r.onnx", "lies inside the other"),
         ("produce --images set --out b --recognizer r.onnx", "has no faces to compare with"),
-        ("produce --images set --out b --recognizer r.onnx --reference real --filter face", "give only one"),
+        (
+            "produce --images set --out b --recognizer r.onnx --reference real --filter face",
+            "cannot be combined",
+        ),
     ],
 )
 def test_a_wrong_command_says_what_to_change(home, capsys, command, message):
@@ -217,4 +220,4 @@ def test_a_report_on_images_without_faces_does_not_call_them_safe(home, tmp_path
     assert run(f"privacy-report {walls} {options}".split()) == 0
     printed = capsys.readouterr().out
     assert "unreliable" in printed
-    assert "not clearly more than chance" not in printed
+    assert "That is not clearly above chance" not in printed

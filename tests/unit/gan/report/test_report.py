@@ -148,7 +148,7 @@ def test_the_built_in_generator_is_reported_with_what_the_package_has(tmp_path: 
     assert "facechain report: celeba-32" in page.text
     assert "fd_efficientnet_lite0" in page.text
     assert len(page.fetched) == 1
-    assert "exists already" in str(invoke("celeba-32").exception)
+    assert "report.html already exists" in str(invoke("celeba-32").exception)
     assert "no run folder portraits" in str(invoke("portraits").exception)
     other = write_zip(made_faces(people=8, per_person=1), tmp_path / "other.zip")
     assert "other data" in str(invoke("celeba-32", "--faces", other, "--out", "more.html").exception)
