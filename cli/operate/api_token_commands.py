@@ -37,21 +37,21 @@ def token() -> None:
     "--scope",
     type=click.Choice(("read", "submit", "admin")),
     default="submit",
-    help="What the token allows. read: reading, on a node that requires a token for it. submit: reading and "
-    "writing. admin: only changing peers and bans.",
+    help="What the token allows. 'read' allows reading from a node that requires a token, 'submit' allows "
+    "reading and writing, and 'admin' only allows changing peers and bans.",
 )
 @click.option(
     "--key",
     metavar="NAME",
-    help="Key under which the node registers images that are sent with this token. The node keeps a copy "
-    "that only the token can decrypt.",
+    help="Key that the node uses to register images sent with this token. The node keeps a copy that only "
+    "the token can decrypt.",
 )
 @passphrase_file_option
 @data_dir_option
 def new(*, name: str, scope: str, key: str | None, passphrase_file: Path | None, data_dir: DataDir) -> None:
     """Create a token and print it.
 
-    Only its hash is stored, so it cannot be shown again. A running node accepts it at once.
+    Only its hash is stored, so it cannot be shown again. A running node accepts it immediately.
     """
     from facechain.node.api.auth.named_tokens import Scope
 
@@ -71,7 +71,7 @@ def new(*, name: str, scope: str, key: str | None, passphrase_file: Path | None,
 @data_dir_option
 @json_option
 def list_command(*, data_dir: DataDir, as_json: bool) -> None:
-    """List the tokens by name, with their scopes and the keys that they sign with."""
+    """List the tokens with their scopes and signing keys."""
     with _tokens(data_dir) as tokens:
         rows = [
             (item.name, item.scope.value, None if item.signer is None else item.signer.public.hex())
@@ -86,7 +86,7 @@ def list_command(*, data_dir: DataDir, as_json: bool) -> None:
 @click.argument("name")
 @data_dir_option
 def drop(*, name: str, data_dir: DataDir) -> None:
-    """Revoke a token. A running node refuses it from the next request on."""
+    """Revoke a token. A running node stops accepting it immediately."""
     try:
         with _tokens(data_dir) as tokens:
             tokens.drop(name)

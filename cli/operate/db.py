@@ -71,24 +71,26 @@ def db() -> None:
     "--level",
     type=click.IntRange(0, 4),
     default=3,
-    help="How much to check. 0 only opens the store, 1 adds pages and headers, 2 bodies, signatures and image files, 3 "
-    "indexes, the catalogue, undo data and state, and 4 replays all blocks.",
+    help="How much to check. Level 0 only opens the store; 1 adds pages and headers; 2 adds bodies, "
+    "signatures and image files; 3 adds indexes, the catalogue, undo data and state; 4 replays all "
+    "blocks.",
 )
 @click.option(
     "--require-uploads",
     is_flag=True,
-    help="Exit with 2 if the node has lost uploads, also if the backup took them from an earlier one.",
+    help="Exit with code 2 if the node has lost uploads, even if the backup recovered them from an earlier "
+    "backup.",
 )
 @maintained_data_dir_option
 @json_option
 def verify(*, level: int, data_dir: DataDir, as_json: bool, require_uploads: bool = False) -> None:
     """Check the store and the image files for damage. The node must be stopped.
 
-    If there is damage, the command names the first place and exits with 2. If --data-dir is a backup, the
-    command also checks that it was finished, and that none of its files is missing or changed.
+    If there is damage, the command reports the first problem it finds and exits with code 2. If --data-dir is
+    a backup, the command also checks that it was finished, and that none of its files is missing or changed.
 
-    A node's damaged image files are set aside, and its next start fetches good copies. Uploads that are
-    missing are named, but change the exit code only with --require-uploads.
+    Damaged image files are set aside, and the node fetches good copies when it next starts. Missing uploads
+    are listed, but affect the exit code only with --require-uploads.
     """
     from facechain.node.maintenance.errors import StoreDamage
     from facechain.node.maintenance.verify import Level, verify_data_dir
@@ -171,7 +173,7 @@ def _verified_lines(report: VerifyReport) -> list[str]:
     missing = report.lost.missing if report.lost else ()
     lines += [f"missing upload: {path}" for path in missing[:MISSING_SHOWN_MAX]]
     if len(missing) > MISSING_SHOWN_MAX:
-        lines.append(f"{len(missing) - MISSING_SHOWN_MAX:,} more uploads are missing; --json lists all")
+        lines.append(f"{len(missing) - MISSING_SHOWN_MAX:,} more uploads are missing; --json lists them all")
     word, other = ("INCOMPLETE", "uploads are missing, but no other") if missing else ("INTACT", "no")
     headline = f"{word}: {other} damage found up to level {int(report.level)}"
     return [*_answer(headline, _fields(report, "height", "tip")), "", *lines]
@@ -181,7 +183,7 @@ def _verified_lines(report: VerifyReport) -> list[str]:
 @maintained_data_dir_option
 @json_option
 def stats(*, data_dir: DataDir, as_json: bool) -> None:
-    """Count rows and bytes by table, also while a node runs."""
+    """Show each table's size, even while the node is running."""
     from facechain.node.maintenance.stats import read_stats
     from facechain.node.maintenance.unique_reader_pid import take_free_id
 
@@ -217,12 +219,13 @@ def stats(*, data_dir: DataDir, as_json: bool) -> None:
 @click.option(
     "--with-keys",
     is_flag=True,
-    help="Also copy the private keys, seeds and all else that a new server needs. Keep such a backup secret.",
+    help="Also copy the private keys, seeds and everything else that a new server needs. Keep this backup "
+    "secret.",
 )
 @maintained_data_dir_option
 @json_option
 def backup(*, out: Path, data_dir: DataDir, as_json: bool, with_keys: bool = False) -> None:
-    """Back up a data directory, also while its node runs.
+    """Back up a data directory, even while the node is running.
 
     The backup contains a consistent copy of the store, the image files, the list of hidden images, tokens,
     settings, the outbox and the record of your checkpoint votes. It contains private keys only with
@@ -230,8 +233,8 @@ def backup(*, out: Path, data_dir: DataDir, as_json: bool, with_keys: bool = Fal
     unfinished backup is recognised and replaced.
 
     Uploads that the node has lost are copied from a backup named `latest` or `previous` next to --out, unless
-    they were erased or given up. If that backup has final blocks that the node has lost, the command fails, so that
-    the timer keeps it.
+    they were erased or discarded. If that backup contains final blocks that the node has lost, the command
+    fails, so that the backup timer does not rotate it out.
     """
     from facechain.node.maintenance.backups.backup import back_up
     from facechain.node.maintenance.unique_reader_pid import take_free_id
@@ -283,12 +286,12 @@ def _emit_copy(headline: str, place: dict[str, str], done: Backup, *, others: st
 @click.option(
     "--replace",
     is_flag=True,
-    help="Replace an existing store. If it has other blocks, it is kept in store/former.",
+    help="Replace an existing store. It is kept in store/former if it has blocks that are not in the backup.",
 )
 @click.option(
     "--uploads-only",
     is_flag=True,
-    help="Put back only the uploaded files that the node has lost, and keep its chain and all else.",
+    help="Restore only the uploads that the node has lost, leaving its chain and everything else unchanged.",
 )
 @click.option(
     "--allow-damaged", is_flag=True, help="Restore the intact files of an unfinished or damaged backup."
@@ -296,8 +299,9 @@ def _emit_copy(headline: str, place: dict[str, str], done: Backup, *, others: st
 @click.option(
     "--abandon-final-blocks",
     is_flag=True,
-    help="Give up the final blocks that the chain lacks, so that the node mines and your keys vote again. Use it only if "
-    "no other node has them. BACKUP is optional. Without --replace, an earlier restore of BACKUP is kept.",
+    help="Abandon the final blocks that are missing from the chain, so that the node can mine and your "
+    "keys can vote again. Use this only if no other node has them. BACKUP is optional. Without "
+    "--replace, an earlier restore of BACKUP is kept.",
 )
 @yes_option
 @maintained_data_dir_option
@@ -313,22 +317,21 @@ def restore(
     uploads_only: bool = False,
     yes: bool = False,
 ) -> None:
-    """Restore BACKUP, a folder from `db backup`, into the data directory. The node must be stopped.
+    """Restore BACKUP, a folder written by `db backup`. The node must be stopped.
 
     Missing and damaged image files are restored, and images that were hidden in the backup are hidden again.
-    Keys, settings, tokens, the outbox and the record of your checkpoint votes are restored only where the data
-    directory has none, since the present ones are newer. The command warns if your keys have voted for blocks
-    that the backup lacks.
+    Keys, settings, tokens, the outbox and the record of your checkpoint votes are restored only if they are
+    missing. The command warns you if your keys voted for blocks that are not in the backup.
 
-    If the backup is unfinished, or one of its files is missing or changed, the command changes nothing and
-    exits with 2.
+    If the backup is unfinished or damaged, nothing is changed and the exit code is 2.
 
-    Before final blocks are dropped, the command counts them, and asks at a terminal. The node then waits for
-    them, unless you give --abandon-final-blocks. A miner that had peers also waits until it has caught up.
+    Before dropping final blocks, the command counts them and, if interactive, asks you to confirm. The node
+    then waits to get them back, unless you pass --abandon-final-blocks. A miner that had peers also waits
+    until it has caught up.
 
-    Without BACKUP, --abandon-final-blocks restores nothing, and keeps the chain as it is. It names the blocks and votes,
-    and needs your yes or --yes. It refuses if it finds a backup that has some of the blocks, unless you have
-    removed them with `db rollback --refuse`. In a witness's own data directory, it compares the votes with the
+    Without BACKUP, --abandon-final-blocks leaves the chain as it is. It lists the blocks and votes, and
+    requires confirmation or --yes. It fails if it finds a backup with some of the blocks, unless you removed
+    them with `db rollback --refuse`. In a witness's own data directory, it compares the votes with the
     running node that your other commands use.
     """
     from facechain.node.maintenance.backups.restore import restore as put_back
@@ -338,12 +341,13 @@ def restore(
     if uploads_only and (replace or abandon_final_blocks):
         raise UsageError(
             "--uploads-only keeps the chain, but --replace and --abandon-final-blocks change it",
-            advice="give only one of them",
+            advice="use only one of them",
         )
     if backup is None:
         if not abandon_final_blocks or replace or allow_damaged:
             raise UsageError(
-                "BACKUP is missing", advice=Step("name a folder from ", command_in(None, "db", "backup"))
+                "BACKUP is missing",
+                advice=Step("specify a folder written by ", command_in(None, "db", "backup")),
             )
         _give_up(data_dir, is_waived=yes, as_json=as_json)
         return
@@ -351,7 +355,7 @@ def restore(
     if uploads_only:
         with bars() as progress:
             done = restore_only_uploads(backup, data_dir, allow_damaged=allow_damaged, progress=progress)
-        emit_restored(f"RESTORED: the uploads from {backup}, and the chain is unchanged", done=done)
+        emit_restored(f"RESTORED: the uploads from {backup}; the chain is unchanged", done=done)
         return
     with _bars_until_drop("restore", is_waived=yes or abandon_final_blocks) as (progress, before_drop):
         done = put_back(
@@ -364,28 +368,29 @@ def restore(
             progress=progress,
         )
     done, loss = review_restore(data_dir, done, abandons=abandon_final_blocks)
-    emit_restored(f"RESTORED: the chain up to height {done.height}, with the backup {backup}", done=done)
+    emit_restored(f"RESTORED: the chain up to height {done.height}, using the backup {backup}", done=done)
     if loss is not None:
         advise(steps_after(data_dir, loss) or "")
 
 
 def _give_up(data_dir: DataDir, *, is_waived: bool, as_json: bool) -> None:
-    """Give up the lost final blocks without a backup, after naming them and asking."""
+    """Abandon the lost final blocks without a backup, after listing them and asking for confirmation."""
     from facechain.node.recovery import give_up, steps_after
 
     def ask(loss: Loss) -> None:
-        compared = f", which the node at {loss.node} lacks" if loss.node else ""
-        say_warning(f"this gives up {', and '.join(loss.describe())}{compared}")
+        compared = f", which the node at {loss.node} does not have" if loss.node else ""
+        say_warning(f"this abandons {', and '.join(loss.describe())}{compared}")
         if loss.node is None and not loss.height and not loss.is_refused:
             say_warning(
-                "the store has no block, so the whole chain is given up; if its disk is only unmounted, mount it instead"
+                "the store has no blocks, so the whole chain will be abandoned; if its disk is just "
+                "unmounted, mount it instead"
             )
         condition = "no other node and no backup has these blocks"
         if loss.is_refused:
             condition = "you do not want to undo your rollback"
-        if not is_waived and not confirm(f"Go on only if {condition}. Give the blocks up for good?"):
+        if not is_waived and not confirm(f"Continue only if {condition}. Abandon the blocks permanently?"):
             raise RefusedError(
-                "nothing was given up, because that needs your yes",
+                "not confirmed, so nothing was abandoned",
                 advice=Step(f"if {condition}, ", changed_command({"--yes": None})),
             )
 
@@ -396,9 +401,9 @@ def _give_up(data_dir: DataDir, *, is_waived: bool, as_json: bool) -> None:
         "released_votes": sum(len(votes) for _, votes in loss.votes),
         "warnings": list(loss.notes),
     }
-    headline = f"GIVEN UP: {', and '.join(loss.describe())}"
+    headline = f"ABANDONED: {', and '.join(loss.describe())}"
     if not loss:
-        headline = "UNCHANGED: the chain lacks no final block, and no key has voted for a block that it lacks"
+        headline = "UNCHANGED: no final blocks are missing, and no key has voted for a missing block"
     lines = [*_answer(headline, shown), *(f"note: {note}" for note in loss.notes)]
     emit_report(content, as_json=as_json, lines=lines)
     advise(steps_after(data_dir, loss) or "")
@@ -433,7 +438,8 @@ def _bars_until_drop(action: str, *, is_waived: bool) -> Iterator[tuple[Progress
 @click.option(
     "--force",
     is_flag=True,
-    help="Allow going back below an accepted checkpoint, and drop the final blocks above the new tip. This releases no vote.",
+    help="Allow rolling back past an accepted checkpoint, dropping the final blocks above the new tip. "
+    "This does not release any votes.",
 )
 @maintained_data_dir_option
 @json_option
@@ -495,7 +501,9 @@ def _say_what_follows_a_refusal(height: int) -> None:
 
 @db.command(epilog=examples("facechain db reindex"))
 @click.option(
-    "--force", is_flag=True, help="Drop the final blocks that cannot be rebuilt. This releases no vote."
+    "--force",
+    is_flag=True,
+    help="Drop the final blocks that cannot be rebuilt. This does not release any votes.",
 )
 @yes_option
 @maintained_data_dir_option
@@ -503,12 +511,13 @@ def _say_what_follows_a_refusal(height: int) -> None:
 def reindex(*, data_dir: DataDir, as_json: bool, force: bool = False, yes: bool = False) -> None:
     """Rebuild the state and indexes from the stored blocks.
 
-    This needs as much free disk space as the store takes. Blocks that cannot be read are left out and listed.
-    If the command is interrupted, the store stays as it was. If the store has blocks of a protocol version that
-    this release does not know, the command changes nothing and exits with 6.
+    This needs as much free disk space as the store occupies. Blocks that cannot be read are left out and
+    listed. If the command is interrupted, the store stays as it was. If the store contains blocks from a
+    protocol version that this release does not support, the command changes nothing and exits with code 6.
 
-    If blocks are left out, the former store is kept in store/former. A node without configured peers drops final
-    blocks only with --force. The command counts them first, and asks at a terminal.
+    If blocks are left out, the old store is kept in store/former. A node without configured peers drops final
+    blocks only with --force. The command first reports how many there are and, when run interactively, asks
+    for confirmation.
     """
     from facechain.node.configured_peers import has_configured_peers
     from facechain.node.maintenance.lost_blocks import describe_former_store
@@ -534,10 +543,10 @@ def reindex(*, data_dir: DataDir, as_json: bool, force: bool = False, yes: bool 
     required=True,
     type=click.IntRange(min=1),
     metavar="N",
-    help="Number of newest blocks to keep complete.",
+    help="Number of recent blocks to keep in full.",
 )
 @click.option(
-    "--compact", is_flag=True, help="Also rewrite the store, so that the freed space returns to the disk."
+    "--compact", is_flag=True, help="Also rewrite the store, to return the freed space to the file system."
 )
 @yes_option
 @maintained_data_dir_option
@@ -545,9 +554,10 @@ def reindex(*, data_dir: DataDir, as_json: bool, force: bool = False, yes: bool 
 def prune(*, keep: int, compact: bool, data_dir: DataDir, as_json: bool, yes: bool = False) -> None:
     """Delete the per-image records of old batches to save disk space.
 
-    Headers, state, indexes and signed statements stay. The node can no longer serve the pruned blocks, make
-    proofs from them, or switch to a branch that would replace them. The command first counts the data sets in
-    them. On a node without configured peers, it asks at a terminal.
+    Headers, state, indexes and signed statements are kept. The node can no longer serve the pruned blocks,
+    build proofs from them, or switch to a branch that would replace them. The command first reports how many
+    data sets those blocks contain. If the node has no configured peers, it also asks for confirmation when
+    run interactively.
     """
     from facechain.node.configured_peers import has_configured_peers
     from facechain.node.maintenance.prune import check_not_a_mirror, describe_pruning
@@ -556,7 +566,7 @@ def prune(*, keep: int, compact: bool, data_dir: DataDir, as_json: bool, yes: bo
 
     check_not_a_mirror(data_dir)
     if keep < NodeConfig().max_reorg:
-        say(f"note: the node can then follow reorganisations of at most {keep} blocks")
+        say(f"note: after pruning, the node can follow reorganisations of at most {keep} blocks")
     if loss := describe_pruning(data_dir.store, keep):
         say_warning(f"{loss}")
         confirm_loss("Prune these blocks?", is_waived=yes or has_configured_peers(data_dir, os.environ))
@@ -567,7 +577,7 @@ def prune(*, keep: int, compact: bool, data_dir: DataDir, as_json: bool, yes: bo
     emit(
         content,
         as_json=as_json,
-        lines=_answer(headline if done.blocks else "UNCHANGED: no block was left to prune", content),
+        lines=_answer(headline if done.blocks else "UNCHANGED: there are no blocks left to prune", content),
     )
 
 
@@ -581,9 +591,10 @@ def snapshot() -> None:
 @maintained_data_dir_option
 @json_option
 def export_command(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
-    """Write the chain to a snapshot file, also while a node runs.
+    """Write the chain to a snapshot file.
 
-    The file contains the headers, the state and the block bodies up to the tip.
+    The file contains the headers, the state and the block bodies up to the tip. You do not need to stop the
+    node.
     """
     from facechain.node.maintenance.snapshot import export_snapshot
     from facechain.node.maintenance.unique_reader_pid import take_free_id
@@ -620,8 +631,8 @@ def export_command(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
 def import_command(*, file: Path, expect: str, data_dir: DataDir, as_json: bool) -> None:
     """Create the store of a new node from a snapshot.
 
-    The snapshot must end at the block whose hash you give with --expect. Its proof of work, block signatures
-    and state are checked. The command also writes genesis.json, unless the data directory has one.
+    The snapshot must end at the block whose hash you pass with --expect. Its proof of work, block signatures
+    and state are checked. The command also writes genesis.json, unless the data directory already has one.
     """
     from facechain.node.maintenance.snapshot import import_into_node
 

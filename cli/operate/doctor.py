@@ -37,9 +37,10 @@ _LOOPBACK_FOR_WILDCARD: Final = {"0.0.0.0": "127.0.0.1", "[::]": "[::1]"}  # noq
 def doctor(*, data_dir: Path | None, config: Path | None, as_json: bool) -> int:
     """Find problems with a node or your installation.
 
-    The command says how to fix each. In a node's data directory, it reads the same settings as `node start`, and queries
-    the node's API if the node is running. In a client's or a witness's directory, it checks the installation and your own
-    files, and queries the node that your other commands use. It changes nothing, and exits with 2 if there is a problem.
+    The command explains how to fix each problem it finds. In a node's data directory, it reads the same
+    settings as `node start`, and queries the node's API if the node is running. In a client's or a witness's
+    directory, it checks the installation and your own files, and queries the node that your other commands
+    use. It changes nothing, and exits with code 2 if there is a problem.
     """
     from facechain.node.maintenance.doctor_findings import CheckSeverity
     from facechain.node.maintenance.doctor_installation import expects_node
@@ -77,14 +78,14 @@ def _examine_client(settings: NodeConfig) -> list[DoctorFinding]:
     layout = settings.layout
     findings = [*examine_installation(), *examine_user_files(settings), *_examine_batch_folders(layout)]
     if not uses_node(layout) and not os.environ.get(API_VARIABLE):
-        return [*findings, good("node", f"none in {layout.root}, and fetching and verifying need none")]
+        return [*findings, good("node", f"none in {layout.root}; you can fetch and verify without one")]
     try:
         findings += ask_node(default_address(layout), layout, partial(_examine_used_node, layout))
     except CommandError as error:
         if not uses_node(layout):
             return [
                 *findings,
-                good("node", f"{error.without_advice()}, but fetching and verifying need none"),
+                good("node", f"{error.without_advice()}, but you can fetch and verify without a node"),
             ]
         cure = advice_of(error) or f"check the node, and its address in {API_VARIABLE}"
         findings.append(warning("node", error.without_advice(), cure))
@@ -106,7 +107,7 @@ async def _examine_used_node(layout: DataDir, client: NodeApi) -> list[DoctorFin
     with suppress(OSError, ConsensusError):
         network_id = read_genesis(layout.genesis_file).network_id
     status = await check_network(client, network_id)
-    findings = [good("node", f"{client.api} answers, at height {status.height}")]
+    findings = [good("node", f"{client.api} is responding, at height {status.height}")]
     on_node = Step("have the node's operator run ", DOCTOR, " in its data directory")
     if stopped := [warning(item.name, item.found, on_node) for item in examine_growth(status.content)]:
         return findings + stopped
@@ -220,9 +221,9 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     try:
         status, peers, bans, proposals, *checkpoints = ask_node(api, settings.layout, ask)
     except CommandError as error:
-        yield problem("node", f"{user} uses the store, but {error.without_advice()}", "see node.log")
+        yield problem("node", f"{user} is using the store, but {error.without_advice()}", "see node.log")
         return
-    yield good("node", f"{user} is running, at height {status['height']}, and answers at {api}")
+    yield good("node", f"{user} is running, at height {status['height']}, and responds at {api}")
     yield from _examine_problems(settings, status)
     yield from examine_splits(peers["peers"], settings.data_dir)
     for finding in examine_status(status, settings.data_dir):
@@ -326,7 +327,7 @@ async def _examine_outbox(client: NodeApi, layout: DataDir) -> list[DoctorFindin
         return [
             warning(
                 "outbox",
-                f"it could not be compared with the chain: {error}",
+                f"cannot compare the outbox with the chain: {error}",
                 Step("run ", command_in(layout.root, "outbox", "list")),
             )
         ]

@@ -100,14 +100,17 @@ network.add_command(upgrade)
         "    --producer miner --reserve-producer reserve --out genesis.json",
     ),
 )
-@click.option("--name", required=True, help="Name of the network, and of a single server's author.")
+@click.option(
+    "--name", required=True, help="Name of the network. With --single-server, this is also the author's name."
+)
 @click.option(
     "--single-server",
     is_flag=True,
-    help="Make keys, genesis and settings in the data directory, for one node that mines and witnesses by itself.",
+    help="Create the keys, genesis file and settings in the data directory, for a single node that is its "
+    "own miner and witness.",
 )
 @click.option(
-    "--public-url", metavar="URL", help="With --single-server: the address that links to batches have."
+    "--public-url", metavar="URL", help="With --single-server: the public address to use in batch links."
 )
 @click.option(
     "--admin",
@@ -116,8 +119,8 @@ network.add_command(upgrade)
     multiple=True,
     metavar="KEY",
     type=PATH_OR_TEXT,
-    help="An initial administrator: the name of one of your keys, which signs now, or somebody else's public"
-    " key. Repeatable.",
+    help="An initial administrator: the name of one of your keys, which signs the file immediately, or "
+    "someone else's public key. Repeatable.",
 )
 @click.option(
     "--producer",
@@ -126,7 +129,7 @@ network.add_command(upgrade)
     multiple=True,
     metavar="KEY",
     type=PATH_OR_TEXT,
-    help="An initial producer. At least one is needed. Repeatable.",
+    help="An initial producer. At least one is required. Repeatable.",
 )
 @click.option(
     "--reserve-producer",
@@ -149,8 +152,8 @@ network.add_command(upgrade)
     "--preset",
     type=click.Choice(PRESET_NAMES),
     default=PRESET_NAMES[0],
-    help="Parameters to start from: 'standard' has a block a minute, 'test' one a second, and 'paper' a fixed "
-    "difficulty.",
+    help="Parameters to start from: 'standard' targets one block per minute, 'test' one per second, and "
+    "'paper' uses a fixed difficulty.",
 )
 @click.option(
     "--param",
@@ -163,7 +166,8 @@ network.add_command(upgrade)
 @click.option(
     "--protocol",
     type=click.IntRange(min=1, max=3),
-    help="Initial protocol version. Choose 3, unless nodes or auditors still have release 0.5.0 or an earlier one.  [default: 2, and 3 with --single-server]",
+    help="Initial protocol version. Choose 3, unless nodes or auditors still run release 0.5.0 or "
+    "earlier.  [default: 2, or 3 with --single-server]",
 )
 @click.option(
     "--time-ms",
@@ -198,14 +202,14 @@ def init(
 ) -> None:
     """Create and sign the genesis file of a new network.
 
-    One organisation needs only --name and --single-server, and then runs `facechain node start`. Several name
-    their keys with --admin and --producer.
+    For a network run by one organisation, pass --name and --single-server, and then run `facechain node
+    start`. If several organisations are involved, specify their keys with --admin and --producer.
 
     By default, more than half of the administrators must agree on roles and checkpoints, so that two groups
     of them cannot decide differently. Use --param quorum=N to require more. With fewer than three
-    administrators, one lost key ends all such decisions for good.
+    administrators, losing one key permanently blocks all such decisions.
 
-    The key of --reserve-producer can restart the chain when no other producer is left. Keep it and its
+    The --reserve-producer key can restart the chain when no other producer is left. Keep it and its
     passphrase offline.
     """
     from facechain.node.settings.network_presets import DEFAULT_VERSION, RECOMMENDED_VERSION
@@ -240,8 +244,8 @@ def init(
         _warn_of_quorum(document.genesis)
     if version < RECOMMENDED_VERSION:
         say(
-            f"note: --protocol {RECOMMENDED_VERSION} is recommended, because under version {version} nobody can undo "
-            "the withdrawals of a stolen key"
+            f"note: --protocol {RECOMMENDED_VERSION} is recommended, because version {version} cannot undo "
+            "withdrawals made with a stolen key"
         )
 
 
@@ -318,9 +322,9 @@ def _created_lines(document: GenesisDocument, out: Path, data_dir: DataDir) -> l
             f'DRAFTED: the network "{genesis.name}", which {missing} of its administrators must still sign'
         )
         step = Step(
-            "each of them checks the file with ",
+            "ask each of them to check the file with ",
             Command(f"facechain network show {file}"),
-            ", and signs it with ",
+            " and sign it with ",
             Command(f"facechain network sign {file} --key ADMIN"),
         )
     else:
@@ -387,9 +391,9 @@ def _warn_of_quorum(genesis: Genesis) -> None:
     count = len(genesis.administrators)
     if genesis.params.quorum >= count:
         say_warning(
-            f"the quorum is {count} of {count}, so one lost administrator's key ends all grants and "
-            "checkpoints for good; for a lasting network, name at least three administrators with a quorum below "
-            "their number, and back up their keys"
+            f"the quorum is {count} of {count}, so losing one administrator key permanently blocks all role "
+            "grants and checkpoints; for a long-lived network, use at least three administrators, set the "
+            "quorum below their number, and back up their keys"
         )
 
 
@@ -446,7 +450,7 @@ def _keys(data_dir: DataDir, option: str, texts: Sequence[str]) -> tuple[bytes, 
     """
     keys = tuple(sorted(public_key(data_dir, text) for text in texts))
     if len(set(keys)) != len(keys):
-        raise UsageError(f"{option} names the same key twice", advice="name each key once")
+        raise UsageError(f"the same key was passed to {option} twice", advice="specify each key only once")
     return keys
 
 
@@ -495,14 +499,16 @@ def _check_options(
     if not admins:
         raise UsageError(
             "a network needs at least one administrator",
-            advice="add --single-server to have all keys made, or name a key with --admin",
+            advice="add --single-server to create all the keys automatically, or specify a key with --admin",
         )
     if not producers:
         raise UsageError(
-            "a network needs at least one producer to mine its blocks", advice="name a key with --producer"
+            "a network needs at least one producer to mine its blocks", advice="specify a key with --producer"
         )
     if out is None and not dry_run:
-        raise UsageError("no output file is named", advice="add --out FILE, or --dry-run to write nothing")
+        raise UsageError(
+            "no output file was specified", advice="add --out FILE, or --dry-run to write nothing"
+        )
     if out is not None and out.exists():
         raise _already_exists(out)
 

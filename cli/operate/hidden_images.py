@@ -31,7 +31,8 @@ def picture() -> None:
 @click.option(
     "--delete",
     is_flag=True,
-    help="Also delete this node's copies for good. A batch's images stay on disk while another batch has them.",
+    help="Also delete this node's copies permanently. A batch's images stay on disk as long as another "
+    "batch includes them.",
 )
 @yes_option
 @api_option
@@ -39,13 +40,14 @@ def picture() -> None:
 def hide_command(*, image: str, api: str, data_dir: DataDir, delete: bool = False, yes: bool = False) -> None:
     """Stop this node from showing an image, a batch or a statement's text.
 
-    Name an image or attachment by its file or hash. Name a batch by its link, or by the id of its group or of
-    any part. Hiding a batch hides its images, its title and the text of its stages and withdrawals. A model
-    keeps its name while another batch uses it. The id of any other statement, such as a model or a
-    withdrawal, hides that statement's text.
+    Specify an image or attachment by its file or hash, and a batch by its link, or by the id of its group or
+    of any part. Hiding a batch hides its images, its title and the text of its stages and withdrawals. A
+    model's name stays visible as long as another batch uses the model. To hide the text of any other
+    statement, such as a model or a withdrawal, pass its id.
 
-    A running node applies this at once. The registration stays on the chain, signed statements and proofs are
-    still served, and other nodes are not affected. To delete a file from all nodes, use `facechain erase`.
+    A running node applies the change immediately. The registration stays on the chain, signed statements and
+    proofs are still served, and other nodes are not affected. To delete a file from all nodes, use `facechain
+    erase`.
     """
     from facechain.node.image_store.storage.operator_hidden import DELETED, hide, hide_statement
 
@@ -61,7 +63,8 @@ def hide_command(*, image: str, api: str, data_dir: DataDir, delete: bool = Fals
     _report("hidden", target)
     if delete:
         say(
-            "the node now deletes its copies, but keeps a batch's images while it catches up; earlier backups keep theirs"
+            "the node will now delete its copies, though it keeps a batch's images while it is catching "
+            "up; existing backups still contain the files"
         )
 
 
@@ -74,7 +77,7 @@ def _warn_of_other_sets(target: HidingTarget, api: str, data_dir: DataDir) -> No
     try:
         warnings = ask_node(api, data_dir, lambda client: thinned_sets(client, target, hidden))
     except CommandError as error:
-        warnings = [f"it is not known whether other batches lose files: {error.message}"]
+        warnings = [f"cannot check whether other batches will lose files: {error.message}"]
     for warning in warnings:
         say_warning(warning)
 
@@ -86,7 +89,8 @@ def _warn_of_other_sets(target: HidingTarget, api: str, data_dir: DataDir) -> No
 def show_command(*, image: str, api: str, data_dir: DataDir) -> None:
     """Undo `hide` for an image, a batch or a statement.
 
-    What was erased stays hidden. An image that was hidden with its batch comes back only with that batch.
+    Anything that was erased stays hidden. An image that was hidden as part of a batch reappears only when you
+    show that batch.
     """
     from facechain.node.image_store.storage.operator_hidden import (
         DELETED,
@@ -109,7 +113,7 @@ def show_command(*, image: str, api: str, data_dir: DataDir) -> None:
 @data_dir_option
 @json_option
 def list_command(*, data_dir: DataDir, as_json: bool) -> None:
-    """List the file hashes of the hidden images, and then the ids of the hidden batches and statements."""
+    """List hidden images by file hash, then hidden batches and statements by id."""
     from facechain.node.image_store.storage.operator_hidden import HiddenImages
 
     hidden = HiddenImages(data_dir.hidden_pictures)

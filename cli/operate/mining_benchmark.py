@@ -33,14 +33,14 @@ def mine() -> None:
     type=click.FloatRange(0.1, 600),
     default=1.0,
     show_default=True,
-    help="How long each backend is measured.",
+    help="How long to measure each backend.",
 )
 @json_option
 def bench(*, seconds: float, as_json: bool) -> None:
     """Print how many nonces per second each mining backend tries, on one core or on a graphics card.
 
-    The setting `mining_backend` chooses a node's backend. Its default, `auto`, takes the fastest one that
-    runs on the processor.
+    The `mining_backend` setting selects a node's backend. The default, `auto`, picks the fastest one that
+    runs on the CPU.
     """
     from facechain.node.mining.backends import MiningBackend, has_graphics_card, resolve_backend
 
@@ -55,7 +55,7 @@ def bench(*, seconds: float, as_json: bool) -> None:
         (row["backend"], f"{row['hashes_per_second']:,}" if "missing" not in row else row["missing"])
         for row in rows
     ]
-    emit(content, as_json=as_json, lines=columns(("BACKEND", "NONCES PER SECOND AND CORE"), table))
+    emit(content, as_json=as_json, lines=columns(("BACKEND", "NONCES PER SECOND PER CORE"), table))
 
 
 def _measured(backend: MiningBackend, seconds: float) -> dict[str, Any]:

@@ -24,8 +24,8 @@ HEIGHTS = click.IntRange(min=1, max=2**63 - 1)
 def upgrade() -> None:
     """Schedule a new protocol version.
 
-    It is scheduled once a quorum of administrators has proposed the same version and height. Nodes that do
-    not support the version warn from then on, and stop before that height.
+    An upgrade is scheduled once a quorum of administrators has proposed the same version and height. Nodes
+    that do not support the version warn from then on, and stop before that height.
     """
 
 
@@ -38,9 +38,10 @@ def upgrade() -> None:
 def propose(*, version: int, height: int, signing: Signing) -> None:
     """Propose to switch to VERSION at HEIGHT.
 
-    Each administrator runs this with the same numbers. Once a quorum has done so, it replaces any upgrade
-    that was scheduled before. Proposing the version in force is a vote to cancel the scheduled upgrade. If there
-    is none, the command says that there is nothing to do, and succeeds.
+    Each administrator runs this command with the same version and height. Once a quorum has done so, the new
+    upgrade replaces any previously scheduled one. Proposing the current version counts as a vote to cancel
+    the scheduled upgrade. If none is scheduled, the command reports that there is nothing to do and exits
+    successfully.
     """
     from facechain.node.client.administering.role_checks import check_version
     from facechain.node.client.base.admin_approval_counts import approvals_of_current_version
@@ -64,7 +65,7 @@ def propose(*, version: int, height: int, signing: Signing) -> None:
 def cancel(*, signing: Signing) -> None:
     """Propose to cancel the scheduled upgrade.
 
-    It stays scheduled until a quorum of administrators has run this command.
+    The upgrade stays scheduled until a quorum of administrators has run this command.
     """
     upgrades = signing.ask(lambda client: client.upgrades())
     if upgrades.scheduled is None:
@@ -87,7 +88,7 @@ def show(*, api: str, data_dir: DataDir, as_json: bool) -> None:
     scheduled = "nothing"
     if upgrades.scheduled is not None:
         version, height = upgrades.scheduled
-        scheduled = f"version {version} from block {height} on"
+        scheduled = f"version {version} from block {height} onwards"
         if version not in upgrades.supported:
             scheduled += " (not supported: this node will stop before that block)"
     lines = facts(

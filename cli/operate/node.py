@@ -66,13 +66,13 @@ node.add_command(picture)
     "--genesis",
     type=PATH_OR_TEXT,
     metavar="FILE|URL",
-    help="The network's genesis file, or the URL of one of its nodes. The first start copies the genesis into the data directory.  "
-    "[default: the genesis of --peers]",
+    help="The network's genesis file, or the URL of one of its nodes. It is copied into the data directory "
+    "on the first start.  [default: fetched from --peers]",
 )
 @click.option(
     "--network-id",
     metavar="ID",
-    help="The id that the genesis must have. Needed with a URL, and to join without a terminal.",
+    help="Expected network id. Required if --genesis is a URL, or to join a network non-interactively.",
 )
 @list_option(
     "--peers",
@@ -84,7 +84,7 @@ node.add_command(picture)
     "--mirror/--no-mirror",
     default=None,
     help="Whether to keep every published file, so that data sets outlive their authors' servers.  "
-    "[default: as at the last start, or no]",
+    "[default: as last time, initially no]",
 )
 @click.option(
     "--listen", metavar="HOST:PORT", help="Address on which to accept peers.  [default: 0.0.0.0:7440]"
@@ -92,7 +92,7 @@ node.add_command(picture)
 @click.option(
     "--advertise",
     metavar="HOST:PORT",
-    help="Address to give to peers, if they cannot reach this node at --listen.",
+    help="Address to advertise to peers, if they cannot reach this node at --listen.",
 )
 @click.option(
     "--api", metavar="HOST:PORT", help="Address of the HTTP API and the explorer.  [default: 127.0.0.1:7441]"
@@ -105,7 +105,10 @@ node.add_command(picture)
     help="Producer key that signs the mined blocks: its name, or the absolute path of a key file.",
 )
 @click.option(
-    "--mining-workers", type=int, metavar="N", help="Processes that search for nonces.  [default: 1]"
+    "--mining-workers",
+    type=int,
+    metavar="N",
+    help="Number of processes that search for nonces.  [default: 1]",
 )
 @click.option("--log-level", metavar="LEVEL", help="debug, info, warning or error.  [default: info]")
 @click.option("--log-json/--no-log-json", default=None, help="Write log lines as JSON objects.")
@@ -114,12 +117,12 @@ node.add_command(picture)
 def start(*, config: Path | None, passphrase_file: Path | None, print_config: bool, **options: Any) -> None:
     """Start a node, and run it until Ctrl-C or SIGTERM.
 
-    To join a network, name one of its nodes with --peers. The first start gets the network's genesis from there,
-    and asks you whether that is the right network, unless you give --network-id. If the peer is on localhost and
-    has the default ports, the node chooses others.
+    To join a network, pass one of its nodes to --peers. On its first start, the node fetches the genesis from
+    that peer and asks you to confirm the network, unless you pass --network-id. If the peer is on localhost
+    and uses the default ports, the node picks different ones.
 
-    After `facechain network init --single-server`, no option is needed. To try things out, `facechain testnet up`
-    is quicker.
+    After `facechain network init --single-server`, no options are needed. To try things out, `facechain
+    testnet up` is quicker.
 
     Options override FACECHAIN_NODE_* variables, which override config.toml in the data directory.
     """
@@ -193,15 +196,15 @@ def _approves(genesis: Genesis) -> bool:
     network_id = genesis.network_id.hex()
     if not can_ask():
         raise UsageError(
-            f"the peers are on the network {genesis.name!r} with the id {network_id}; "
-            "audits with this data directory would trust it, and there is no terminal to ask you",
+            f"the peers are on the network {genesis.name!r} with the id {network_id}; audits with this data "
+            "directory would trust it, so joining requires confirmation, but there is no terminal to ask on",
             advice=Step(
-                "if a member whom you trust confirms that id, ", changed_command({"--network-id": network_id})
+                "if a member you trust confirms that id, ", changed_command({"--network-id": network_id})
             ),
         )
     say(f"The peers are on the network {genesis.name!r}, with this id:")
     say(f"  {network_id}")
-    say("Audits with this data directory will trust it. Anybody can choose a name, so compare the id.")
+    say("Audits with this data directory will trust it. Anyone can choose any name, so check the id.")
     return confirm("Join this network?")
 
 
@@ -216,8 +219,8 @@ def _on_free_ports(config: NodeConfig, named: Container[str]) -> NodeConfig:
     for what, before, after in (("peers", config.listen, chosen.listen), ("its API", config.api, chosen.api)):
         if after != before:
             say(
-                f"port {before.port} is taken, so this node uses {after} for {what}; "
-                f"later starts use it too (saved in {config.layout.ports_file})"
+                f"port {before.port} is taken, so this node uses {after} for {what}; it will keep using "
+                f"this address (saved in {config.layout.ports_file})"
             )
     if chosen.api != config.api:
         say(f"to send a command to this node, add `{join_words(['--data-dir', str(config.data_dir)])}`")
@@ -251,7 +254,7 @@ def check_can_start(config: NodeConfig) -> None:
         raise UsageError(
             "--mine needs a key to sign the blocks with",
             advice=Step(
-                "name it with --mining-key NAME; to create one, run ", Command("facechain key new miner")
+                "specify it with --mining-key NAME; to create one, run ", Command("facechain key new miner")
             ),
         )
     if config.mine and config.mining_backend == MiningBackend.CUDA and not has_graphics_card():
@@ -266,11 +269,11 @@ def check_can_start(config: NodeConfig) -> None:
     ):
         raise RefusedError(
             f"key {config.mining_key} signs through a command, so it cannot be a mining key",
-            advice=Step("name a key from ", Command("facechain key new")),
+            advice=Step("use a key created by ", Command("facechain key new")),
         )
     if config.witness_key is not None and config.api_detect_only:
         raise UsageError(
-            "witness_key needs the whole API, which api_detect_only turns off",
+            "witness_key needs the full API, which api_detect_only turns off",
             advice="remove one of the two settings",
         )
 

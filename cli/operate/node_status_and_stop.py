@@ -32,8 +32,8 @@ NEWEST_BLOCKS = 10
 def status(*, api: str, data_dir: DataDir, as_json: bool, verbose: bool = False) -> int:
     """Show the state of a running node.
 
-    If something is wrong with the node, the command says what to do and exits with 2. It only warns of an old
-    newest block, of a mining key without the producer role, and of missing files.
+    If something is wrong with the node, the command explains what to do and exits with code 2. A stale chain
+    tip, a mining key without the producer role and missing files only produce warnings.
     """
     from facechain.node.client.base.api_tokens import ask_node
     from facechain.node.client.base.newest_blocks import newest_blocks
@@ -75,7 +75,7 @@ def _check_running(data_dir: DataDir) -> None:
 
     with suppress(PermissionError):  # it is another user's node, which can still be asked
         if has_opened_ports(data_dir) and process_using_store(data_dir.store) is None:
-            raise UnreachableError(f"the node of {data_dir.root} is not running", advice=START_THE_NODE)
+            raise UnreachableError(f"the node in {data_dir.root} is not running", advice=START_THE_NODE)
 
 
 def status_problems(content: dict[str, Any]) -> list[tuple[str, str]]:
@@ -131,7 +131,7 @@ def _status_rows(content: dict[str, Any]) -> list[tuple[str, object]]:
     if lost := content.get("lost_final_blocks"):
         behind = f"behind its final block {lost['height']}"
     elif why_cut_off(content) == NO_PEERS:
-        behind = "but without a peer it cannot know of newer blocks"
+        behind = "but may be behind because it has no peers"
     elif content.get("stale_tip") and not sync["syncing"]:
         behind = "stalled"
     age = (content["now_ms"] - content["tip_time_ms"]) // 1_000
@@ -175,7 +175,7 @@ def _mining_text(content: dict[str, Any]) -> str:
 )
 @data_dir_option
 def stop(*, timeout: float, data_dir: DataDir) -> None:
-    """Stop the node that uses this data directory, and wait until it has ended."""
+    """Stop the node that uses this data directory, and wait for it to exit."""
     from facechain.node.maintenance.find_and_stop_node import stop_node
 
     ended = stop_node(data_dir.store, seconds=timeout)

@@ -31,7 +31,7 @@ def peers() -> None:
 @data_dir_option
 @json_option
 def list_command(*, api: str, data_dir: DataDir, as_json: bool) -> None:
-    """List the connected peers, and those that you added but are not connected."""
+    """List connected peers, and added peers that are not connected."""
     answer = _call_api(api, data_dir, "GET", "/v1/peers")
     emit(answer, as_json=as_json, lines=_peer_lines(answer))
 
@@ -51,7 +51,7 @@ def _peer_lines(answer: Mapping[str, Any]) -> list[str]:
     ]
     lines = columns(("ADDRESS", "DIRECTION", "HEIGHT", "PING", "SINCE", "SOFTWARE", "NODE KEY"), rows)
     lines += [
-        f"not connected: {peer['peer']} ({peer['failures']} attempts failed)"
+        f"not connected: {peer['peer']} ({peer['failures']} failed attempts)"
         for peer in answer["named"]
         if not peer["connected"]
     ]
@@ -65,7 +65,7 @@ def _peer_lines(answer: Mapping[str, Any]) -> list[str]:
 @data_dir_option
 @json_option
 def add(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
-    """Add a peer that the node stays connected to, also after a restart. The default port is 7440."""
+    """Add a peer to stay connected to, even after a restart. The default port is 7440."""
     peer = _check_peer(peer, is_endpoint=True)
     answer = _call_api(api, data_dir, "POST", "/v1/peers", content={"peer": peer})
     emit(
@@ -83,7 +83,8 @@ def add(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
 def remove(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
     """Remove a peer that you added, and disconnect it.
 
-    A peer in the node's settings comes back at the next start. To stop a peer from connecting again, ban it.
+    A peer listed in the node's settings is added again at the next start. To stop a peer from connecting
+    again, ban it.
     """
     peer = _check_peer(peer, is_endpoint=True)
     answer = _call_api(api, data_dir, "DELETE", "/v1/peers", query={"peer": peer})
@@ -104,7 +105,7 @@ def remove(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
     cls=LongNameOption,
     default="24h",
     metavar="TIME",
-    help="How long: a number and s, m, h or d.",
+    help="Length of the ban: a number followed by s, m, h or d.",
 )
 @click.option("--reason", metavar="TEXT", help="Reason for the ban. It is stored, and sent to the peer.")
 @api_option
@@ -113,7 +114,7 @@ def remove(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
 def ban(*, peer: str, duration: str, reason: str | None, api: str, data_dir: DataDir, as_json: bool) -> None:
     """Disconnect and ban PEER, which is a node key, an address or a network.
 
-    Anybody can make a new node key, so ban the address or network to keep somebody out for good.
+    Anyone can create a new node key, so to keep someone out, ban their address or network.
     """
     _check_peer(peer, is_endpoint=False)
     content: dict[str, object] = {"peer": peer, "seconds": duration_seconds(duration, "--for")}
@@ -129,7 +130,7 @@ def ban(*, peer: str, duration: str, reason: str | None, api: str, data_dir: Dat
 @data_dir_option
 @json_option
 def unban(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
-    """Lift a ban. Give PEER as `facechain peers bans` shows it."""
+    """Lift a ban. Specify PEER as `facechain peers bans` shows it."""
     _check_peer(peer, is_endpoint=False)
     answer = _call_api(api, data_dir, "DELETE", "/v1/bans", query={"peer": peer})
     emit(answer, as_json=as_json, lines=[f"{answer['peer']} is no longer banned"])

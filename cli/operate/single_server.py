@@ -57,9 +57,13 @@ def init_single_server(
         )
     else:
         say("Copy keys/ and genesis.json from that directory, and the passphrase, to a safe place offline.")
-    say("This server holds the only administrator's key, so a thief of it gets the whole network.")
+    say(
+        "This server holds the only administrator key, so anyone who compromises it controls the whole network."
+    )
     if not config.public_url or is_local_link(config.public_url):
-        say("Links work on this machine only, until public_url in config.toml has a public address.")
+        say(
+            "Links will work on this machine only, until you set public_url in config.toml to a public address."
+        )
     start = ["facechain", "node", "start"]
     if is_typed("data_dir") and config.data_dir != default_data_dir():
         start += ["--data-dir", str(config.data_dir)]

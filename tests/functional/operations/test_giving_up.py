@@ -140,8 +140,8 @@ def test_a_restored_server_signs_nothing_until_it_gives_up_and_then_every_link_w
         assert "is in use" in lab.run(command(restored, GIVE_UP), code=5)
 
     question, answer = lab.give_up(restored)
-    assert re.search(r"gives up the final blocks up to \d+, and .* of key \w+ for block", question)
-    assert "GIVEN UP: " in answer
+    assert re.search(r"abandons the final blocks up to \d+, and .* of key \w+ for block", question)
+    assert "ABANDONED: " in answer
     with lab.running():
         lab.run(command(answer, "facechain submit --resume"))
         assert len(set(lab.root.glob("outbox/**/*.statement"))) > len(signed), "the waiting batch is sent too"
@@ -198,7 +198,7 @@ def test_one_step_brings_back_a_server_that_has_neither_store_nor_backup(lab):
     advice = lab.run(command(lab.run("db verify", code=5), "facechain doctor"))
     assert "MINING_CATCH_UP" not in advice
     question, _ = lab.give_up(advice)
-    assert ("only unmounted" in question, (lab.root / "store").exists()) == (True, False)
+    assert ("mount it instead" in question, (lab.root / "store").exists()) == (True, False)
     with lab.running():
         assert link in lab.run("submit --resume --wait final")
 

@@ -22,7 +22,7 @@ def test_a_node_is_asked_examined_stopped_and_restored(tmp_path: Path) -> None:
     with NodeProcess(folder, network.genesis_file) as node:
         status = run_command("node", "status", "--api", node.api, "--verbose")
         assert status.returncode == 0, status.stderr
-        assert "0, but without a peer it cannot know" in status.stdout
+        assert "0, but may be behind" in status.stdout
         *_, heading, row = map(str.split, status.stdout.splitlines())
         assert heading == ["HEIGHT", "NONCE", "IMAGES", "HASH", "MINER"]
         assert (row[0], row[2:]) == ("0", ["0", node.block_hash(0).hex(), "genesis"])

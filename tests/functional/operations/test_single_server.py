@@ -63,7 +63,7 @@ def test_init_writes_two_keys_the_genesis_and_the_settings(lab, tmp_path, capsys
     assert run([*INIT, "--public-url", "https://faces.example.org/", "--passphrase-file", "secret"]) == 0
     said = capsys.readouterr().err.splitlines()
     assert "offline" in said[0]
-    assert "a thief of it gets the whole network" in said[1]
+    assert "controls the whole network" in said[1]
     assert shlex.split(said[2])[2:] == ["facechain", "node", "start", "--passphrase-file", "secret"]
     genesis, config = read_genesis(lab / "genesis.json"), load_config(overrides={"data_dir": str(lab)})
     admin, publisher = (Keystore(lab / "keys").info(name) for name in (config.witness_key, config.mining_key))
@@ -288,9 +288,7 @@ def test_a_detect_only_node_refuses_a_witness(lab, capsys):
     with (lab / "config.toml").open("a") as settings:
         settings.write("api_detect_only = true\n")
     ports = ("--listen", "127.0.0.1:0", "--api", "127.0.0.1:0")
-    assert "witness_key needs the whole API" in error_line(
-        run_command("node", "start", "--data-dir", str(lab), *ports)
-    )
+    assert "witness_key needs" in error_line(run_command("node", "start", "--data-dir", str(lab), *ports))
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from facechain.consensus.enums_and_permissions import Kind
 from histories.promises.files import are_attachments_erased
 from histories.world.data_sets import hashes_of
 
-ALARM = re.compile(r"\blost\b|damaged|short files|db restore|could not be compared")
+ALARM = re.compile(r"\blost\b|damaged|short files|db restore|could not be compared|cannot compare")
 ON_FILES = ("lost uploads", "lost labels", "damaged files", "data sets")
 ON_ABSENT_FILES = ("labels", "published files", "data sets")
 DECISIONS = (Kind.RETRACT, Kind.CANCEL, Kind.KEY_ROTATE, Kind.ROLE_PROPOSAL, Kind.ROLE_APPROVAL)

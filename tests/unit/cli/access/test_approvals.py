@@ -85,9 +85,5 @@ def test_doctor_warns_of_what_has_waited_long(node: ApiThread, capsys: Capture, 
 def test_a_quorum_that_one_lost_key_ends_gets_a_warning(capsys: Capture, options: str, warning) -> None:
     assert run(f"network init --name n --producer carol --dry-run --admin alice {options}".split()) == 0
     said = capsys.readouterr().err
-    assert (
-        said.startswith(f"warning: the quorum is {warning}, so one lost")
-        if warning
-        else "warning" not in said
-    )
+    assert said.startswith(f"warning: the quorum is {warning},") if warning else "warning" not in said
     assert "--protocol 3 is recommended" in said

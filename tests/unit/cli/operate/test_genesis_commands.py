@@ -111,7 +111,7 @@ def test_one_producer_s_key_can_stay_offline(tmp_path: Path, capsys: Capture) ->
     assert granted == {CAROL, FOREIGN}
     capsys.readouterr()
     code, err = failure(capsys, *init(tmp_path / "g.json", "--admin", "alice", "--reserve-producer", "carol"))
-    assert (code, "names the same key twice" in err) == (3, True)
+    assert (code, "--admin twice" in err) == (3, True)
 
 
 @pytest.mark.parametrize("version, producers, share", [(2, 3, (2, 3)), (2, 2, (0, 0)), (1, 3, (0, 0))])
@@ -221,7 +221,7 @@ def test_existing_file_is_kept(tmp_path: Path, capsys: Capture) -> None:
         (["--param", "quorum=2"], "at most 1"),
         (["--param", "heartbeat-ms=99999"], "heartbeat_ms: expected below spacing_ms"),
         (["--param", "retarget=never"], "asert or fixed"),
-        (["--admin", "alice"], "each key once"),
+        (["--admin", "alice"], "--admin twice"),
         (["--producer", "00" * 32], "small order"),
         (["--preset", "fast"], "--preset"),
         (["--name", ""], "printable text"),
