@@ -35,9 +35,9 @@ Row: TypeAlias = tuple[str, object]
 ONLY_A_CLAIM: Final = (
     "The ledger proves who made this claim and when. It does not prove that the claim is true."
 )
-FROM_LINK: Final = "The network, and so the author's name, is known only from the link."
+FROM_LINK: Final = "The network was taken from the link, so the author's identity is unconfirmed."
 USUAL_STEPS: Final[Mapping[str, Step]] = {
-    Result.ALTERED: Step("ask for the original file, and check that"),
+    Result.ALTERED: Step("ask for the original file, and check that instead"),
     Result.WITHDRAWN: Step("do not rely on this registration, and ask its author for a replacement"),
     Result.DISPUTED: Step(
         "do not rely on this registration, and ask its author to register again with a valid key"
@@ -47,7 +47,7 @@ USUAL_STEPS: Final[Mapping[str, Step]] = {
 }
 """The next step after a result whose reasons have no remedy of their own."""
 NOT_EXACT: Final = "not-exact"
-EXACT_RULE: Final = "--exact accepts only a folder that has what `fetch` writes, and nothing else"
+EXACT_RULE: Final = "--exact accepts only a folder that contains what `fetch` writes and nothing else"
 PASSED: Final = "passed"
 """The result for a batch or a group of images without a fault, in a data set that has one elsewhere."""
 _EXIT_CODES: Final[Mapping[str, ExitCode]] = {

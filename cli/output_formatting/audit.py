@@ -52,7 +52,9 @@ NONE_SHOWN: Final = "none shown"
 """The text printed when a node lists no withdrawals or confirmations of an image, but has not proved that none exist."""
 _NO_CHECKPOINT: Final = "none covers it yet"
 
-_MAY_BE_WITHDRAWN: Final = "The node showed no withdrawal, but did not prove that the image has none."
+_MAY_BE_WITHDRAWN: Final = (
+    "The node reported no withdrawal of this image, but did not prove that there is none."
+)
 
 HEADLINES: Final = {
     Result.VERIFIED: "claimed synthetic: registered, verified",
@@ -63,8 +65,12 @@ HEADLINES: Final = {
 """The default one-line summary for each result of an audit, used when the audit has no more detailed one."""
 
 _DETECT: Final = Command("facechain detect FILE")
-_AUDIT_THE_FILE: Final = Step("if you have the image's file, audit that, which also finds edited copies")
-_OTHER_IMAGE: Final = "Its pixels differ: it is another image, or a changed copy, such as one in JPEG or the preview on a web page."
+_AUDIT_THE_FILE: Final = Step(
+    "if you have the image file, audit that instead, which also finds edited copies"
+)
+_OTHER_IMAGE: Final = (
+    "Its pixels differ: it is a different image, or an altered copy such as a JPEG or a web page preview."
+)
 _NOT_ITS_MODEL: Final = Step("do not treat this image as synthetic, and tell the network's operator")
 
 
@@ -83,7 +89,7 @@ def terminal_headline(audit: Audit) -> str:
     if claim is None and judgement.search is not None:
         if audit.result is Result.NOT_FOUND:
             return f"not registered on network {judgement.search.network_name}"
-        return f"it may be registered or not, because {judgement.reasons[0].text}"
+        return f"it may or may not be registered, because {judgement.reasons[0].text}"
     if claim is None or claim.provenance is None:
         return headline(audit)
     if audit.result is not Result.VERIFIED:
@@ -171,7 +177,7 @@ def reproduction_json(found: Reproduction | None) -> dict[str, Any]:
 def reproduction_line(found: Reproduction) -> str:
     """Return the line that says what generating an image again showed, or why it was not tried."""
     is_open = found.regenerated is None or found.further_data is not None
-    label = "Proven" if found.is_proven else "Not proven" if is_open else "Generated again"
+    label = "Proven" if found.is_proven else "Not proven" if is_open else "Regenerated"
     return f"{label}: {found.text.removesuffix('.')}."
 
 
@@ -194,7 +200,7 @@ def claims_seed(provenance: Provenance) -> bool:
 def reproduction_note(found: Reproduction | None) -> str:
     """Return what is added to an image's line among many, if it was reproduced or had to be."""
     if found is not None and found.error is not None:
-        return f" (not generated again: {found.text})"
+        return f" (not regenerated: {found.text})"
     if found is not None and found.further_data is not None:
         return f" (not proven: {found.text})"
     return " (regenerated on this machine)" if found is not None and found.regenerated else ""
@@ -376,7 +382,7 @@ def other_image_answer(verdict: Verdict, detect: Command) -> Answer | None:
         result=Result.FAILED,
         headline="This is not the image that the proof is about.",
         notes=[_OTHER_IMAGE],
-        step=Step("verify the original file. To find out whether this is a changed copy, run ", detect),
+        step=Step("verify the original file. To find out whether this is an altered copy, run ", detect),
         details=verdict_lines(verdict),
     )
 
@@ -529,7 +535,7 @@ def batch_rows(
 
 
 def _trust(option: str, *, is_trusted: bool) -> str:
-    return "trusted" if is_trusted else f"not confirmed: give the network that you trust with {option}"
+    return "trusted" if is_trusted else f"not confirmed: specify the network you trust with {option}"
 
 
 def _time_row(provenance: Provenance) -> Row:

@@ -173,7 +173,7 @@ def open_audit_file(path: Path, *, regenerate: bool = False) -> Iterator[AuditFi
     """Open or create an `audit --out` file. Raises UsageError for an unknown suffix or unrelated content."""
     suffix = path.suffix.lower()
     if suffix != CSV_SUFFIX and suffix not in JSON_SUFFIXES:
-        raise UsageError(f"--out must name a .csv or .jsonl file, not {str(path)!r}")
+        raise UsageError(f"--out must be a .csv or .jsonl file, not {str(path)!r}")
     if not path.exists():
         path.touch()
     with path.open("r+b") as file:

@@ -61,7 +61,7 @@ def read_audit_file(path: Path, file: BinaryIO, *, is_csv: bool) -> AuditFileCon
             number, line = lines.first_not_kept
             raise UsageError(
                 f"{path}, line {number} is not a result of an earlier audit: {line[:80]!r}",
-                advice="remove that line, or name another file",
+                advice="remove that line, or choose a different file",
             ) from error
     finally:
         text.detach()

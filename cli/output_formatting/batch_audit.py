@@ -53,11 +53,10 @@ from .short_texts import images_text, newer_version_lines
 _REASON_CHARACTERS_MAX: Final = 86
 """A longer reason why a folder is not exact is shown only by `--verbose`."""
 _PASS_SUBSET: Final = Step(
-    "if you took a part of the batch or moved its images yourself, pass --subset. Otherwise, fetch the batch again"
+    "if you kept only part of the batch or moved its images yourself, pass --subset. Otherwise, fetch the "
+    "batch again"
 )
-_NO_FILES: Final = (
-    "The files were not compared. For that, audit the batch's folder, which `facechain fetch` downloads."
-)
+_NO_FILES: Final = "The files were not compared. To compare them, run `facechain fetch` and audit the folder."
 _NO_LABELS: Final = f"Incomplete: the author's published labels, {PUBLISHED_LABELS_FILE}, are missing."
 
 
@@ -185,12 +184,12 @@ def _presence_lines(found: BatchAudit) -> Iterator[str]:
     if found.folder is not None and found.result is not Result.NOT_FOUND:  # otherwise the headline says it
         yield _completeness(found)
     if found.moved:
-        yield f"Moved: {images_text(found.moved)} {'has' if found.moved == 1 else 'have'} another name or folder."
+        yield f"Moved: {images_text(found.moved)} {'has' if found.moved == 1 else 'have'} been renamed or moved."
 
 
 def _cautions(found: BatchAudit, *, is_offline: bool) -> Iterator[str]:
     if found.is_misnamed:
-        yield "Caution: the folder names another batch, network or author than the registered ones below."
+        yield "Caution: the batch, network or author named in the folder differs from the registration below."
     if found.network_from_link:
         yield FROM_LINK
     if is_offline:
@@ -214,7 +213,7 @@ def _list_lines(found: BatchAudit) -> Iterator[str]:
             yield "The listed files are as the author signed them, but the folder also has hidden files."
         else:
             which = "listed file" if found.not_checked else "file"
-            yield f"Unchanged: every {which} has the path and the bytes that the author signed."
+            yield f"Unchanged: every {which} has the path and contents that the author signed."
     if found.is_subset and (moved := found.not_at_signed_paths):
         which = (
             "1 file is not at its signed path"
@@ -224,15 +223,15 @@ def _list_lines(found: BatchAudit) -> Iterator[str]:
         yield f"Caution: {which}. Labels that come from folder names may be wrong."
     if count := found.attachments:
         which = "1 attachment was" if count == 1 else f"{count:,} attachments were"
-        content = "it holds" if count == 1 else "they hold"
+        content = "it contains" if count == 1 else "they contain"
         yield f"{which} compared by hash alone. Nothing is claimed about what {content}."
     if count := found.shards:
         which = "1 shard has" if count == 1 else f"{count:,} shards have"
-        yield f"{which} the bytes that the author signed. Of what is inside, only the images were checked further."
+        yield f"{which} the contents that the author signed. Only the images inside were checked further."
     if count := found.unregistered_in_shards:
         yield f"Not registered: {images_text(count)} in the shards. Nothing is claimed about what they show."
     if found.not_looked_into:
-        yield f"Compared by hash, and not looked into: {names_text(found.not_looked_into)}."
+        yield f"Compared by hash only, without being opened: {names_text(found.not_looked_into)}."
 
 
 def _images_here(found: BatchAudit) -> int:
@@ -256,13 +255,13 @@ def _headline(found: BatchAudit) -> str:
     counts = {problem: len(names) for problem, names in found.problems.items()}
     faults = []
     if count := counts.pop(ImageProblem.NOT_REPRODUCED, 0):
-        faults.append(f"the registered model does not give {images_text(count)} of this batch")
+        faults.append(f"the registered model does not reproduce {images_text(count)} of this batch")
     unchecked = counts.pop(ImageProblem.UNPROVEN, 0)
     if found.labels is not None and found.labels.problems:
         counts.pop(ImageProblem.RELABELLED, 0)
         faults.append("the labels are not the registered ones")
     if found.card is not None and found.card.problems:
-        faults.append("the card leads to data that was not checked")
+        faults.append("the card points to data that was not checked")
     if found.is_list_removed:
         faults.append(LIST_REMOVED)
     is_unvouched = counts.pop(ImageProblem.UNVOUCHED, 0) or found.batch.result is Result.UNVOUCHED
@@ -287,7 +286,7 @@ def _headline(found: BatchAudit) -> str:
         what = f"part {header.part_index + 1} of {header.part_count} of a batch, with"
     if found.folder is not None and found.missing:
         here = found.present + found.moved
-        what = f"{here:,} from {what}" if here else f"no image is here, only other files of {what}"
+        what = f"{here:,} from {what}" if here else f"no images are here, only other files from {what}"
     claims = dict.fromkeys(part.provenance.claimed_as for part in found.batch.parts)
     return f"{what} {images_text(found.registered)}, registered as {' or '.join(claims)}"
 

@@ -214,7 +214,7 @@ class RegenerationCounts:
     def lines(self) -> Iterator[str]:
         """Yield a line on the images that were generated again, and one for each reason against."""
         if self.tried:
-            yield f"Generated again on this machine: {self.tried:,}, of which {self.reproduced:,} matched."
+            yield f"Regenerated on this machine: {self.tried:,}, of which {self.reproduced:,} matched."
         for why, count in self._not_tried.most_common(_REASONS_SHOWN_MAX):
             yield f"Not proven ({count:,}): {why}."
 

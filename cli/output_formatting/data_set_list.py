@@ -91,7 +91,7 @@ def _facts(entry: ListedDataSet) -> Iterator[tuple[str, str]]:
         if entry.download_bytes is None
         else f"about {rounded_size(entry.download_bytes)}"
     )
-    yield "images", f"{entry.images:,} of {pixels}, {size}"
+    yield "images", f"{entry.images:,} ({pixels}), {size}"
     yield "terms", entry.terms or "not stated"
     if entry.removed_images and entry.result != "withdrawn":
         yield "note", f"withdrawn or erased: {entry.removed_images:,} of {entry.images:,} images"
@@ -102,5 +102,8 @@ def _facts(entry: ListedDataSet) -> Iterator[tuple[str, str]]:
     if _is_repeated(entry):
         yield (
             "note",
-            "these images were registered before, so this id fetches only part 1; the link fetches all",
+            (
+                "these images were registered before, so this id fetches only part 1; use the link to fetch "
+                "all parts"
+            ),
         )

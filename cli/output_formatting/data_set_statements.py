@@ -27,11 +27,11 @@ if TYPE_CHECKING:
     from facechain.media.dataset.card_check import CardCheck
     from facechain.node.client.auditing.data_set.label_comparison import LabelCheck
 
-WITHDRAWALS_UNPROVEN: Final = "The proof does not rule out that single images were withdrawn."
+WITHDRAWALS_UNPROVEN: Final = "The proof does not rule out withdrawals of individual images."
 
-NO_LIST: Final = "Incomplete: the author's file list is missing, so no path and no attachment was compared."
+NO_LIST: Final = "Incomplete: the author's file list is missing, so paths and attachments were not compared."
 LIST_ERASED: Final = (
-    "The proof shows that the file list was erased, so no path and no attachment was compared."
+    "The proof shows that the file list was erased, so paths and attachments were not compared."
 )
 LIST_REMOVED: Final = f"{OWN_PROOF} is here, but its file list, {OWN_LIST}, is missing"
 RESTORE_THE_LIST: Final = Step("fetch the batch into a new folder. To check only the images, pass --subset")
@@ -40,7 +40,7 @@ _NAMES_CHARACTERS_MAX: Final = 50
 _NAMED_OF_A_KIND_MAX: Final = 2
 _OWN_NAMES: Final = frozenset({*FETCHED_FILES, *OWN_FILES, PUBLISHED_LABELS_FILE, HASHES_FILE})
 _SAME_PIXELS: Final = "this machine generated the same pixels from the registered seed"
-EXACT: Final = f"Proven: no image in this folder is a photograph. It has only what `fetch` writes, and for every image {_SAME_PIXELS}."
+EXACT: Final = f"Proven: no image in this folder is a photograph. It contains only what `fetch` writes, and for every image {_SAME_PIXELS}."
 HASHES_PROVEN: Final = f"Proven: for every registered pixel hash, {_SAME_PIXELS}."
 
 
@@ -61,7 +61,7 @@ def _has_only_routine_limits(found: BatchAudit | LooseAudit) -> bool:
 def _not_tried_lines(found: BatchAudit | LooseAudit) -> Iterator[str]:
     for why in sorted(found.not_tried):
         if why == NOT_SAMPLED.text:
-            yield f"Not proven: only a random sample of {images_text(found.tried)} was generated again. --regenerate checks all."
+            yield f"Not proven: only a random sample of {images_text(found.tried)} was regenerated. Pass --regenerate to check them all."
         else:
             yield f"Not proven: {why}."
 
@@ -71,10 +71,10 @@ def _limit_lines(found: BatchAudit | LooseAudit) -> Iterator[str]:
         yield from _not_tried_lines(found)
     for what in sorted(set(found.further_data.values()))[:SHOWN_MAX]:
         names = [name for name, data in found.further_data.items() if data == what]
-        yield f"Not proven: {names_text(names)} also {'holds' if len(names) == 1 else 'hold'} {what}."
+        yield f"Not proven: {names_text(names)} also {'contains' if len(names) == 1 else 'contain'} {what}."
     if found.reproduced > found.proven and not found.further_data:
-        yield f"Generated again: the registered model gives {images_text(found.reproduced)} of this data set."
-        yield "A match with this generator does not rule out a photograph, because a generator can store one."
+        yield f"Regenerated: the registered model reproduces {images_text(found.reproduced)} in this data set."
+        yield "A match with this generator does not rule out a photograph, because a generator can memorise one."
     if found.card is not None and found.card.changed_terms is not None:
         yield f"Caution: {found.card.changed_terms}."
 
@@ -132,7 +132,7 @@ def not_exact_line(added: Sequence[str], why: str | None = None) -> str:
     If there are `added` files, which facechain did not write, the line names them instead of `why`.
     """
     if added:
-        return f"Not exact: the folder also has {_few_names(added)}."
+        return f"Not exact: the folder also contains {_few_names(added)}."
     return (
         f"Not exact: {printable_name(why or 'only the images are proven, and other programs may read more')}."
     )
@@ -144,7 +144,7 @@ def proof_age_line(batches: Iterable[RegisteredBatch], *, withdrawals_proven: bo
     if as_of_ms is not None and withdrawals_proven:
         return offline_line(as_of_ms)
     start = "The proof" if as_of_ms is None else f"The proof is as of {date_text(as_of_ms)}. It"
-    return f"{start} covers neither later withdrawals nor those of single images."
+    return f"{start} does not cover later withdrawals, or those of individual images."
 
 
 def _few_names(names: Sequence[str], noun: str | None = None) -> str:
@@ -172,7 +172,7 @@ def detail_lines(found: BatchAudit | LooseAudit, *, is_proven_in_part: bool) -> 
         if labels.tables:
             yield f"The labels in {names_text(labels.tables)} were compared."
     if is_proven_in_part:
-        yield "Other programs may read more from these files than the images that are proven."
+        yield "Only the images are proven; other programs may read more data from these files."
 
 
 def images_here(present: int, registered: int) -> str:
@@ -207,13 +207,14 @@ def set_step(
     if result in {Result.WITHDRAWN, Result.DISPUTED}:
         return Step(f"stop using the {result} images, and ask their author for replacements")
     if result == Result.CANNOT_TELL:
-        return Step("do not treat these images as proven until they can be generated again")
+        return Step("do not treat these images as proven until they can be regenerated")
     originals = Step(
         "ask the author for the original files, or fetch them into a new folder, and check those"
     )
     if ImageProblem.FOREIGN in problems or Result.NOT_FOUND in problems:
         return Step(
-            "move any preview or chart out of the data set. In place of scaled or edited copies, ", originals
+            "move any previews or charts out of the data set. If it contains scaled or edited copies, ",
+            originals,
         )
     return originals
 
@@ -229,7 +230,7 @@ def fault_rows(labels: LabelCheck | None, card: CardCheck | None) -> Iterator[Ro
 def file_detail_rows(found: BatchAudit | LooseAudit) -> Iterator[Row]:
     """Yield the rows of `--verbose` on labels and further files."""
     if found.labels is not None and found.labels.is_missing:
-        yield "labels", "missing; `facechain fetch` writes those that follow from the chain"
+        yield "labels", "missing; `facechain fetch` writes the labels that can be derived from the chain"
     elif found.labels is not None:
         yield "labels", _labels_text(found.labels)
     for label, names in (("not checked", found.not_checked), ("not compared", found.not_compared)):

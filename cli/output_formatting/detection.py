@@ -96,7 +96,7 @@ def detection_answer(item: Detected, *, is_trusted: bool = True) -> Answer:
         return Answer(
             result=UNREADABLE,
             headline=item.error,
-            step=Step("check the path, and that the file is a whole image"),
+            step=Step("check the path, and that the file is a complete image"),
         )
     provenance = _provenance(item)
     tally = RegistrationTally() if provenance is None else RegistrationTally.of_image(provenance)
@@ -120,7 +120,7 @@ def detection_answer(item: Detected, *, is_trusted: bool = True) -> Answer:
 
 def _step(item: Detected, *, is_trusted: bool) -> Step | None:
     if item.exit_code is ExitCode.UNREACHABLE:
-        return Step("to search a registry too, name a running node with --api", kind=StepKind.CHANGES_NODE)
+        return Step("to search a registry too, specify a running node with --api", kind=StepKind.CHANGES_NODE)
     usual = _ASK_FOR_ORIGINAL if _result(item) == Finding.NOT_FOUND else USUAL_STEPS.get(_result(item))
     return remedy(_cautions(item), is_trusted=is_trusted) or usual
 

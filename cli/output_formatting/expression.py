@@ -80,7 +80,9 @@ def score_lines(scores: "Scores", content: dict[str, Any]) -> list[str]:
         summary.append(("accuracy without", _with_interval(fresh["accuracy"], fresh["accuracy_interval_95"])))
         summary.append(("macro-F1 without", _with_interval(fresh["macro_f1"], fresh["macro_f1_interval_95"])))
     if content["chose_the_checkpoint"]:
-        summary.append(("note", "these images chose the checkpoint, so unseen ones may score lower"))
+        summary.append(
+            ("note", "these images were used to choose the checkpoint, so unseen images may score lower")
+        )
     return [*classes, "", *confusion, "", *facts(summary)]
 
 

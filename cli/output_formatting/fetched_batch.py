@@ -55,11 +55,11 @@ def _notes(fetched: FetchedBatch, *, is_offline: bool, is_sample: bool) -> Itera
     if fetched.network_from_link:
         yield FROM_LINK
     if is_offline:
-        yield "No node was asked, so nothing is known of withdrawals after the proof file was saved."
+        yield "No node was contacted, so withdrawals made after the proof file was saved are unknown."
     elif fetched.awaits_checkpoint:
         yield "No checkpoint covers this batch yet. Fetch it again later, so that its proof works offline."
     if is_sample and fetched.attachments:
-        yield "--count limits only the images. To leave the attachments out, add --only with the folder or a pattern of the images."
+        yield "--count limits only the images. To skip the attachments, add --only with the images' folder or a file pattern."
     if fetched.is_complete and fetched.is_model_published and fetched.model_file is None:
         yield "The author has published the model. To get it too, add --include-model."
     yield from newer_version_lines(fetched.newer_version)
@@ -102,8 +102,8 @@ def _completing_step(fetched: FetchedBatch) -> Step | None:
         return None
     if fetched.attachments is not None and (fetched.missing or fetched.missing_attachments):
         return Step(
-            "to get the missing files, try again later or with the author's node. If the author hands them out "
-            "elsewhere, name their folder with --out",
+            "to get the missing files, try again later or with the author's node. If the author "
+            "distributes them elsewhere, pass the folder that contains them as --out",
             kind=StepKind.REPEATS,
         )
     if fetched.missing or fetched.missing_attachments:
@@ -127,12 +127,12 @@ def _detail_rows(fetched: FetchedBatch, *, is_offline: bool) -> Iterator[Row]:
             fetched.generated,
             "from the seed" + ", because the node did not send them" * (not is_offline),
         ),
-        ("left out", fetched.not_requested, "that --count or --only did not choose"),
-        ("left out", fetched.attachments_not_requested, "of the attachments, which --only did not choose"),
+        ("left out", fetched.not_requested, "not selected by --count or --only"),
+        ("left out", fetched.attachments_not_requested, "of the attachments, not selected by --only"),
         (
             "kept",
             fetched.kept,
-            "from an earlier run" if fetched.attachments is None else "that were there already",
+            "from an earlier run" if fetched.attachments is None else "already present",
         ),
         ("other bytes", fetched.matched_by_pixels, "with the registered pixels, but not the registered file"),
         (

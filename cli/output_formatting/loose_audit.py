@@ -40,7 +40,9 @@ if TYPE_CHECKING:
 
     from .image_findings import ImageFindings
 
-_MAY_BE_WITHDRAWN: Final = "The node showed no withdrawal, but did not prove that the images have none."
+_MAY_BE_WITHDRAWN: Final = (
+    "The node reported no withdrawals of these images, but did not prove that there are none."
+)
 _RESULTS = {
     ExitCode.OK: "verified",
     ExitCode.NOT_FOUND: "not-found",
@@ -88,7 +90,7 @@ def _share_json(share: BatchShare) -> dict[str, Any]:
 def beside_batches_lines(found: LooseAudit) -> list[str]:
     """Name the files beside a data set's batch folders, if there is no image among them and nothing is wrong."""
     others = {"checked": found.not_checked, "compared": found.not_compared}
-    where = f"beside the batch folders in {found.path}"
+    where = f"next to the batch folders in {found.path}"
     return [f"Not {what}, {where}: {names_text(names)}." for what, names in others.items() if names]
 
 
@@ -125,7 +127,7 @@ def _statements(found: LooseAudit) -> Iterator[str]:
     yield from missing_list_lines(found)
     yield from _incomplete_lines(found)
     if found.unnamed_parts:
-        yield f"The images are from {found.unnamed_parts:,} more batches, which --out names."
+        yield f"The images also come from {found.unnamed_parts:,} more batches; use --out to list them."
 
 
 def _incomplete_lines(found: LooseAudit) -> Iterator[str]:
@@ -182,7 +184,7 @@ def _headline(found: LooseAudit) -> str:
     if found.labels.problems:
         faults.append("the labels are not the registered ones")
     if found.card.problems:
-        faults.append("the card leads to data that was not checked")
+        faults.append("the card points to data that was not checked")
     if found.is_list_removed:
         faults.append(LIST_REMOVED)
     if unchecked := found.failures.get("unproven"):
@@ -196,5 +198,5 @@ def _headline(found: LooseAudit) -> str:
 def _completeness(share: BatchShare) -> str:
     batch = share.batch
     if len(batch.parts) < batch.provenance.header.part_count:
-        return f"Incomplete: {images_text(share.present)} of one of the batch's {batch.provenance.header.part_count} parts."
+        return f"Incomplete: {images_text(share.present)} from one of the batch's {batch.provenance.header.part_count} parts."
     return completeness(present=share.present, registered=len(batch), excused=share.excused, is_signed=False)

@@ -23,8 +23,8 @@ _IMAGE: Final = {
 }
 _SIGNATURE: Final = {True: "valid", False: "INVALID", None: "not checked"}
 _CERTIFICATE: Final = {
-    "expired": "expired or not yet valid, and no trusted time stamp shows that it was valid at signing",
-    "unsuitable": "not made for signing manifests",
+    "expired": "expired or not yet valid, and no trusted timestamp shows that it was valid when the image was signed",
+    "unsuitable": "not intended for signing manifests",
     "revoked": "REVOKED",
     "unchecked": "not checked",
 }
@@ -69,7 +69,7 @@ def _manifest_rows(manifest: Mapping[str, Any]) -> Iterator[_Row]:
     yield "signature", _SIGNATURE[active["signature_valid"]]
     yield "signer", _signer(active)
     yield "certificate", _CERTIFICATE.get(active["certificate"], active["certificate"])
-    yield "time stamp", ", ".join(filter(None, (active["time"], _TIME_STAMP.get(active["time_stamp"]))))
+    yield "timestamp", ", ".join(filter(None, (active["time"], _TIME_STAMP.get(active["time_stamp"]))))
     yield "problems", ", ".join(code for code in manifest["problems"] if code != UNKNOWN_SIGNER)
     if manifest["origin_step"] is not None:
         by = f", according to step {manifest['origin_step'] + 1}" if len(steps) > 1 else ""

@@ -67,9 +67,7 @@ def _model_facts(provenance: Provenance) -> Iterator[Fact]:
         if not facts and not provenance.has_covered_faces:
             yield Fact(label, _NO_RECORD, ABSENT)
     if _may_lack_reports(provenance):
-        yield Fact(
-            "privacy", "there may be more reports than a proof holds; the model's page says so if there are"
-        )
+        yield Fact("privacy", "there may be more reports than fit in a proof; check the model's page")
     if provenance.filter is not None or not provenance.has_covered_faces:
         yield _stage_fact("release filter", provenance.filter, author)
 

@@ -63,11 +63,11 @@ class RoleProofReport(JudgedRole):
         """Return the verdict on whether the key had the role, as lines of text for the user."""
         proof, verdict = self.file.proof, self.verdict
         spans = [
-            f"{start} on" if until == 2**64 - 1 else f"{start} to {until - 1}"
+            f"{start} onwards" if until == 2**64 - 1 else f"{start} to {until - 1}"
             for start, until in verdict.entry.intervals
         ]
         says = (
-            f"the key {'had' if self.held else 'did not have'} the role {proof.role.label} at height "
+            f"the key {'had' if self.held else 'did not have'} the {proof.role.label} role at height "
             f"{self.height}"
         )
         first = f"{self.word.upper().replace('-', ' ')}: {says}"
@@ -76,7 +76,7 @@ class RoleProofReport(JudgedRole):
         trusted = (
             "trusted"
             if self.network_trusted
-            else "not confirmed: give the network that you trust with --network"
+            else "not confirmed: specify the network you trust with --network"
         )
         disputed = verdict.entry.suspect_since
         return [

@@ -22,7 +22,7 @@ def remark_lines(remarks: Counter[str]) -> Iterator[str]:
     for text, count in sorted(remarks.items(), key=lambda remark: (-remark[1], remark[0]))[:SHOWN_MAX]:
         yield f"For {images_text(count)}: {text.removesuffix('.')}."
     if len(remarks) > SHOWN_MAX:
-        yield f"There are {len(remarks) - SHOWN_MAX:,} more remarks on single images, which --json shows."
+        yield f"There are {len(remarks) - SHOWN_MAX:,} more remarks on individual images; --json shows them."
 
 
 def newer_version_lines(newer: NewerVersion | None) -> list[str]:

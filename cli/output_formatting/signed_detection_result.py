@@ -55,23 +55,23 @@ def result_answer(checked: CheckedResult) -> Answer:
     answer, signed = Answer(result=result[checked.exit_code], headline=_headline(checked)), checked.signed
     if signed is None or checked.problem:
         return replace(
-            answer, step=Step("ask the sender for the signed result and the image as they were saved")
+            answer, step=Step("ask the sender for unmodified copies of the signed result and the image")
         )
     detector, detection = signed.detector, signed.detection
-    compared = "the given file" if checked.is_of_image else "not compared; name the image too"
+    compared = "the given file" if checked.is_of_image else "not compared; pass the image as well"
     option = "its authority with --trust FILE" if signed.certificates else "the key with --signer KEY"
     return replace(
         answer,
-        notes=[*(["Anybody can make such a file."] if checked.distrust else []), MEANING],
+        notes=[*(["Anyone can create a file like this."] if checked.distrust else []), MEANING],
         rows=[
-            ("answer", f"{detection['result']}. {detection['headline']}"),
+            ("result", f"{detection['result']}. {detection['headline']}"),
             *(("note", text) for text in (*detection["notes"], *detection["not_checked"])),
             ("file", f"SHA-256 {signed.file_hash.hex()} ({compared})"),
             ("date", time_text(signed.time)),
             ("detector", f"{detector.url or 'no address stated'}, {detector.software}"),
             ("network", f"{detector.network_id.hex()}, at block {detector.height}"),
         ],
-        step=Step(f"if you trust this signer, name {option}") if checked.distrust else None,
+        step=Step(f"if you trust this signer, specify {option}") if checked.distrust else None,
     )
 
 

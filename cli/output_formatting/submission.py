@@ -21,14 +21,14 @@ if TYPE_CHECKING:
     from facechain.node.client.submitting.request import SubmitRequest
 
 _LOCAL_LINK: Final = (
-    "the link works on this machine only, until the node's setting public_url has a public address"
+    "the link works on this machine only, until the node's public_url is set to a public address"
 )
-_NOTHING_LEFT: Final = "no image is left, so nobody can fetch this batch"
+_NOTHING_LEFT: Final = "no images are left, so nobody can fetch this batch"
 _PUBLISHED_AS: Final = {
-    "published": "public: anyone may get the images",
+    "published": "public: anyone can download the images",
     "unpublished": "unpublished: the hashes are public, and no node serves the images",
     "private": "private: only exact hashes are public",
-    "encrypted": "encrypted: only the viewers that you choose can open the images",
+    "encrypted": "encrypted: only viewers you choose can open the images",
 }
 
 
@@ -155,7 +155,7 @@ def _folder_rows(receipt: SubmissionReceipt) -> Iterator[tuple[str, object]]:
         state = (
             "not uploaded"
             if receipt.upload.lacks_attachments
-            else "public; `facechain fetch --include-model` gets it"
+            else "public; `facechain fetch --include-model` downloads it"
         )
         yield "model", f"{receipt.model_file} is {state}"
     if receipt.folder is not None:
@@ -175,13 +175,16 @@ def _version_rows(receipt: SubmissionReceipt) -> Iterator[tuple[str, object]]:
         if count:
             yield (
                 "left out",
-                f"{count:,} of {images_text(receipt.images)} {'is' if count == 1 else 'are'} {name} already, and registering an image again does not bring it back",
+                (
+                    f"{count:,} of {images_text(receipt.images)} {'is' if count == 1 else 'are'} already "
+                    f"{name}, and registering an image again does not restore it"
+                ),
             )
 
 
 def _terms_text(terms: str | None, *, has_earlier_model: bool) -> str:
     if has_earlier_model:
-        return "those of the model that was registered before; `facechain audit` shows them"
+        return "same as the previously registered model; `facechain audit` shows them"
     return terms or "not stated"
 
 
@@ -208,7 +211,7 @@ def _facts(receipt: SubmissionReceipt) -> Iterator[tuple[str, object]]:
         yield "files", _NOTHING_LEFT
     elif receipt.publication is not None:
         yield "published as", _PUBLISHED_AS[receipt.publication]
-    yield "receipt", f"{receipt.level} (submitted before)" if receipt.is_resubmission else receipt.level
+    yield "receipt", _receipt_status(receipt)
     yield "confirmations", receipt.confirmations
     skipped = f"{upload.failed} not uploaded" if upload.failed else upload.skipped
     yield "images held by the node", f"{upload.sent}{f' ({skipped})' if skipped else ''}"
@@ -225,6 +228,13 @@ def _facts(receipt: SubmissionReceipt) -> Iterator[tuple[str, object]]:
         if is_local_link(receipt.link):
             yield "note", _LOCAL_LINK
         yield "link", receipt.link_with_mirrors or receipt.link
+
+
+def _receipt_status(receipt: SubmissionReceipt) -> str:
+    """Return the receipt's level, with the block that completed the batch once all of its parts are in blocks."""
+    heights = [part.height for part in receipt.parts if part.height is not None]
+    block = f", in block {max(heights)}" if heights and len(heights) == len(receipt.parts) else ""
+    return f"{receipt.level}{block}{' (submitted before)' if receipt.is_resubmission else ''}"
 
 
 def _how_to_fetch(receipt: SubmissionReceipt) -> list[str]:

@@ -56,7 +56,7 @@ def test_an_audit_reads_well(image_node: ApiThread, tmp_path: Path, capsys: Capt
     assert run(command) == 0
     brief = capsys.readouterr().out
     assert not re.search(r"  (none|no\b|passed)", brief), brief
-    assert "The node showed no withdrawal, but did not prove" in brief
+    assert "did not prove that there is none" in brief
     assert re.search(r"(?s)\nauthor .*\ndate .*\nterms ", brief)
     assert output(capsys, *command, "--verbose") == output(capsys, *command)
     assert run([*command, "--verbose"]) == 0

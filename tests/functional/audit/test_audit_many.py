@@ -150,10 +150,7 @@ def test_other_files_are_left_alone(faces: Path, tmp_path: Path, capsys: Capture
         code, text = failure(capsys, "audit", str(faces), "--out", str(path))
         assert (code, path.read_text()) == (3, content)
         assert "line 1 is not a result of an earlier audit" in text
-    assert (
-        "must name a .csv or .jsonl file"
-        in failure(capsys, "audit", str(faces), "--out", str(tmp_path / "a"))[1]
-    )
+    assert ".csv or .jsonl file" in failure(capsys, "audit", str(faces), "--out", str(tmp_path / "a"))[1]
     assert "only one image" in failure(capsys, "audit", str(faces), "--proof", str(tmp_path / "a"))[1]
 
 

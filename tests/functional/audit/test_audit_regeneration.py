@@ -289,7 +289,7 @@ def test_stranger_verifies_a_folder_offline(node, capsys, monkeypatch, silent):
     verify = ("verify", BATCH, "p", "--regenerate", "--network", node.genesis.network_id.hex())
     text = said(capsys, *verify)
     assert "Proven:" in text
-    assert "covers neither later withdrawals nor those of single images" in text
+    assert "those of individual images" in text
     assert "Proven: for the image" in said(capsys, "verify", batch.files[0], *verify[2:])
     said(capsys, *verify[:-1], "1" * 64, code=2)
     batch.files[1].unlink()
@@ -321,7 +321,7 @@ def test_false_author_in_the_folder_is_pointed_out(node, capsys):
     named = BATCH / "registration.json"
     named.write_text(named.read_text().replace(PRODUCER.public.hex(), "1" * 64))
     text = said(capsys, "audit", BATCH)
-    assert "the folder names another" in text
+    assert "differs from the registration" in text
     assert f"author key {PRODUCER.public.hex()}" in text
 
 

@@ -81,13 +81,13 @@ def test_a_role_is_proven_and_verified_without_a_node(
     assert run(["verify", str(held), "--network", network]) == 8
     page = report(capsys)
     assert page.startswith(
-        "UNVOUCHED: you have no trust anchor for this chain; according to the proof, the key had the role producer at height 4\n"
+        "UNVOUCHED: you have no trust anchor for this chain; according to the proof, the key had the producer role at height 4\n"
     )
     assert "not checked, so the block could be forged" in page
     assert f"{network} (trusted)" in page
     assert run(["verify", str(absent), "--headers", str(chain)]) == 1
     page = report(capsys)
-    assert page.startswith("NOT HELD: the key did not have the role producer at height 4\n")
+    assert page.startswith("NOT HELD: the key did not have the producer role at height 4\n")
     assert "never" in page
     assert "on your headers, 1 confirmations" in page
     code, err = failure(capsys, "verify", str(held), "--height", "6")

@@ -125,7 +125,7 @@ def test_an_attestation_is_named_by_every_audit(faces: dict[str, Any], capsys: C
 def test_an_audit_renders_the_image_again(faces: dict[str, Any], capsys: Capture) -> None:
     assert output(capsys, "audit", image(faces, 3), "--regenerate")["regenerated"] is True
     assert run(["audit", image(faces, 3), "--regenerate", "--seed", SEED.hex()]) == 0
-    assert "Generated again: exactly the registered pixels" in report(capsys)
+    assert "Regenerated: exactly the registered pixels" in report(capsys)
     text = refused(capsys, 3, "audit", image(faces, 3), "--regenerate", "--seed", "7")
     assert "this is not the seed of the batch; pass the author's seed with --seed" in text
     assert output(capsys, "audit", "7" * 64, "--regenerate", code=1)["regenerated"] is None

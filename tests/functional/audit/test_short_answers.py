@@ -58,9 +58,9 @@ def test_portraits_from_produce_to_verify(answer, capsys, monkeypatch, tmp_path)
 
     network = ["--trust-network", str(tmp_path / "data/genesis.json")]
     monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "stranger"))
-    answer(f"fetch {link} --out all", 10, "FETCHED", AUTHOR, TERMS, "only from the link")
+    answer(f"fetch {link} --out all", 10, "FETCHED", AUTHOR, TERMS, "from the link")
     answer(f"fetch {link} --out some --count 2", 10, "FETCHED: 2 of 12", AUTHOR, TERMS)
-    answer(f"audit {link}", 12, "VERIFIED", AUTHOR, TERMS, "only from the link", "files were not compared")
+    answer(f"audit {link}", 12, "VERIFIED", AUTHOR, TERMS, "from the link", "files were not compared")
     for command in ("audit", "verify"):
         answer(f"{command} all --regenerate", 12, "VERIFIED", AUTHOR, TERMS, "no image in this folder")
         answer(f"{command} some --subset", 12, "VERIFIED: 2 from a batch of 12", AUTHOR, TERMS)
@@ -146,9 +146,7 @@ def test_a_plain_folder_shows_the_terms_of_each_batch_of_one_model(answer, capsy
         models.add(output(capsys, *submit(folder))["stages"][1]["id"])
         shutil.copy(folder / "images/00000000.png", f"plain/{number}.png")
     assert len(models) == 1
-    answer(
-        "audit plain", 10, "VERIFIED", CELEBA_TERMS, "not stated", "did not prove that the images have none"
-    )
+    answer("audit plain", 10, "VERIFIED", CELEBA_TERMS, "not stated", "did not prove that there are none")
 
 
 def test_loose_images_of_several_batches_are_incomplete_and_tables_are_no_labels(answer, capsys):

@@ -178,7 +178,7 @@ def test_table_above_several_batch_folders_is_checked(check, capsys):
     write_metadata(OUT, rows)
     written(OUT / "model.ckpt", bytes(range(256)))
     for text in check(OUT, all_proofs=True):
-        assert (text.count("Proven:"), "beside the batch folders in out: model.ckpt" in text) == (2, True)
+        assert (text.count("Proven:"), "the batch folders in out: model.ckpt" in text) == (2, True)
     assert run(["verify", "out", *check.trust]) == 0
     write_metadata(OUT, [rows[-1] | {"age": "0-2", "sex": "other"}])
     check(OUT, all_proofs=True, code=2)
@@ -464,7 +464,7 @@ def test_shards_with_other_class_names_fail(check):
         ("a.png", lambda _: POINTER, 2, "git lfs pull"),
         ("more.tar.xz", lambda _: tarred({"a.txt": b""}, "w:xz"), 0, "unpack it"),
         ("a.jpg", lambda _: photograph("JPEG"), 2, "lossy"),
-        ("preview.png", lambda _: photograph(), 2, "move any preview or chart out"),
+        ("preview.png", lambda _: photograph(), 2, "previews or charts"),
     ],
 )
 def test_answer_names_the_file_its_cause_and_the_next_step(check, name, make, code, cause):
@@ -472,7 +472,7 @@ def test_answer_names_the_file_its_cause_and_the_next_step(check, name, make, co
     written(OUT / name, make(shard.read_bytes()))
     for text in check(OUT, code=code):
         assert cause in text.partition(f" {name}:")[2]
-        assert "card leads" not in text
+        assert "card points" not in text
 
 
 @pytest.mark.parametrize("data,cause", [(POINTER, "Git LFS"), (tarred({"a": b""}, "w:bz2"), "unpack it")])

@@ -249,7 +249,7 @@ def test_stranger_restores_a_batch_from_its_proof_without_a_node(
     assert run([*restore, "--trust-network", network, "--verbose"]) == 0
     out = capsys.readouterr().out
     assert "2 from an earlier run" in out
-    assert "nothing is known of withdrawals after" in out
+    assert "No node was contacted" in out
     assert contents(Path("restored")) == contents(FACES)
     assert run(["verify", "restored", "--regenerate", "--trust-network", network]) == 0
     out = capsys.readouterr().out

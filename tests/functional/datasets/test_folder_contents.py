@@ -87,7 +87,7 @@ def test_smuggled_data_fails(verify, what):
 def test_unknown_file_is_named_next_to_the_proof(verify, name):
     NAMED[name](FACES)
     assert f"generated the same pixels. Not checked: {name}." in (text := verify())
-    assert "may read more from these files" in text
+    assert "may read more data" in text
     assert [json.loads(line)["not_checked"] for line in verify("--json").splitlines()] == [[name]] * 2
 
 
@@ -95,7 +95,7 @@ def test_unknown_file_is_named_next_to_the_proof(verify, name):
 def test_image_with_further_data_is_not_proven(verify, what):
     FURTHER[what](FACES)
     text = verify()
-    assert f"Not proven: {FIRST} also holds" in text
+    assert f"Not proven: {FIRST} also contains" in text
     assert "is a photograph" not in text
 
 

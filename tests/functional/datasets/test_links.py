@@ -27,7 +27,7 @@ from support.commands import failure, output, report
 from support.relay import dropping, relay
 from support.submitting import PAST_MS, images
 
-ONLY_THE_LINK = "known only from the link"
+ONLY_THE_LINK = "taken from the link"
 
 
 @pytest.fixture(autouse=True)

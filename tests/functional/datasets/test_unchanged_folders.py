@@ -67,7 +67,7 @@ def test_another_batch_than_the_links_is_named_first_or_fails(link, capsys, data
 def test_batch_alone_is_a_trust_anchor_but_gives_way_to_a_named_network(link, capsys):
     stranger = ("verify", "set", "--batch", link, "--data-dir", "stranger")
     text = said(capsys, *stranger)
-    assert ("Unchanged" in text, "known only from the link" in text) == (True, True)
+    assert ("Unchanged" in text, "taken from the link" in text) == (True, True)
     said(capsys, *stranger, "--trust-network", "ab" * 32, code=2)
 
 
