@@ -32,9 +32,7 @@ async def keep_indexing(context: ApiContext) -> None:
                     await _index_all(context)
                     indexed = seen
                 except Exception as error:  # noqa: BLE001 - requests report the same fault, and the node goes on
-                    _log.warning(
-                        "the chain could not be indexed, which is tried again in a minute: %s", error
-                    )
+                    _log.warning("could not index the chain; trying again in a minute: %s", error)
                     await asyncio.sleep(FAILURE_PAUSE_SECONDS)
             await asyncio.sleep(PAUSE_SECONDS)
 
@@ -43,9 +41,9 @@ async def _index_all(context: ApiContext) -> None:
     reader, is_long = context.reader, False
     while left := await reader.view(lambda snapshot: reader.catalogue.build_step(snapshot.chain)):
         if left > BLOCKS_READ_MAX and not is_long:
-            _log.info("indexing %d blocks; until that is done, lists have only the newest batches", left)
+            _log.info("indexing %d blocks; until that is done, lists include only the newest batches", left)
             is_long = True
         if reader.running:
             await asyncio.sleep(YIELD_SECONDS)
     if is_long:
-        _log.info("the chain is indexed")
+        _log.info("finished indexing the chain")

@@ -149,7 +149,7 @@ async def answer(request: web.Request, handler: Handler) -> web.StreamResponse:
     except Exception:  # noqa: BLE001 - a handler's bug must give a 500, not stop the node
         _log.exception("%s %s failed", request.method, request.path)
         response = ApiProblem(
-            500, "internal", "internal error in this node; its log has the details"
+            500, "internal", "internal error in this node; see its log for details"
         ).response()
     finally:
         context.load.asking.discard(request.protocol)

@@ -31,10 +31,10 @@ PATH_PATTERNS: Final = {
 
 CALLERS: Final = {
     Access.OPEN: "anyone",
-    Access.READ: "anyone, unless the setting `api_read_token` requires a token",
-    Access.WRITE: "the API token, or a named token with the scope `submit`",
-    Access.ADMIN: "the admin token, or a named token with the scope `admin`, from the node's machine or an address "
-    "in the setting `api_admin`",
+    Access.READ: "anyone, unless the `api_read_token` setting requires a token",
+    Access.WRITE: "the API token, or a named token with the `submit` scope",
+    Access.ADMIN: "the admin token, or a named token with the `admin` scope, from the node's machine or an address "
+    "in the `api_admin` setting",
 }
 """Who may call a route, in words. The document has it as `x-access`, because `security` cannot express all of it."""
 
@@ -43,14 +43,14 @@ ERROR_SCHEMA: Final[dict[str, Any]] = {
     "description": ERROR_CODES,
     "required": ["title", "status", "detail", "error"],
     "properties": {
-        "title": {"type": "string", "description": "the status in words"},
+        "title": {"type": "string", "description": "the HTTP status text"},
         "status": {"type": "integer"},
         "detail": {"type": "string", "description": "the message of `error`"},
         "error": {
             "type": "object",
             "required": ["code", "message", "expected", "got"],
             "properties": {
-                "code": {"type": "string", "description": "a rule of the protocol, or a reason of the API"},
+                "code": {"type": "string", "description": "a protocol rule or an API error code"},
                 "message": {"type": "string"},
                 "expected": {"type": ["string", "number", "null"]},
                 "got": {"type": ["string", "number", "null"]},
@@ -78,7 +78,7 @@ def openapi_document(version: str) -> dict[str, Any]:
         "info": {
             "title": "facechain node",
             "version": version,
-            "description": "Hashes and keys are lower-case hex, times are Unix milliseconds.",
+            "description": "Hashes and keys are lower-case hex, and times are in Unix milliseconds.",
         },
         "paths": paths,
         "components": {
@@ -91,7 +91,7 @@ def openapi_document(version: str) -> dict[str, Any]:
                 "adminToken": {
                     "type": "http",
                     "scheme": "bearer",
-                    "description": "the operator's, from the node's own machine or an address of api_admin",
+                    "description": "the operator's token, accepted only from the node's own machine or an address in api_admin",
                 },
             },
         },

@@ -42,7 +42,7 @@ from .handlers.parse_fingerprints_and_watermarks import ALGORITHMS
 from .handlers.upload_policy import post_references
 from .views.batch_listings import STEPS
 
-MATCHES: Final = Query(name="maxResults", about="most results to return", minimum=1, maximum=2**31)
+MATCHES: Final = Query(name="maxResults", about="maximum number of results", minimum=1, maximum=2**31)
 ONE_HASH: Final = "^[0-9a-fA-F]{64}$"
 HASH: Final = {"type": "string", "pattern": ONE_HASH}
 ALGORITHM: Final = f"^({'|'.join(map(re.escape, ALGORITHMS))})$"
@@ -62,10 +62,10 @@ def _get(path: str, handler: Handler, summary: str, **fields: object) -> Route:
 
 
 ROUTES: Final[tuple[Route, ...]] = (
-    _get("/v1/status", read.get_status, "The node: network, tip, progress, mempool, mining"),
+    _get("/v1/status", read.get_status, "The node's status: network, tip, sync progress, mempool and mining"),
     _get("/v1/params", read.get_params, "Consensus parameters"),
     _get("/v1/genesis", read.get_genesis, "The genesis, encoded or as JSON", answers=(JSON, OCTETS)),
-    _get("/v1/accounts/{key}", read.get_account, "Roles and sequences of a public key"),
+    _get("/v1/accounts/{key}", read.get_account, "Roles and sequence numbers of a public key"),
     _get(
         "/v1/accounts/{key}/statements",
         read.get_account_statements,
@@ -80,7 +80,11 @@ ROUTES: Final[tuple[Route, ...]] = (
         read.get_roles,
         "Current and former holders of each role",
         query=(
-            Query(name="height", about="block for which a role counts; default: the next", maximum=2**63 - 1),
+            Query(
+                name="height",
+                about="height at which to evaluate the roles; default: the next block",
+                maximum=2**63 - 1,
+            ),
         ),
     ),
     _get(
@@ -103,29 +107,29 @@ ROUTES: Final[tuple[Route, ...]] = (
             ),
         ),
     ),
-    _get("/v1/upgrade", read.get_upgrade, "Protocol versions: in force, supported, scheduled and requested"),
+    _get("/v1/upgrade", read.get_upgrade, "Protocol versions: active, supported, scheduled and requested"),
     _get(
         "/v1/blocks",
         read.get_blocks,
         "Block summaries, newest first",
         query=(
             Query(name="before", about="only blocks below this height", maximum=2**63 - 1),
-            Query(name="limit", about="most results to return", minimum=1, maximum=BLOCKS_PER_PAGE_MAX),
+            Query(name="limit", about="maximum number of results", minimum=1, maximum=BLOCKS_PER_PAGE_MAX),
         ),
     ),
     _get("/v1/blocks/{block}", read.get_block, "One block by height or hash", errors=(404,)),
     _get(
         "/v1/headers/{hash}",
         read.get_header,
-        "Header and signature, 224 bytes, of any known block",
+        "Header and signature of any known block (224 bytes)",
         answers=(OCTETS,),
         errors=(404,),
     ),
     _get(
         "/v1/statements/{id}/withdrawals",
         read.get_statement_withdrawals,
-        "Up to four withdrawals that count against a batch or stage, and its last reinstatement",
-        query=(Query(name="record", about="ask about this image of the batch instead", maximum=2**32 - 1),),
+        "Up to four withdrawals that apply to a batch or stage, and its last reinstatement",
+        query=(Query(name="record", about="look up this image of the batch instead", maximum=2**32 - 1),),
         errors=(404,),
     ),
     _get(
@@ -147,24 +151,24 @@ ROUTES: Final[tuple[Route, ...]] = (
         query=(
             Query(
                 name="q",
-                about="words that must all be in the title, or in the name of the model or author, ignoring accents",
+                about="words that must all appear in the title or in the name of the model or author; accents are ignored",
                 pattern=f"^.{{0,{SEARCH_CHARACTERS_MAX}}}$",
             ),
-            Query(name="before", about="`next_before` of the previous page", maximum=2**63 - 1),
-            Query(name="limit", about="most results to return", minimum=1, maximum=DATA_SETS_PER_PAGE_MAX),
+            Query(name="before", about="`next_before` from the previous page", maximum=2**63 - 1),
+            Query(name="limit", about="maximum number of results", minimum=1, maximum=DATA_SETS_PER_PAGE_MAX),
         ),
     ),
     _get(
         "/v1/batch-ids",
         get_batch_ids,
-        "The ids of batches, parts and groups that start with some digits",
+        "The ids of batches, parts and groups that start with the given digits",
         query=(Query(name="prefix", about="at least 12 hex digits", pattern=PREFIX, required=True),),
         errors=(400,),
     ),
     _get(
         "/v1/batches/by-root/{author}/{root}",
         read.get_batches_by_root,
-        "Ids of an author's batches with a records root",
+        "Ids of an author's batches with the given records root",
     ),
     _get(
         "/v1/batches/{id}/images",
@@ -172,8 +176,8 @@ ROUTES: Final[tuple[Route, ...]] = (
         "The images of a batch",
         query=(
             Query(name="first", about="index of the first image, from 0", maximum=2**63 - 1),
-            Query(name="limit", about="most results to return", minimum=1, maximum=IMAGES_PER_PAGE_MAX),
-            Query(name="cluster", about="only images of this cluster", maximum=registry.CLUSTER_MAX),
+            Query(name="limit", about="maximum number of results", minimum=1, maximum=IMAGES_PER_PAGE_MAX),
+            Query(name="cluster", about="only images in this cluster", maximum=registry.CLUSTER_MAX),
         ),
         errors=(404,),
     ),
@@ -186,7 +190,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     _get(
         faces.PATH,
         faces.get_face,
-        "The image of a published batch that a text chooses, the same on every node",
+        "An image from a published batch, selected by a text in the same way on every node",
         query=faces.PARAMETERS,
         answers=("image/*",),
         headers=faces.HEADERS,
@@ -217,10 +221,10 @@ ROUTES: Final[tuple[Route, ...]] = (
         query=(
             Query(
                 name="action",
-                about="`withdraw`, which is the default, or `erase`",
+                about="`withdraw` (the default) or `erase`",
                 pattern="^(withdraw|erase)$",
             ),
-            Query(name="record", about="ask about this image of the part alone", maximum=2**32 - 1),
+            Query(name="record", about="consider only this image of the part", maximum=2**32 - 1),
         ),
         errors=(404,),
     ),
@@ -234,7 +238,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     _get(
         "/v1/batches/{id}/metadata.jsonl",
         get_batch_table,
-        "The table of labels in a published batch's zip",
+        "The label table from a published batch's zip",
         answers=("application/jsonl",),
         errors=(403, 404, 410),
     ),
@@ -248,7 +252,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     _get(
         "/v1/batches/{id}/labels",
         attachments.get_batch_labels,
-        "The file of labels that a batch's author has published, if it was uploaded to this node",
+        "The labels file that a batch's author has published, if it was uploaded to this node",
         answers=(OCTETS,),
         errors=(404, 410),
     ),
@@ -256,7 +260,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         method="PUT",
         path="/v1/batches/{id}/labels",
         handler=attachments.put_batch_labels,
-        summary="Upload the file of labels that the clustering stage of a registered or pending batch records",
+        summary="Upload the labels file recorded in the clustering stage of a registered or pending batch",
         access=Access.WRITE,
         takes=(OCTETS,),
         statuses=(200, 201),
@@ -268,7 +272,9 @@ ROUTES: Final[tuple[Route, ...]] = (
         "A batch's file list or one of its attachments, if it was uploaded to this node",
         query=(
             Query(
-                name="offset", about="send only up to 4 MiB, from this byte on", maximum=ATTACHMENT_BYTES_MAX
+                name="offset",
+                about="return at most 4 MiB, starting at this byte",
+                maximum=ATTACHMENT_BYTES_MAX,
             ),
         ),
         answers=(OCTETS,),
@@ -281,9 +287,11 @@ ROUTES: Final[tuple[Route, ...]] = (
         summary="Upload a batch's file list or one of its attachments, or a piece of it",
         access=Access.WRITE,
         query=(
-            Query(name="offset", about="position of the piece; default: 0", maximum=ATTACHMENT_BYTES_MAX),
+            Query(name="offset", about="offset of the piece; default: 0", maximum=ATTACHMENT_BYTES_MAX),
             Query(
-                name="size", about="size of the whole file; default: the body's", maximum=ATTACHMENT_BYTES_MAX
+                name="size",
+                about="size of the whole file; default: the size of the body",
+                maximum=ATTACHMENT_BYTES_MAX,
             ),
         ),
         takes=(OCTETS,),
@@ -302,7 +310,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         method="POST",
         path="/v1/batches/{id}/attachments/missing",
         handler=attachments.post_missing_attachments,
-        summary="Which of up to 1,024 attachments (32 bytes of hash and the size as u64) must be uploaded",
+        summary="Check which of up to 1,024 attachments (each a 32-byte hash and a u64 size) still need to be uploaded",
         access=Access.WRITE,
         takes=(OCTETS,),
         errors=(404, 408, 410, 413, 422, 507),
@@ -311,7 +319,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         method="POST",
         path="/v1/batches/{id}/attachments/download",
         handler=attachments.post_download_attachments,
-        summary="The attachments with up to 1,024 hashes (32 bytes each), each preceded by its length as u32",
+        summary="Download up to 1,024 attachments by their 32-byte hashes; each file is preceded by its length as u32",
         answers=(OCTETS,),
         takes=(OCTETS,),
         errors=(404, 408, 410, 413, 415),
@@ -343,22 +351,24 @@ ROUTES: Final[tuple[Route, ...]] = (
         read.get_looks,
         "Registered images nearest to a perceptual hash",
         query=(
-            Query(name="max_distance", about="most differing bits", maximum=LOOK_BITS),
-            Query(name="limit", about="most results to return", minimum=1, maximum=LOOKS_FOUND_MAX),
+            Query(name="max_distance", about="maximum Hamming distance in bits", maximum=LOOK_BITS),
+            Query(name="limit", about="maximum number of results", minimum=1, maximum=LOOKS_FOUND_MAX),
             Query(
                 name="also",
-                about="further perceptual hashes of the same image, comma-separated",
+                about="additional perceptual hashes of the same image, comma-separated",
                 pattern="^([0-9a-fA-F]{64}(,[0-9a-fA-F]{64}){0,30})?$",
             ),
             Query(
                 name="also_distance",
-                about="most differing bits for the hashes in also; default: max_distance",
+                about="maximum distance for the hashes in `also`; default: `max_distance`",
                 maximum=LOOK_BITS,
             ),
         ),
     ),
     _get(
-        "/v1/watermarks/{code}", read.get_watermark, "The registrations that a watermark names, oldest first"
+        "/v1/watermarks/{code}",
+        read.get_watermark,
+        "The registrations that a watermark refers to, oldest first",
     ),
     _get("/v1/seeds/{hash}", read.get_seed, "The batches that were made from one seed"),
     _get(
@@ -366,10 +376,10 @@ ROUTES: Final[tuple[Route, ...]] = (
         read.get_evidence,
         "A self-contained proof of one registration, to be checked offline",
         query=(
-            Query(name="claim", about="which registration, from 0, oldest first", maximum=2**31),
+            Query(name="claim", about="index of the registration, where 0 is the oldest", maximum=2**31),
             Query(
                 name="version",
-                about="2 or more for a proof with the checkpoint chain; 1 for a file of version 1, which new networks refuse",
+                about="2 or more for a proof with the checkpoint chain; 1 for a version 1 file, which new networks refuse",
                 minimum=1,
                 maximum=2**31,
             ),
@@ -389,7 +399,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     _get(
         "/v1/absence/{hash}",
         read.get_absence,
-        "A self-contained proof that no image with a pixel hash is registered, to be checked offline",
+        "A self-contained proof that no image with the given pixel hash is registered, to be checked offline",
         answers=(OCTETS,),
         errors=(409, 503),
     ),
@@ -420,7 +430,9 @@ ROUTES: Final[tuple[Route, ...]] = (
         "Headers with proof that their signers were producers, for light clients",
         query=(
             Query(name="first", about="height of the first header; default: 1", minimum=1, maximum=2**63 - 1),
-            Query(name="limit", about="most results to return", minimum=1, maximum=proofs.HEADERS_PROVEN_MAX),
+            Query(
+                name="limit", about="maximum number of results", minimum=1, maximum=proofs.HEADERS_PROVEN_MAX
+            ),
         ),
         answers=(OCTETS,),
         errors=(404,),
@@ -433,7 +445,7 @@ ROUTES: Final[tuple[Route, ...]] = (
             Query(name="step", about="only entries of this type", pattern=f"^({'|'.join(STEPS)})$"),
             Query(name="author", about="only entries signed by this key", pattern=ONE_HASH),
             Query(name="before", about="only entries below this height", maximum=2**63 - 1),
-            Query(name="limit", about="most results to return", minimum=1, maximum=STAGES_PER_PAGE_MAX),
+            Query(name="limit", about="maximum number of results", minimum=1, maximum=STAGES_PER_PAGE_MAX),
         ),
     ),
     _get(
@@ -502,7 +514,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         query=(
             Query(
                 name="uploaded",
-                about="with an empty body: the id of a statement that came in pieces",
+                about="with an empty body: the id of a statement that was uploaded in pieces",
                 pattern="^[0-9a-f]{64}$",
             ),
         ),
@@ -514,11 +526,9 @@ ROUTES: Final[tuple[Route, ...]] = (
         method="PUT",
         path="/v1/statements/{id}",
         handler=uploaded_pieces.put_statement_piece,
-        summary="Upload a piece of a statement, for a line that drops before the whole has arrived",
+        summary="Upload a statement in pieces, for use on unreliable connections",
         access=Access.WRITE,
-        query=(
-            Query(name="offset", about="position of the piece; default: 0", maximum=ATTACHMENT_BYTES_MAX),
-        ),
+        query=(Query(name="offset", about="offset of the piece; default: 0", maximum=ATTACHMENT_BYTES_MAX),),
         takes=(OCTETS,),
         errors=(408, 409, 413),
     ),
@@ -526,7 +536,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         method="POST",
         path="/v1/images",
         handler=images.post_images,
-        summary="Register an image, or those of a zip archive, under the key of the token",
+        summary="Register an image, or the images in a zip archive, under the token's key",
         access=Access.WRITE,
         signs=True,
         takes=images.TAKEN,
@@ -537,7 +547,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         method="POST",
         path=marked.PATH,
         handler=marked.post_marked_images,
-        summary="Mark an image and register it under the key of the token; answers with the marked file",
+        summary="Mark an image, register it under the token's key, and return the marked file",
         access=Access.WRITE,
         signs=True,
         query=marked.PARAMETERS,
@@ -550,7 +560,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     _get(
         f"{marked.PATH}/{{hash}}",
         marked.get_marked_image,
-        "The receipt of an image that was marked with the key of the token, by its file hash",
+        "The receipt of an image that was marked with the token's key, by its file hash",
         access=Access.WRITE,
         signs=True,
         query=(marked.WAIT,),
@@ -559,7 +569,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     _get(
         "/v1/objects/{hash}",
         read.get_object,
-        "An image by file hash, which the node fetches from its peers if it lacks it",
+        "An image by file hash, fetched from peers if this node does not have it",
         answers=("image/png", "image/webp"),
         errors=(404,),
     ),
@@ -570,7 +580,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         summary="Upload an image of a registered or pending batch, encrypted if the batch is private",
         access=Access.WRITE,
         query=(
-            Query(name="offset", about="with `size`: position of the piece", maximum=ATTACHMENT_BYTES_MAX),
+            Query(name="offset", about="with `size`: offset of the piece", maximum=ATTACHMENT_BYTES_MAX),
             Query(name="size", about="with `offset`: size of the whole file", maximum=ATTACHMENT_BYTES_MAX),
         ),
         takes=(OCTETS,),
@@ -581,7 +591,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         method="POST",
         path="/v1/objects",
         handler=many.post_objects,
-        summary="Upload many images of public batches, each preceded by its length as u32",
+        summary="Upload multiple images from public batches, each preceded by its length as u32",
         access=Access.WRITE,
         takes=(OCTETS,),
         errors=(403, 404, 408, 410, 413, 422, 507),
@@ -590,7 +600,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         method="POST",
         path="/v1/objects/missing",
         handler=many.post_missing_objects,
-        summary="Which of the given file hashes (32 bytes each) this node has no image for",
+        summary="Check which images this node is missing, by their 32-byte file hashes",
         access=Access.WRITE,
         answers=(OCTETS,),
         takes=(OCTETS,),
@@ -600,7 +610,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         method="POST",
         path="/v1/objects/download",
         handler=post_download_objects,
-        summary="The stored images with up to 256 file hashes (32 bytes each), each preceded by its length as u32",
+        summary="Download up to 256 stored images by their 32-byte file hashes; each file is preceded by its length as u32",
         answers=(OCTETS,),
         takes=(OCTETS,),
         errors=(408, 413, 415),
@@ -626,7 +636,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         query=(
             Query(
                 name="alg",
-                about="name in C2PA's list of soft binding algorithms",
+                about="a name from C2PA's list of soft binding algorithms",
                 pattern=ALGORITHM,
                 required=True,
             ),
@@ -664,7 +674,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         query=(
             Query(name="alg", about="as for byBinding", pattern=ALGORITHM),
             MATCHES,
-            Query(name="hintAlg", about="name of a further soft binding to look for"),
+            Query(name="hintAlg", about="name of an additional soft binding to look for"),
             Query(name="hintValue", about="its value in base64"),
         ),
         takes=("image/*",),
@@ -688,7 +698,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         "/v1/events",
         get_events,
         "Server-sent events: new tips, receipts and alarms",
-        query=(Query(name="statement", about="only receipts of this statement id", pattern=ONE_HASH),),
+        query=(Query(name="statement", about="only receipts for this statement id", pattern=ONE_HASH),),
         answers=("text/event-stream",),
         errors=(503,),
     ),

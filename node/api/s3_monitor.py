@@ -40,7 +40,7 @@ async def _keep_comparing(files: UploadedFiles) -> None:
             while await asyncio.to_thread(next, steps, False):  # noqa: FBT003 - the value when no step is left
                 pass
         except Exception as error:  # noqa: BLE001 - a bucket problem must not stop the node
-            _log.warning("the bucket could not be listed; trying again in %g s: %s", retry_seconds, error)
+            _log.warning("could not list the bucket; trying again in %g s: %s", retry_seconds, error)
             await asyncio.sleep(retry_seconds)
             retry_seconds = min(2 * retry_seconds, COMPARE_SECONDS / 24)
         else:

@@ -40,17 +40,17 @@ async def sweep_uploads(context: ApiContext, objects: ImageFileStore) -> None:
         await asyncio.sleep(PART_SECONDS)
         try:
             if removed := await sweep_part(context, objects, first, suspects):
-                log.info("deleted %d uploaded images that no batch registers", removed)
+                log.info("deleted %d uploaded images that are not registered in any batch", removed)
             if removed := await sweep_labels(context, objects, first, label_suspects):
-                log.info("deleted attached files of %d batches that are erased or not on the chain", removed)
+                log.info("deleted the attachments of %d batches that are erased or not on the chain", removed)
         except Exception:
-            log.exception("could not look for uploaded images that no batch registers")
+            log.exception("could not look for uploaded images that are not registered in any batch")
 
 
 async def sweep_part(
     context: ApiContext, objects: ImageFileStore, first: int, suspects: dict[int, set[bytes]]
 ) -> int:
-    """Delete old uploaded images that no batch registers, and return how many were deleted.
+    """Delete old uploaded images that are not registered in any batch, and return how many were deleted.
 
     Only files whose hash begins with the byte `first` are examined. A file is deleted only if the previous
     call for that byte also found it unregistered. `suspects` carries those files from one call to the next,

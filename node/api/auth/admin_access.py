@@ -42,8 +42,8 @@ class AdminAccess:
             raise ApiProblem(
                 403,
                 "admin-elsewhere",
-                "this route accepts requests only from the node's own machine or an address in the setting "
-                f"api_admin, not from {remote}",
+                "this route accepts requests only from the node's own machine or an address in the api_admin "
+                f"setting, not from {remote}",
                 got=remote,
             )
         given = request.headers.get("Authorization", "")

@@ -132,7 +132,7 @@ class Tokens:
             try:
                 yield _read(path)
             except (TokenFileError, UnsafePermissions, OSError) as error:
-                _log.warning("a token file is ignored: %s", error)
+                _log.warning("ignoring a token file: %s", error)
 
     def add(self, name: str, scope: Scope, key: LedgerKey | None = None) -> str:
         """Create a named token and return it. Only its hash is stored, so it cannot be shown again.

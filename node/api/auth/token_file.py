@@ -43,9 +43,9 @@ def load_or_create_token(path: Path) -> str:
     token = content.strip()
     if len(content) > TOKEN_FILE_BYTES_MAX or len(token) < TOKEN_CHARACTERS_MIN or not token.isascii():
         raise TokenFileError(
-            f"the token in {path} must have {TOKEN_CHARACTERS_MIN} or more ASCII characters, but has "
+            f"the token in {path} must have at least {TOKEN_CHARACTERS_MIN} ASCII characters, but has "
             f"{len(token)}",
-            advice="remove the file, and the next start makes a new token",
+            advice="remove the file, and the node will create a new token when it next starts",
         )
     return token.decode("ascii")
 

@@ -259,7 +259,7 @@ class ImageFileStore:
             raise ApiProblem(
                 422,
                 "object-mismatch",
-                "the hash of the body is not the hash in the URL",
+                "the hash of the body does not match the hash in the URL",
                 expected=digest.hex(),
                 got=sha256(data).hex(),
             )
@@ -397,15 +397,13 @@ class ImageFileStore:
             try:
                 self.files.attached.add_piece(batch, file, offset, data)
             except WrongContentError:
-                text = "the pieces do not give the file with this hash, and were deleted; send it again from its start"
+                text = "the uploaded pieces do not match the file's hash and were deleted; upload the whole file again"
                 raise ApiProblem(422, "object-mismatch", text, expected=file.digest.hex()) from None
 
     def _check_offset(self, batch: bytes, file: RecordedFile, offset: int) -> int:
         """Return how much of a file has arrived. Raise `ApiProblem` 409 if a piece at `offset` would leave a gap."""
         if offset > (received := self.files.attached.received_bytes(batch, file)):
-            text = (
-                f"this node has {received:,} bytes of the file, so the upload cannot continue at {offset:,}"
-            )
+            text = f"this node has {received:,} bytes of the file, so the upload cannot continue at offset {offset:,}"
             raise ApiProblem(409, "wrong-offset", text, expected=received, got=offset)
         return received
 
@@ -427,8 +425,8 @@ class ImageFileStore:
             raise ApiProblem(
                 413,
                 "oversized",
-                f"the image has {size:,} bytes, and this node accepts at most {self.max_file_bytes:,} "
-                "(setting max_image_mib)",
+                f"the image is {size:,} bytes, but this node accepts at most {self.max_file_bytes:,} "
+                "(the max_image_mib setting)",
                 expected=self.max_file_bytes,
                 got=size,
             )
@@ -448,7 +446,7 @@ class ImageFileStore:
         if needed > space.capacity_bytes:
             if not self._is_refusing:
                 self._is_refusing = True
-                _log.error("uploads are refused: %s", space)
+                _log.error("refusing uploads: %s", space)
             code = "object-folder" if space.is_limited_by_disk else "object-quota"
             message = f"no space for {what} of {size:,} bytes: {space}"
             raise ApiProblem(507, code, message, expected=space.capacity_bytes, got=needed)

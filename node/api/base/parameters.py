@@ -134,8 +134,8 @@ def check_query_names(request: web.Request, known: Sequence[str], *, lenient: bo
             raise ApiProblem(
                 400,
                 "unknown-parameter",
-                f"this route does not know the parameter {name[:80]!r}{near}, so nothing was done; "
-                f"it takes {expected}",
+                f"this route does not recognise the parameter {name[:80]!r}{near}, so nothing was done; "
+                f"it accepts {expected}",
                 expected=expected,
                 got=name[:80],
             )
@@ -199,8 +199,8 @@ def late_body(seconds: float) -> ApiProblem:
     return ApiProblem(
         408,
         "request-timeout",
-        f"the upload stalled for {seconds:g} s, or was too slow: this node needs {LOWEST_BYTES_PER_SECOND // 1024} KiB a second, "
-        "and more while it is crowded; send it again",
+        f"the upload stalled for {seconds:g} s or was too slow; this node requires at least "
+        f"{LOWEST_BYTES_PER_SECOND // 1024} KiB per second, and more when it is busy, so try again",
         expected=seconds,
         headers={"Connection": "close", "Retry-After": str(RETRY_AFTER_SECONDS)},
     )

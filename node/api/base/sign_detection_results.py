@@ -30,8 +30,8 @@ if TYPE_CHECKING:
     from facechain.node.settings.config import NodeConfig
 
 _NOT_VALID: Final = (
-    "detector_certificate is not valid now; results are signed with the node key until it is renewed, "
-    "or this machine's clock is corrected"
+    "detector_certificate is not currently valid; results will be signed with the node key until the "
+    "certificate is renewed or this machine's clock is corrected"
 )
 
 _log = logging.getLogger(__name__)

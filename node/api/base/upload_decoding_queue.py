@@ -88,7 +88,7 @@ class UploadDecoder:
             async with asyncio.timeout(self._wait_seconds):
                 await places.acquire()
         except TimeoutError:
-            raise _busy(f"this one has waited {self._wait_seconds:g} seconds") from None
+            raise _busy(f"your image waited for {self._wait_seconds:g} seconds") from None
         try:
             yield
         finally:

@@ -65,7 +65,7 @@ class AttachmentAccess:
 
     def lacking(self, what: str) -> ApiProblem:
         """Return the 404 error for a file that this node does not have or does not serve."""
-        text = f"this node lacks {what} of batch {self.batch.id.hex()}; ask a mirror, or the node to which it was submitted"
+        text = f"this node does not have {what} of batch {self.batch.id.hex()}; try a mirror, or the node it was submitted to"
         return ApiProblem(404, "object-not-available", text)
 
     async def served(self, digests: Collection[bytes]) -> set[bytes]:
@@ -103,7 +103,7 @@ class AttachmentAccess:
                 recorded_bytes_max(kind),
             )
             if size_bytes > limit:
-                text = f"the recorded file has {size_bytes:,} bytes, and the limit is {limit:,}"
+                text = f"the recorded file is {size_bytes:,} bytes, but the limit is {limit:,}"
                 raise ApiProblem(413, "oversized", text, expected=limit, got=size_bytes)
         others = [file for file in files if file not in self.batch.recorded.values()]
         if others and (listed := self.batch.recorded.get(AttachmentKind.FILE_LIST)) is not None:
@@ -111,7 +111,7 @@ class AttachmentAccess:
                 others
             )
         if others:
-            text = "neither the batch's stage nor a valid file list on this node has this hash and size"
+            text = "neither the batch's stage nor a valid file list on this node lists a file with this hash and size"
             raise ApiProblem(422, "object-mismatch", text, got=others[0].digest.hex())
 
     async def refused(self, images: Sequence[bytes]) -> set[bytes]:
@@ -159,7 +159,7 @@ def _read(snapshot: ChainSnapshot, part: bytes, waiting: Mapping[bytes, Statemen
 
 def _why_gone(state: FileState, kind: AttachmentKind) -> str:
     if kind is not AttachmentKind.LABELS:
-        return f"the batch's file list and attachments were {state}, so nodes no longer hand them out"
+        return f"the batch's file list and attachments were {state}, so nodes no longer serve them"
     if state is FileState.ERASED:
-        return "an image of the batch was erased, so nodes keep none of its labels"
-    return "the batch or its clustering stage was withdrawn, so nodes no longer hand out its labels"
+        return "an image in the batch was erased, so nodes no longer keep the batch's labels"
+    return "the batch or its clustering stage was withdrawn, so nodes no longer serve its labels"

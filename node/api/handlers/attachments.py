@@ -52,12 +52,12 @@ async def put_batch_labels(request: web.Request) -> web.Response:
     """Handle `PUT /v1/batches/{id}/labels`: store the file that the batch's clustering stage records."""
     data = await _body(request)
     if len(data) > FILE_BYTES_MAX:
-        text = f"the labels have {len(data):,} bytes, and the limit is {FILE_BYTES_MAX:,}"
+        text = f"the labels file is {len(data):,} bytes, but the limit is {FILE_BYTES_MAX:,}"
         raise ApiProblem(413, "oversized", text, expected=FILE_BYTES_MAX, got=len(data))
     access = await AttachmentAccess.of(request)
     await access.check_wanted([recorded := access.labels()])
     if (sent := await access.context.reader.transfer(lambda: RecordedFile.of(data))) != recorded:
-        text = "the body does not have the hash and size that the batch's clustering stage records"
+        text = "the body does not match the hash and size recorded in the batch's clustering stage"
         raise ApiProblem(422, "object-mismatch", text, expected=recorded.digest.hex(), got=sent.digest.hex())
     await access.check_not_refused(sent.digest, data)
     is_new = await access.store(
@@ -165,5 +165,7 @@ def _unpack(body: bytes) -> Sequence[RecordedFile]:
         )
     files = [RecordedFile.unpack(body[at : at + PACKED_BYTES]) for at in range(0, len(body), PACKED_BYTES)]
     if (total := sum(file.size_bytes for file in files)) > ATTACHMENT_BYTES_MAX:
-        raise bad_request("body", expected=f"files of at most {ATTACHMENT_BYTES_MAX} bytes in all", got=total)
+        raise bad_request(
+            "body", expected=f"files of at most {ATTACHMENT_BYTES_MAX} bytes in total", got=total
+        )
     return files

@@ -178,7 +178,7 @@ class BatchContents:
 
     def _stored(self, image: BatchMember, size: int = -1) -> bytes:
         if (data := self.objects.get(image.record.file_hash, size=size)) is None:
-            raise _unavailable(f"image {image.stem} is no longer available at this node; try again")
+            raise _unavailable(f"image {image.stem} is no longer available on this node; try again")
         return data
 
     def _regenerated(
@@ -191,14 +191,16 @@ class BatchContents:
             if not all(
                 self.objects.portraits and self.objects.portraits.to_show(i.record.file_hash) for i in step
             ):
-                raise _unavailable("this node lacks files of the batch, and cannot regenerate them")
+                raise _unavailable(
+                    "this node is missing some of the batch's files and cannot regenerate them"
+                )
             with _REGENERATING:
                 portraits = render_portrait_group(recipe, [image.record.generator_index for image in step])
                 files = [encode_png(pixels.to_array()) for pixels in portraits]
             for image, pixels, data in zip(step, portraits, files, strict=True):
                 if pixel_hash(pixels) != image.record.pixel_hash:
                     raise _unavailable(
-                        f"this node lacks image {image.stem}, and the batch's seed does not give it"
+                        f"this node is missing image {image.stem}, and the batch's seed does not reproduce it"
                     )
                 yield image, data
 
@@ -223,10 +225,10 @@ async def batch_contents(context: ApiContext, batch_id: bytes, *, is_zip: bool =
     if folder is None:
         if await context.reader.view(lambda snapshot: serves_list(snapshot, found.objects, parts)):
             raise _unavailable(
-                "this node lacks the batch's file list, with the author's paths and attachments"
+                "this node is missing the batch's file list, which holds the author's paths and attachments"
             )
         if has_labels and found.labels_file is None and ChainLabels(found.batch).published is not None:
-            raise _unavailable("this node lacks the batch's published labels")
+            raise _unavailable("this node is missing the batch's published labels")
     elif is_zip:
         folder = await context.reader.view(folder.with_attachments)
     return replace(found, folder=folder)
@@ -313,13 +315,13 @@ def _read(
     for place in filter(None, map(snapshot.chain.place_of, parts)):
         if (publication := snapshot.files.publication_at(snapshot.chain, place)) is not Publication.PUBLISHED:
             raise ApiProblem(
-                404, "not-published", f"the batch is {publication}, so nodes do not hand out its images"
+                404, "not-published", f"the batch is {publication}, so nodes do not serve its images"
             )
     summary, proof = proven_batch(snapshot, context, parts)
     batch = proof.batch
     if summary.removed == summary.registered:
         code = "erased" if any(part.erased for part in batch.parts) else "withdrawn"
-        raise ApiProblem(410, code, "all images of the batch were withdrawn or erased")
+        raise ApiProblem(410, code, "all images in the batch were withdrawn or erased")
     header = batch.provenance.header
     if hides_card(snapshot, parts, header):
         raise ApiProblem(
@@ -341,12 +343,14 @@ def _find_files(
         count += len(served)
         lacking |= {item: part for item in served - objects.files.among(served) if not objects.holds(item)}
     if not count:
-        raise ApiProblem(404, Refusal.HIDDEN, "this node serves no image of the batch; ask another node")
+        raise ApiProblem(
+            404, Refusal.HIDDEN, "this node does not serve any of the batch's images; ask another node"
+        )
     try:
         for part in set(lacking.values()):
             portrait_recipe(part.provenance, part.seed)
     except CannotRegenerate as error:
-        text = f"this node lacks {len(lacking):,} of the batch's files; `facechain fetch` also asks its peers"
+        text = f"this node is missing {len(lacking):,} of the batch's files; `facechain fetch` also tries its peers"
         raise _unavailable(text) from error
     recorded: RecordedFile | None = ChainLabels(batch).published if has_labels else None
     return BatchContents(
@@ -380,7 +384,7 @@ def _remaining_files(part: BatchPart) -> list[bytes]:
 
 def _changed() -> ApiProblem:
     return ApiProblem(
-        409, "changed", "a part of the download was withdrawn, erased or hidden meanwhile; try again"
+        409, "changed", "some of the content was withdrawn, erased or hidden during the download; try again"
     )
 
 

@@ -60,8 +60,8 @@ async def get_batch_zip(request: web.Request) -> web.StreamResponse:
             contents, limit = await batch_contents(context, batch), context.config.download_portraits_max
             if (count := len(contents.lacking)) > limit:
                 text = (
-                    f"this node would have to regenerate {count:,} portraits, and its limit is {limit:,}; "
-                    "`facechain fetch` generates them on your machine"
+                    f"this node would have to regenerate {count:,} portraits, but its limit is {limit:,}; "
+                    "use `facechain fetch` to generate them on your machine"
                 )
                 raise ApiProblem(403, Refusal.TOO_MANY, text, expected=limit, got=count)
             pieces = contents.archive(str(link_to(request, contents.batch.id)))
@@ -127,7 +127,7 @@ def _running(request: web.Request, name: str) -> Iterator[Download]:
     if name == PROOF_FILE:
         places, limit = context.load.proof_downloads, PROOFS_AT_ONCE
     if not limit:
-        raise ApiProblem(403, Refusal.OFF, "this node offers no downloads; use `facechain fetch`")
+        raise ApiProblem(403, Refusal.OFF, "this node does not offer downloads; use `facechain fetch`")
     visitor = Visitor.of(request.remote or "", ",".join(request.headers.getall("X-Forwarded-For", ())))
     if not places.has_room(limit, visitor):
         raise try_again(

@@ -121,7 +121,7 @@ async def get_manifest(request: web.Request) -> web.Response:
 
     store = await context.reader.run(find)
     if store is None:
-        text = "no registered image that this node stores has a manifest of this name"
+        text = "no registered image on this node has a manifest with this name"
         raise not_found("manifest-not-found", text, got=name)
     return with_etag(
         web.Response(body=store_with_newest_manifest(store) if is_alone else store, content_type=MANIFEST)

@@ -96,7 +96,7 @@ class FaceFiles:
             if (fetched := await context.image_file(digest, encrypted=False)) is None:
                 return None
         if self._waiting >= WAITING_MAX:
-            message = f"the node is busy making {self._waiting} faces; try again"
+            message = f"the node is busy generating {self._waiting} faces; try again"
             raise ApiProblem(503, "busy", message, headers={"Retry-After": "1"})
         self._waiting += 1
         try:

@@ -41,9 +41,14 @@ PARAMETERS: Final = (
         Query(name=name, about=f"only portraits with one of these comma-separated values: {_values_of(name)}")
         for name in ATTRIBUTES
     ),
-    Query(name=CLUSTER, about="only images of this cluster", maximum=NO_CLUSTER - 1),
-    Query(name="size", about="longer side in pixels, border included", minimum=1, maximum=SIZE_MAX),
-    Query(name="border", about="whether to centre the image on a grey ground", pattern="^(true|false)$"),
+    Query(name=CLUSTER, about="only images in this cluster", maximum=NO_CLUSTER - 1),
+    Query(
+        name="size",
+        about="length of the longer side in pixels, including the border",
+        minimum=1,
+        maximum=SIZE_MAX,
+    ),
+    Query(name="border", about="whether to centre the image on a grey background", pattern="^(true|false)$"),
 )
 HEADERS: Final = {
     "Facechain-Pixel-Hash": "pixel hash of the registered image, for `/v1/images/{hash}` and `facechain audit`",
@@ -88,9 +93,7 @@ async def get_face(request: web.Request) -> web.Response:
 async def _answer(request: web.Request) -> web.Response:
     context, faces = context_of(request), request.app[FACES]
     if not context.config.faces:
-        raise not_found(
-            "faces-off", "this node's operator has turned faces by address off (setting api_faces)"
-        )
+        raise not_found("faces-off", "this node's operator has disabled face URLs (the api_faces setting)")
     _check_names(request)
     batch, text = path_hash(request, "id"), _read_text(request)
     wanted, options = _read_filter(request), _read_options(request)
@@ -128,7 +131,7 @@ def _is_available(snapshot: ChainSnapshot, context: ApiContext, face: ChosenFace
 
 
 def _unavailable(record: Record) -> ApiProblem:
-    message = "this node does not show the image that the text chooses; another node may have it"
+    message = "this node does not show the image that this text selects; another node may have it"
     return not_found("object-not-available", message, got=record.file_hash.hex())
 
 
@@ -145,7 +148,7 @@ def _check_names(request: web.Request) -> None:
             continue
         plain = name.lower().removeprefix("amp;")
         if meant := _MEANT.get(plain) or next(iter(get_close_matches(plain, _NAMES, cutoff=0.75)), None):
-            message = f"this route does not know the parameter {name[:80]!r}; write {meant}"
+            message = f"this route does not recognise the parameter {name[:80]!r}; use {meant}"
             raise ApiProblem(400, "unknown-parameter", message, expected=meant, got=name[:80])
 
 
@@ -157,7 +160,9 @@ def _read_filter(request: web.Request) -> FaceFilter:
             try:
                 PortraitOptions.parse([restriction])
             except ConfigError:
-                raise bad_request(name, expected=f"among {_values_of(name)}", got=values[:80]) from None
+                raise bad_request(
+                    name, expected=f"one or more of {_values_of(name)}", got=values[:80]
+                ) from None
             restrictions.append(restriction)
     text = _single(request, CLUSTER)
     cluster = read_uint(text, CLUSTER, maximum=NO_CLUSTER - 1) if text else None

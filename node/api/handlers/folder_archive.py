@@ -55,10 +55,10 @@ class FolderArchive:
             raise _bad_list(error.message) from error
         if is_zip and folder.stored_list.overview().summary.shards:
             raise _unavailable(
-                "this set is in shards, which nodes do not keep; get it where its author hosts it"
+                "this data set is in shards, which nodes do not store; get it from wherever its author hosts it"
             )
         if is_zip and not folder.stored_list.overview().fits_in_zip:
-            text = "this folder has too many copies or long paths for a zip; use `facechain fetch`"
+            text = "this folder has too many duplicate files or long paths for a zip; use `facechain fetch`"
             raise ApiProblem(403, ZIP_TOO_LARGE, text)
         return cls(batch=batch, folder=folder)
 
@@ -95,7 +95,7 @@ class FolderArchive:
         listed, withheld = self.folder.stored_list, self.withheld or frozenset()
         wanted = (file for file in listed.attachments() if file.digest not in withheld)
         if lacking := sum(not self.folder.holds(file) for file in wanted):
-            raise _unavailable(f"this node lacks {lacking:,} of the batch's attachments")
+            raise _unavailable(f"this node is missing {lacking:,} of the batch's attachments")
         stored = partial(checked_pieces, self.folder.objects.files.attached, self.folder.batch)
         absent = set[str]()
         for image, file in listed.images(self.batch, self.batch.images()):

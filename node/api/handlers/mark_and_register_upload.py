@@ -62,27 +62,29 @@ PARAMETERS: Final = (
     ),
     Query(
         name="watermark_optional",
-        about="whether an image that cannot carry a watermark is marked without one; default: false",
+        about="whether to mark an image without a watermark if it cannot carry one; default: false",
         pattern=_FLAG,
     ),
     Query(
         name="keep_other_watermark",
-        about="whether an upright image with another provider's watermark is accepted; default: false",
+        about="whether to accept an upright image that has another provider's watermark; default: false",
         pattern=_FLAG,
     ),
-    Query(name="remove_prompts", about="whether prompts are removed; default: false", pattern=_FLAG),
+    Query(name="remove_prompts", about="whether to remove prompts; default: false", pattern=_FLAG),
     Query(name="source_type", about="how the image was made", pattern="^(generated|composite)$"),
 )
-WAIT: Final = Query(name="wait", about="confirmations to wait for", maximum=CONFIRMATIONS_AWAITED_MAX)
+WAIT: Final = Query(
+    name="wait", about="number of confirmations to wait for", maximum=CONFIRMATIONS_AWAITED_MAX
+)
 IDEMPOTENCY_KEY: Final = Query(
     name="Idempotency-Key",
-    about="any unique text; for a day, the same request with the same text gets the same file and registration",
+    about="any unique text; repeating the request with the same text within a day returns the same file and registration",
 )
 HEADERS: Final = {
     "Facechain-Receipt": "path of the registration's receipt",
     "Facechain-File-Hash": "SHA-256 of the marked file",
     "Facechain-Pixel-Hash": "pixel hash of the marked image",
-    "Facechain-Notes": "what marking could not preserve, as a JSON string; absent if nothing",
+    "Facechain-Notes": "what marking could not preserve, as a JSON string; omitted if nothing was lost",
 }
 
 
@@ -188,5 +190,5 @@ async def _check_may_register(context: ApiContext, sender: RegistrationCredentia
         raise ApiProblem(
             403,
             "unauthorized-author",
-            f"the token's key {public.hex()} may not register images; {cautious_grant_advice('submitter', public)}",
+            f"the token's key {public.hex()} is not allowed to register images; {cautious_grant_advice('submitter', public)}",
         )

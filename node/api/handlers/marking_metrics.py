@@ -72,16 +72,16 @@ class MarkingMetrics:
         )
         yield gauge(
             "marking_backlog_age_seconds",
-            "Seconds for which the oldest of them has waited",
+            "Seconds that the oldest unconfirmed registration has been waiting",
             status.backlog_age_seconds,
         )
         yield gauge(
             "marking_certificate_expiry_seconds",
-            "End of the signing certificate, Unix seconds",
+            "Expiry of the signing certificate, Unix seconds",
             status.certificate_expiry,
         )
         yield gauge(
             "detector_certificate_expiry_seconds",
-            "End of the certificate that signs detection results, Unix seconds",
+            "Expiry of the certificate that signs detection results, Unix seconds",
             status.detector_certificate_expiry,
         )

@@ -24,10 +24,10 @@ from .peer_metrics import equivocation_families, peer_families
 
 GAUGES = (
     ("height", "Height of the active tip"),
-    ("best_header_height", "Height of the header with most work"),
+    ("best_header_height", "Height of the header with the most work"),
     ("best_known_height", "Height of the best chain that is available from peers"),
     ("tip_time_ms", "Time of the tip's header, Unix milliseconds"),
-    ("syncing", "1 while the node catches up"),
+    ("syncing", "1 while the node is catching up"),
     ("progress", "Fraction of the best available chain whose block bodies have been downloaded"),
     ("blocks_per_second", "Blocks connected per second while catching up"),
     ("peers", "Connected peers"),
@@ -37,9 +37,12 @@ GAUGES = (
 """Fields of the node status that are exported as gauges of the same name, with their help texts."""
 UPLOAD_GAUGES = (
     ("bytes", "Bytes of uploaded images"),
-    ("capacity_bytes", "Bytes that uploaded images may take: the quota, or less if the disk is smaller"),
-    ("nearly_full", "1 while uploaded images take 80% of their capacity or more"),
-    ("available", "0 while the S3-compatible image store does not answer"),
+    (
+        "capacity_bytes",
+        "Bytes available for uploaded images in total: the quota, or less if the disk is smaller",
+    ),
+    ("nearly_full", "1 while uploaded images use 80% or more of the capacity"),
+    ("available", "0 while the S3-compatible image store is not responding"),
 )
 SYNC_GAUGES = (
     ("behind_by", "Blocks by which this node is behind the best available chain"),
@@ -62,7 +65,7 @@ class _NodeCollector:
             yield gauge(name, about, status[name])
         yield gauge(
             "mining",
-            "1 while the node mines; 0 if mining is off, or the mining key does not have the producer role",
+            "1 while the node is mining; 0 if mining is off or the mining key does not have the producer role",
             status["mining"] and status["mining_paused"] is None,
         )
         yield gauge(
@@ -75,7 +78,7 @@ class _NodeCollector:
         )
         yield gauge(
             "single_server",
-            "1 while this node mines all blocks and has no configured or recent peer, so that it needs none",
+            "1 while this node mines all blocks and has no configured or recent peers, and therefore needs none",
             is_single_server(status, has_named_peers=bool(self._node.peer_control.named())),
         )
         mempool = status["mempool"]
@@ -84,25 +87,27 @@ class _NodeCollector:
         yield gauge("event_listeners", "Open event streams", len(self._node.events))
         yield gauge(
             "store_failing",
-            "1 while the node cannot write to its store, as on a full disk",
+            "1 while the node cannot write to its store, for example because the disk is full",
             status["store"]["state"] != "ok",
         )
         yield gauge(
             "clock_wrong",
-            "1 while this machine's clock, or that of a producer, seems wrong; the status says more",
+            "1 while this machine's or a producer's clock seems wrong; see the node's status for details",
             status["clock"]["state"] != "ok",
         )
         is_lost = status["lost_final_blocks"] is not None
-        yield gauge("final_blocks_lost", "1 while the store lacks blocks that were final here", is_lost)
+        yield gauge(
+            "final_blocks_lost", "1 while the store is missing blocks that were final on this node", is_lost
+        )
         upgrade = status["upgrade"]
         yield gauge(
             "upgrade_height",
-            "Height of the block from which another protocol version is scheduled, 0 for none",
+            "Activation height of the scheduled protocol version, 0 for none",
             upgrade["activation_height"] if upgrade else 0,
         )
         yield gauge(
             "upgrade_unknown",
-            "1 while a protocol version is scheduled that this node does not know: it will stop before that height",
+            "1 while a protocol version is scheduled that this node does not support; the node will stop before that height",
             upgrade is not None and not upgrade["known"],
         )
         sync = status["sync"]
@@ -121,9 +126,11 @@ class _NodeCollector:
 def _missing_files(missing: JsonObject | None) -> Iterator[Metric]:
     """All are NaN until the first count is complete."""
     counts = missing or {"count": math.nan, "unavailable": math.nan, "lost": math.nan}
-    yield gauge("objects_missing", "Published files that this node lacks", counts["count"])
+    yield gauge("objects_missing", "Published files missing from this node", counts["count"])
     yield gauge("objects_unavailable", "Missing files that no peer had either", counts["unavailable"])
-    yield gauge("objects_lost", "Uploaded images and labels that are lost and not back yet", counts["lost"])
+    yield gauge(
+        "objects_lost", "Uploaded images and labels that are lost and not yet recovered", counts["lost"]
+    )
 
 
 def _data_sets(sets: JsonObject | None) -> Iterator[Metric]:
@@ -133,10 +140,12 @@ def _data_sets(sets: JsonObject | None) -> Iterator[Metric]:
     each incomplete set in the node's status, except those that are not mirrored or not counted yet.
     """
     counts: JsonObject = sets or {"total": math.nan, "whole": math.nan, "incomplete": math.nan}
-    yield gauge("data_sets", "Published sets on the chain", counts["total"])
-    yield gauge("data_sets_whole", "Published sets of which this node has every file", counts["whole"])
+    yield gauge("data_sets", "Published data sets on the chain", counts["total"])
+    yield gauge("data_sets_whole", "Published data sets that are fully stored on this node", counts["whole"])
     yield gauge(
-        "data_sets_incomplete", "Sets that this node should have whole, and does not", counts["incomplete"]
+        "data_sets_incomplete",
+        "Data sets that this node should store in full, but does not",
+        counts["incomplete"],
     )
     named = {
         item["id"]: 1
@@ -144,7 +153,7 @@ def _data_sets(sets: JsonObject | None) -> Iterator[Metric]:
         if item["state"] not in {"not-mirrored", "not-counted"}
     }
     yield labelled(
-        GaugeMetricFamily, "data_set_not_whole", "A mirrored or lost set that is not whole", "id", named
+        GaugeMetricFamily, "data_set_not_whole", "A mirrored or lost data set that is incomplete", "id", named
     )
 
 
@@ -154,7 +163,9 @@ def _stored_images(objects: ImageFileStore | None) -> Iterator[Metric]:
         yield gauge("objects", "Stored images", objects.count)
         yield gauge("objects_fetched", "Stored images that were fetched from peers", objects.fetched_count)
         yield gauge(
-            "objects_damaged", "Damaged uploads that wait for a good copy", len(objects.files.damaged.digests)
+            "objects_damaged",
+            "Damaged uploads waiting for an intact copy",
+            len(objects.files.damaged.digests),
         )
     if uploads := uploads_view(objects):
         for name, about in UPLOAD_GAUGES:
@@ -172,11 +183,13 @@ def _reorganisations(counts: JsonObject) -> Iterator[Metric]:
     yield counter("deep_reorganisations", "Reorganisations of at least deep_reorg blocks", counts["deep"])
     yield counter(
         "refused_forks",
-        "Chains with more work below the checkpoint or deeper than max_reorg",
+        "Refused chains with more work that fork below the checkpoint or deeper than max_reorg",
         counts["refused_forks"],
     )
     yield gauge(
-        "reorganisation_deepest_blocks", "Most blocks that left the active chain at once", counts["deepest"]
+        "reorganisation_deepest_blocks",
+        "Largest number of blocks that left the active chain at once",
+        counts["deepest"],
     )
 
 
@@ -194,11 +207,11 @@ class Metrics:
             registry=self.registry,
         )
         self._requests = Counter(
-            f"{PREFIX}_http_requests", "Answered requests", ("route", "status"), registry=self.registry
+            f"{PREFIX}_http_requests", "Requests served", ("route", "status"), registry=self.registry
         )
         self._seconds = Histogram(
             f"{PREFIX}_http_request_seconds",
-            "Time from a request's headers to its answer",
+            "Time from a request's headers to its response",
             ("route",),
             registry=self.registry,
         )

@@ -57,7 +57,7 @@ async def delete_peer(request: web.Request) -> web.Response:
         raise ApiProblem(
             404,
             "peer-not-found",
-            "no such peer is added or connected; use its HOST:PORT as 'facechain peers list' shows it",
+            "no such peer has been added or is connected; use its HOST:PORT as shown by 'facechain peers list'",
             got=str(endpoint),
         )
     return web.json_response({"peer": str(endpoint), "named": False})
@@ -97,7 +97,7 @@ async def delete_ban(request: web.Request) -> web.Response:
         raise ApiProblem(
             404,
             "ban-not-found",
-            "there is no such ban; use the key, address or network as 'facechain peers bans' shows it",
+            "there is no such ban; use the key, address or network as shown by 'facechain peers bans'",
             got=str(pattern),
         )
     return web.json_response({"peer": str(pattern), "banned": False})

@@ -34,12 +34,12 @@ def peer_families(peers: PeerAdmin) -> Iterator[Metric]:
     bans = list(peers.bans().values())
     operators = sum(ban.by_operator for ban in bans)
     makers = {"operator": operators, "node": len(bans) - operators}
-    yield labelled(GaugeMetricFamily, "bans_in_force", "Bans by who made them", "by", makers)
+    yield labelled(GaugeMetricFamily, "bans_in_force", "Bans, by who imposed them", "by", makers)
 
     counts = peers.counts
     for name, about, by_reason in (
-        ("bans", "Bans made, by reason", counts.bans),
-        ("peer_offences", "Offences of peers, by reason", counts.offences),
+        ("bans", "Bans imposed, by reason", counts.bans),
+        ("peer_offences", "Peer offences, by reason", counts.offences),
     ):
         yield labelled(CounterMetricFamily, name, about, "reason", dict(sorted(by_reason.items())))
     yield counter("evictions", "Inbound connections that were closed to admit another", counts.evictions)

@@ -233,7 +233,9 @@ async def get_header(request: web.Request) -> web.Response:
     sealed = context_of(request).node.chain.sealed_header(block_hash)
     if sealed is None:
         raise not_found(
-            "block-not-found", f"this node has no header {block_hash.hex()}", got=block_hash.hex()
+            "block-not-found",
+            f"this node does not have the header of block {block_hash.hex()}",
+            got=block_hash.hex(),
         )
     return _octets(sealed.encode())
 
@@ -361,7 +363,7 @@ async def get_evidence(request: web.Request) -> web.Response:
         raise ApiProblem(
             409,
             "proof-version",
-            f"this chain cannot be proven in a proof file of version {version}; ask with ?version={needed}",
+            f"this chain cannot be proven in a version {version} proof file; use ?version={needed}",
             expected=needed,
             got=version,
         )
@@ -406,7 +408,7 @@ async def get_object(request: web.Request) -> web.Response:
         raise ApiProblem(
             404,
             "object-not-available",
-            f"this node does not store the image {digest.hex()}, and cannot fetch it; that says nothing about its registration",
+            f"this node does not store the image {digest.hex()} and cannot fetch it; this says nothing about its registration",
             got=digest.hex(),
         )
     return web.Response(

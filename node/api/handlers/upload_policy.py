@@ -90,9 +90,7 @@ class UploadPolicy:
                 text = f"the file {digest.hex()} has the pixels of an erased file, so nodes do not accept it"
             raise ApiProblem(410, str(state), text)
         if state is FileState.UNPUBLISHED:
-            text = (
-                f"the first author of the file {digest.hex()} has not published it, so nodes do not accept it"
-            )
+            text = f"the key that first registered the file {digest.hex()} has not published it, so nodes do not accept it"
             raise ApiProblem(403, "not-published", text)
         if state is not (FileState.PRIVATE if is_encrypted else FileState.PUBLISHED):
             raise not_public(digest)
@@ -123,7 +121,7 @@ def not_public(digest: bytes) -> ApiProblem:
     return ApiProblem(
         403,
         "not-registered",
-        "this file belongs to no batch on the chain or in this node's mempool (files of a private batch "
+        "this file does not belong to any batch on the chain or in this node's mempool (files of a private batch "
         "must be encrypted); submit the batch first",
         got=digest.hex(),
     )

@@ -74,12 +74,12 @@ async def put_statement_piece(request: web.Request) -> web.Response:
     offset = query_uint(request, "offset", 0, maximum=ATTACHMENT_BYTES_MAX)
     held, limit = context.statement_pieces.get(name, b""), context.node.chain.params.max_statement_bytes
     if offset > len(held):
-        text = (
-            f"this node has {len(held):,} bytes of the statement, so the upload cannot continue at {offset:,}"
-        )
+        text = f"this node has {len(held):,} bytes of the statement, so the upload cannot continue at offset {offset:,}"
         raise ApiProblem(409, "wrong-offset", text, expected=len(held), got=offset)
     if offset + len(data) > limit:
-        raise ApiProblem(413, "oversized", f"a statement may have at most {limit:,} bytes", expected=limit)
+        raise ApiProblem(
+            413, "oversized", f"a statement must not be larger than {limit:,} bytes", expected=limit
+        )
     if data:
         held = held[:offset] + data
         put_bounded(context.statement_pieces, name, held, UNFINISHED_STATEMENTS_MAX, refresh=True)

@@ -121,7 +121,7 @@ def _decode(data: bytes, limit: int) -> Item:
         return ApiProblem(
             413,
             "oversized",
-            f"the statement has {len(data)} bytes, and the limit is {limit}; split the batch",
+            f"the statement is {len(data)} bytes, but the limit is {limit}; split the batch",
             expected=limit,
             got=len(data),
         )
@@ -167,7 +167,8 @@ def _check_final_blocks(context: ApiContext, offered: Sequence[Statement]) -> No
     if (lost := context.node.status().lost_final_block) is not None:
         raise try_again(
             "final-blocks-lost",
-            f"this node has lost final blocks up to {lost.height}, and takes no new statement until they are back or given up",
+            f"this node has lost final blocks up to {lost.height}, and accepts no new statements "
+            "until they are restored or abandoned",
         )
 
 

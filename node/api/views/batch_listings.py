@@ -214,7 +214,9 @@ def open_batch(snapshot: ChainSnapshot, batch: bytes) -> tuple[Place, CachedBatc
     opened = snapshot.batches.open(snapshot.chain, place)
     if opened is None:
         raise not_found(
-            "evidence-unavailable", f"this node pruned the records of batch {batch.hex()}", got=batch.hex()
+            "evidence-unavailable",
+            f"this node has pruned the records of batch {batch.hex()}",
+            got=batch.hex(),
         )
     return place, opened
 

@@ -155,5 +155,5 @@ def batch_evidence(snapshot: ChainSnapshot, proofs: ProofFiles, ids: Sequence[by
 
 
 def _pruned(batch: bytes) -> ApiProblem:
-    text = f"this node pruned the blocks that prove batch {batch.hex()}; ask another node"
+    text = f"this node has pruned the blocks that prove batch {batch.hex()}; ask another node"
     return not_found("evidence-unavailable", text, got=batch.hex())

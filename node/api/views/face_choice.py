@@ -240,7 +240,7 @@ class FaceChooser:
                 raise _NewFilterError(key)
             candidates = self._keep(key, found.all_numbers())
         if not len(candidates):
-            raise not_found("no-face", "no image of this batch has these labels", got=batch.hex())
+            raise not_found("no-face", "no image in this batch has these labels", got=batch.hex())
         if (face := found.choose(snapshot, text, candidates)) is None:
             raise not_found(
                 "no-face", "every image that could be chosen is withdrawn or erased", got=batch.hex()
@@ -281,9 +281,7 @@ class FaceChooser:
             labels = self._labels_of(snapshot, statement)
             if wanted.attributes and labels.recipe is None:
                 name = wanted.attributes[0][0]
-                message = (
-                    f"the images of this batch have no attribute {name}; only cluster can narrow the choice"
-                )
+                message = f"the images of this batch do not have the {name} attribute; you can filter them only by cluster"
                 raise ApiProblem(400, "bad-request", message, expected=CLUSTER, got=name)
             columns = [np.isin(labels.column(name), values) for name, values in allowed.items()]
             matches.append(np.logical_and.reduce(columns))

@@ -52,30 +52,33 @@ def _own_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str] | None:
     if not status.mining and any(peer.split for peer in node.peers()):
         return (
             "a peer is on another branch, which this node refuses",
-            Step("see the check 'fork' of ", DOCTOR),
+            Step("see the 'fork' check in ", DOCTOR),
         )
     if not status.mining and not node.peers():
-        return "this node has no peers and does not mine", Step("add a peer with ", ADD_PEER)
+        return "this node has no peers and is not mining", Step("add a peer with ", ADD_PEER)
     return None
 
 
 def _mining_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str]:
     """Return the likely reason why no producer finds a block, with the remedy."""
     if status.mining_waits:
-        return "this node's miner waits for a peer", waiting_cure(node, status)
+        return "this node's miner is waiting for a peer", waiting_cure(node, status)
     if status.mining and not status.may_mine:
         return (
-            "this node's key may not sign the next block",
-            "if it lacks the role producer, run the command in the node's log, or start another producer",
+            "this node's key is not allowed to sign the next block",
+            "if it does not have the producer role, run the command shown in the node's log; or start another producer",
         )
     tree = node.chain.tree
     seconds = block_work(tree.context(tree.tip).bits) / (status.hash_rate or PLAIN_HASHES_PER_SECOND)
     if 1_000 * seconds > HARD_INTERVALS * node.chain.params.spacing_ms:
-        miner = "this node" if status.hash_rate else "one plain core"
+        miner = "this node" if status.hash_rate else "a single unaccelerated core"
         return (
             f"the difficulty is so high that {miner} needs about {duration_text(seconds)} for a block",
-            "bring the fastest miner back, or install the extra 'mining' on a producer and raise mining_workers",
+            "bring the fastest miner back, or install the 'mining' extra on a producer and raise mining_workers",
         )
     if status.mining:
-        return "this node mines, but has not found a block yet", "if none follows, see node.log"
-    return "no connected producer seems to mine", "start a producer's node with --mine, or add one as a peer"
+        return "this node is mining, but has not found a block yet", "if it still finds none, see node.log"
+    return (
+        "no connected producer seems to be mining",
+        "start a producer's node with --mine, or add one as a peer",
+    )
