@@ -126,7 +126,7 @@ async def test_a_review_by_keyboard_and_mouse_is_continued_and_shown_on_the_shee
             await expect(page.locator("#areas")).to_contain_text("mosaic")
             await page.mouse.click(*await on_screen(page, 298, 84))
             await expect(page.locator('#areas [aria-current="true"]')).to_have_text("real, kept")
-            await page.get_by_role("button", name="Checked, next").click()
+            await page.get_by_role("button", name="Mark as checked").click()
             await expect(page.locator("#progress")).to_have_text("3 of 3 checked", timeout=60_000)
         assert [item for item in seen if not item.removeprefix("blob:").startswith("http://127.0.0.1:")] == []
         await enlarge_on_the_sheet(page, tmp_path)

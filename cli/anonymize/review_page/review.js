@@ -5,7 +5,7 @@ import { ask, getPhotograph, putDecisions } from "./server.js";
 import { Viewer } from "./viewer.js";
 
 const THUMBNAIL = 128;
-const LABELS = { replaced: "new face", covered: "covered", suggested: "not covered", kept: "real, kept", dropped: "no face" };
+const LABELS = { replaced: "new face", covered: "covered", suggested: "not covered", kept: "real, kept", dropped: "not a face" };
 const ARROWS = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] };
 const KEYS = {
   arrowleft: "previous", arrowright: "next", arrowup: "previousArea", arrowdown: "nextArea", enter: "check", u: "uncheck",
@@ -121,7 +121,7 @@ async function save(decisions) {
   await showFolder();
 }
 
-// Name the files that would be published although they are no results, or changed ones.
+// Name the files that would be published even though they are not results, or have been changed.
 async function showFolder() {
   const problems = await (await ask("folder")).json();
   byId("folder").textContent = problems.map((problem) => `In the output folder, ${problem}`).join("\n");
@@ -226,7 +226,7 @@ function areaRow(area) {
 
 function showPhotograph(at) {
   const { name, checked, has_no_face, doubts, kept, dropped } = photographs[at];
-  const urgent = checked ? [] : [has_no_face && "no face found", doubts && `${doubts} doubtful`].filter(Boolean);
+  const urgent = checked ? [] : [has_no_face && "no face found", doubts && `${doubts} uncertain`].filter(Boolean);
   const remarks = [checked && "✓ checked", ...urgent, kept && `${kept} kept`, dropped && `${dropped} dropped`].filter(Boolean);
   const row = byId("photographs").children[at].firstChild;
   row.replaceChildren(element("span", name), element("small", remarks.join(", ") || "not checked"));
@@ -239,22 +239,22 @@ function showSelection() {
   viewer.areas.forEach((area, at) => (byId("areas").children[at].firstChild.ariaCurrent = area === viewer.selected));
   for (const action of ["keep", "drop", "replace", "blur", "mosaic", "fill"]) button(action).disabled = !viewer.selected;
   for (const key of ["age", "sex"]) Object.assign(byId(key), { value: viewer.selected?.decision?.[key] ?? "", disabled: !viewer.selected });
-  button("drop").firstChild.textContent = viewer.selected?.kind === "box" ? "Remove " : "No face ";
+  button("drop").firstChild.textContent = viewer.selected?.kind === "box" ? "Remove " : "Not a face ";
   showStatus();
 }
 
 function hint() {
   if (waiting) return view ? "Saving…" : "Loading…";
   if (!view) return "";
-  if (viewer.draft) return "Arrows move the box, Shift and arrows resize it, Enter covers it, Esc cancels.";
+  if (viewer.draft) return "Move the box with the arrow keys, and hold Shift to resize it. Press Enter to cover the area or Esc to cancel.";
   if (photographs.every((item) => item.checked)) {
-    if (byId("folder").textContent) return "Do not publish the folder before you have dealt with the files named above.";
-    return "All photographs are checked. You can finish the review.";
+    if (byId("folder").textContent) return "Do not publish the folder until you have dealt with the files listed above.";
+    return "All photographs have been checked. You can finish the review.";
   }
-  if (view.checked) return "Checked. A change takes the mark back.";
+  if (view.checked) return "Checked. If you make a change, you will need to check this photograph again.";
   if (viewer.selected?.reason) return `Covered: ${viewer.selected.reason}.`;
-  if (suggestions().length) return `${counted(suggestions().length, "suggestion")} in blue, not covered. ↓ selects the next one, and Space scans the photograph.`;
-  return "A face without a frame is real. Drag a box over it. Space scans the photograph.";
+  if (suggestions().length) return `${counted(suggestions().length, "suggestion")} in blue, not yet covered. Press ↓ to select the next one, or Space to scan the photograph.`;
+  return "Any face without a frame is still real, so drag a box over it. Press Space to scan the photograph.";
 }
 
 function showStatus() {
@@ -292,7 +292,7 @@ const COMMANDS = {
     await showFolder();
     await ask("finish", { method: "POST" });
     document.body.className = "ended";
-    document.body.append(element("p", `The review has ended: ${byId("progress").textContent}. You can close this tab.`), byId("folder"));
+    document.body.append(element("p", `Review finished: ${byId("progress").textContent}. You can close this tab.`), byId("folder"));
     for (const part of document.querySelectorAll("header, nav, main, aside")) part.hidden = true;
     show(null);
   }),

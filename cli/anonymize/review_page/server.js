@@ -5,7 +5,7 @@ const images = new Map();
 
 export async function ask(path, options) {
   const answer = await fetch(path, options).catch(() => {
-    throw new Error("The command has ended. Run it again with --review to continue; earlier decisions are saved.");
+    throw new Error("The facechain command is no longer running. Run it again with --review to continue. Your earlier decisions have been saved.");
   });
   if (answer.ok) return answer;
   const isJson = answer.headers.get("Content-Type")?.startsWith("application/json");
