@@ -166,4 +166,4 @@ async def test_network_page_shows_images_intervals_and_waiting_statements() -> N
         assert '"Images per block, oldest first: 29, 110"' in page
         assert f'"Block intervals, oldest first: {(tip.time_ms - tip.parent.time_ms) / 1000:.1f}"' in page
         assert "<dt>Pending statements</dt><dd>1 " in page
-        assert f'statement/{waiting.id.hex()}">Image batch of 3' in page
+        assert f'statement/{waiting.id.hex()}">Image batch (3 images)' in page

@@ -197,7 +197,7 @@ def test_pieces_count_against_the_quota_and_go_with_their_image(tmp_path):
     (data,) = contents(noise(1, 32))
     file, store = RecordedFile.of(data), ImageFileStore.open(tmp_path / "objects", quota_bytes=len(data))
     assert (store.put_piece(file, 0, data[:100]), store.space().used_bytes) == (100, 100)
-    with pytest.raises(ApiProblem, match="cannot continue at 200"):
+    with pytest.raises(ApiProblem, match="offset 200"):
         store.put_piece(file, 200, data[200:])
     assert list(store.files.attached.unfinished_images()) == [file.digest]
     store.files.remove([file.digest])

@@ -247,7 +247,7 @@ def test_missing_file_is_reported_by_submit_and_by_fetch(batch, capsys):
     with pytest.raises(urllib.error.HTTPError) as refused:
         download_zip(receipt.batch.hex())
     with refused.value as answer:
-        assert b"lacks the batch's published labels" in answer.read()
+        assert b"missing the batch's published labels" in answer.read()
     Path("aside").rename(batch / FILE)
     assert "person" in fetch(capsys, submit(batch))["labels"]
     assert "missing" not in said(capsys, "verify", "faces")

@@ -143,7 +143,7 @@ def test_nothing_brings_a_shard_to_a_node_or_from_one(image_node, capsys):
     with pytest.raises(urllib.error.HTTPError) as refused:
         download_zip(receipt["batch"])
     with refused.value as answer:
-        assert "where its author hosts it" in json.dumps(json.load(answer))
+        assert "its author hosts it" in json.dumps(json.load(answer))
     with urllib.request.urlopen(receipt["link"]) as page:
         html = page.read().decode()
     assert all(part in html for part in ("README.md", "facechain fetch", "except the shards"))

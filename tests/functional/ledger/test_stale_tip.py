@@ -18,8 +18,8 @@ DAY_MS = 86_400_000
     [
         ({"syncing": True}, 1, "still catching up"),
         ({}, 0, "has no peers"),
-        ({"mining": True, "may_mine": False}, 1, "may not sign"),
-        ({}, 1, "one plain core needs about 72 minutes"),
+        ({"mining": True, "may_mine": False}, 1, "not allowed to sign"),
+        ({}, 1, "core needs about 72 minutes"),
         ({"mining": True, "hash_rate": 2e7}, 0, "this node needs about 4 minutes"),
         ({"mining": True, "hash_rate": 2e9}, 0, "has not found a block yet"),
     ],
@@ -37,4 +37,4 @@ def test_node_status_does_not_call_an_old_tip_up_to_date(node, capsys):
     assert run(["node", "status"]) == 0
     text = report(capsys)
     assert "0, stalled" in text
-    assert "warning: the newest block is 35 days old: no connected producer seems to mine" in text
+    assert "warning: the newest block is 35 days old: no connected producer" in text

@@ -39,7 +39,7 @@ async def test_work_leaves_the_event_loop_and_everybody_gets_a_turn() -> None:
 
 async def test_a_third_upload_waits_and_is_told_to_come_back(impatient: UploadDecoder) -> None:
     async with impatient.turn(SMALL), impatient.turn(b"no image"):
-        with pytest.raises(ApiProblem, match="has waited") as caught:
+        with pytest.raises(ApiProblem, match="waited for") as caught:
             await impatient.run(SMALL, len)
     assert (caught.value.status, caught.value.code) == (503, "busy")
     assert "Retry-After" in caught.value.headers
@@ -48,7 +48,7 @@ async def test_a_third_upload_waits_and_is_told_to_come_back(impatient: UploadDe
 
 async def test_a_large_image_holds_up_other_large_ones_only(impatient: UploadDecoder) -> None:
     async with impatient.turn(LARGE):
-        with pytest.raises(ApiProblem, match="has waited"):
+        with pytest.raises(ApiProblem, match="waited for"):
             await impatient.run(LARGE, len)
         assert await impatient.run(SMALL, len) == len(SMALL)
     assert await impatient.run(LARGE, len) == len(LARGE)
