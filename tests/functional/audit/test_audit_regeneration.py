@@ -89,9 +89,9 @@ def test_file_hash_is_proven_only_by_its_file(image_node, capsys):
 @pytest.mark.parametrize(
     "claims,why",
     [
-        ({"public": False}, "seed of the batch is not published"),
-        ({"options": {}}, "does not show the options"),
-        ({"options": {"sampling": "later", "per_person": 1}}, "does not know the sampling rules"),
+        ({"public": False}, "seed is not published"),
+        ({"options": {}}, "which options"),
+        ({"options": {"sampling": "later", "per_person": 1}}, "sampling rules"),
         ({"model": b"x" * 32}, "pass --regenerate"),
     ],
 )

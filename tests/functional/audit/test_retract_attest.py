@@ -174,7 +174,7 @@ def test_without_the_model_there_is_nothing_to_attest(
     plain = images(tmp_path / "plain", 1)
     output(capsys, *submit(plain))
     text = refused(capsys, 2, "attest", str(plain / "00000000.png"), "--key", "carol")
-    assert "the image's registration names no model" in text
+    assert "not specify a model" in text
 
 
 def test_the_id_that_submit_prints_is_taken_by_retract_and_audit(

@@ -305,7 +305,7 @@ def test_missing_pyarrow_is_named(check, monkeypatch):
     path = FORMS["Parquet"](FACES, OUT)
     shutil.copy(path, FACES)
     monkeypatch.setitem(sys.modules, "pyarrow", None)
-    assert all("extra 'parquet'" in text for text in check(path, code=5))
+    assert all("'parquet' extra" in text for text in check(path, code=5))
     assert all("Not checked: a.parquet." in text for text in check(FACES))
 
 
@@ -456,7 +456,7 @@ def test_shards_with_other_class_names_fail(check):
     "name,make,code,cause",
     [
         ("data/train-00000-of-00001.parquet", lambda _: POINTER, 2, "git lfs pull"),
-        ("data/train-00000-of-00001.parquet", lambda data: data[:5_000], 2, "cut short"),
+        ("data/train-00000-of-00001.parquet", lambda data: data[:5_000], 2, "truncated"),
         ("data/train-00000-of-00001.parquet", lambda _: b"", 2, "download or copy it again"),
         ("more.zip", lambda _: POINTER, 2, "git lfs pull"),
         ("more.tar", lambda _: POINTER, 2, "git lfs pull"),

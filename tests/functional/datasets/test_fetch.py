@@ -387,7 +387,7 @@ def test_authors_labels_are_checked_by_their_digest_and_missing_after_a_fetch(re
     write_metadata(Path("batch"), [rows[1], rows[2] | {"source": "other.png"}])
     assert list(labels().changed) == [STEMS[2]]
     hashes.write_text(hashes.read_text().replace(salt, "00"))
-    assert "not the registered one" in labels().problems[0]
+    assert "label-hashes.json does not match" in labels().problems[0]
     hashes.unlink()
     assert "is missing" in labels().problems[0]
 

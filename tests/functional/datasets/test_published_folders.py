@@ -444,8 +444,8 @@ def test_mistakes_are_refused_before_anything_is_signed(capsys, data_dir):
         ({"a.gif": b"GIF89a"}, [], "with --attach"),
         ({}, ["--attach", "typo"], "'typo' does not match"),
         ({}, ["--terms", "a\nb"], "single line"),
-        ({"notes/a.txt": key}, ["--skip-damaged"], "notes/a.txt (it holds a private key"),
-        ({"more.zip": zipped(FACES)}, [], "more.zip (it holds images"),
+        ({"notes/a.txt": key}, ["--skip-damaged"], "notes/a.txt (it contains a private key"),
+        ({"more.zip": zipped(FACES)}, [], "more.zip (it contains images"),
         ({"a\\b.txt": b""}, [], "backslash"),
     ):
         write_tree("ours", FACES | files)

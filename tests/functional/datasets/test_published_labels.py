@@ -110,7 +110,7 @@ def test_fetched_labels_are_checked_and_no_change_can_be_hidden(batch, capsys):
     original = (faces / FILE).read_text()
     for text, problem in (
         (original, "'Eve' instead of 'Ann'"),
-        (original.replace("Ann", "Eve", 1), f"{FILE} is not the registered one"),
+        (original.replace("Ann", "Eve", 1), f"{FILE} does not match"),
         (None, f"{FILE} is missing"),
     ):
         (faces / FILE).unlink() if text is None else (faces / FILE).write_text(text)

@@ -98,7 +98,7 @@ def test_stranger_with_only_the_link_regenerates_a_trained_model_offline(
     assert "warning: release filter: the reference set includes none" in text
     assert "compared with other faces, and not with the training data" in page(link_in(text))
     text = said(f"{produce} --reference photos --publish-model --out batch")
-    for phrase in ("reveal its training faces", "redraw an erased image", "all of the training data"):
+    for phrase in ("reveal its training faces", "erased images", "all of the training data"):
         assert phrase in text
     link, weights = link_in(text), Path("run/generator.safetensors").read_bytes()
     assert [path.read_bytes() for path in stored()] == [weights]

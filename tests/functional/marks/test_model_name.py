@@ -121,7 +121,7 @@ def test_a_model_that_would_not_be_registered_is_refused(
         ({"name": "a\x1b[2J"}, "cannot be used"),
         ({"name": "\udcff"}, "cannot be used"),
         ({"version": "1" * 65}, "cannot be used"),
-        ({"weights": b"short"}, "weights has 5 bytes, but a SHA-256 has 32"),
+        ({"weights": b"short"}, r"weights is 5 bytes.*SHA-256.*32"),
     ],
 )
 def test_a_model_checks_its_fields(fields: dict, words: str) -> None:

@@ -152,7 +152,9 @@ def test_folder_with_an_older_evaluation_is_not_published(said, image_node):
     make_old("run")
     said("generate --generator run --count 4 --out loose")
     shutil.copy("run/stage.json", "loose")
-    assert "a guess of a training image" in said(f"submit --batch loose --publish-folder {SIGNED}", 3)
+    assert "record of a private run's evaluation" in said(
+        f"submit --batch loose --publish-folder {SIGNED}", 3
+    )
 
 
 def test_older_evaluation_without_a_commitment_has_its_digest_withheld(said):

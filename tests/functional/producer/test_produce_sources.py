@@ -100,7 +100,7 @@ def test_studio_is_proven_and_its_submitted_copies_accuse_nobody(capsys):
     assert run(["audit", "copies/00000001.png", "--verbose"]) == 0
     assert "Not proven: only `portraits` with a registered seed can be proven synthetic" in report(capsys)
     _, said = failure(capsys, "audit", "copies/00000001.png", "--regenerate", "--seed", "s")
-    assert "the image's registration names no seed" in said
+    assert "not specify a seed" in said
 
 
 def test_a_batch_of_an_onnx_file_is_a_data_set_whose_terms_reach_audit_and_explorer(image_node, capsys):

@@ -261,9 +261,9 @@ def states_of(folder: Path) -> list[str]:
     "arguments, told",
     [
         (("evaluate", "--data", "{}/nothing.zip"), "data set not found"),
-        (("evaluate", "--data", "{}/bad.zip"), "cut short"),
+        (("evaluate", "--data", "{}/bad.zip"), "truncated"),
         (("evaluate", "--data", "{}/bored"), "bored/a.png has no known class"),
-        (("predict", "{}/bad.zip"), "cut short"),
+        (("predict", "{}/bad.zip"), "truncated"),
         (("predict", "{}/empty"), "no images in the data set"),
         (("predict",), "Missing argument"),
         (("train", "--data", "{}/bored", "--out", "{}/run", "--preset", "tiny"), "no known class"),

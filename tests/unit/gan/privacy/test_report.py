@@ -205,7 +205,7 @@ def test_the_report_goes_on_without_the_face_embedding(
     monkeypatch.setitem(sys.modules, "face_recognition_models", None)
     options = replace(OPTIONS, generated=16, verifier=True)
     (missing,) = report_on(copy_of(honest, tmp_path / "run"), faces, device=cpu, options=options).missing
-    assert "install the extra 'face'" in missing
+    assert "install the 'face' extra" in missing
 
 
 def test_runs_that_misread_their_data_are_told_and_not_judged(

@@ -105,10 +105,10 @@ def test_an_invalid_entry_is_refused_with_its_name_and_the_cause(entry, cause):
 @pytest.mark.parametrize(
     "text, cause",
     [
-        ("[]", 'missing "format"'),
-        ('{"format": "facechain-decisions-2", "photographs": {}}', 'missing "format"'),
+        ("[]", '.*missing "format"'),
+        ('{"format": "facechain-decisions-2", "photographs": {}}', '.*missing "format"'),
         (f'{{"format": "{FORMAT}"}}', '"photographs" must be an object'),
-        (f'{{"format": "{FORMAT}", "photos": {{}}}}', "an object with the keys format, photographs"),
+        (f'{{"format": "{FORMAT}", "photos": {{}}}}', ".*the keys format, photographs"),
         ('{"a": 1, "a": 1}', '"a" appears twice'),
     ],
 )
