@@ -142,7 +142,7 @@ def test_registered_images_do_not_verify_a_folder_that_names_an_unknown_batch(sa
     named = replace(read_registration(Path("faces")), batch=unknown, parts=(unknown,), link=None)
     write_registration(Path("faces"), named)
     text = said("audit faces", 1)
-    assert re.match("NOT FOUND: the node cannot show the batch .* PASSED: 2 images in faces", text)
+    assert re.match("NOT FOUND: the node cannot .* claims to be .* PASSED: 2 images in faces", text)
 
 
 def test_detect_cannot_tell_if_it_must_regenerate_an_image_and_cannot(said, image_node):

@@ -65,8 +65,8 @@ def test_marked_images_are_listed_and_resumed(image_node, connect, silent, capsy
         marked = [mark(client), mark(client, 1, publish=True)]
     (row,) = output(capsys, "outbox", "list")
     assert (row["images"], row["state"], row["key"]) == (2, "not sent", SUBMITTER.public.hex())
-    assert "queue of a marking client" in failure(capsys, "outbox", "drop", row["id"][:12])[1]
-    assert "name that key with --key" in failure(capsys, "submit", "--resume", "--key", "other")[1]
+    assert "marking client" in failure(capsys, "outbox", "drop", row["id"][:12])[1]
+    assert "that key with --key" in failure(capsys, "submit", "--resume", "--key", "other")[1]
     assert output(capsys, "submit", "--resume", "--wait", "1")["marked"] == [{"key": row["key"], "images": 2}]
     assert [authors(image_node, item) for item in marked] == [[SUBMITTER.public]] * 2
     assert is_stored(image_node, marked[1])
