@@ -51,7 +51,7 @@ _SECTIONS: Final = {
     "Make and publish a data set (generating faces needs the 'generate' extra)": {
         "cli.production.produce:produce": "Generate, filter, cluster and register a batch of faces.",
         "cli.production.generate:generate": "Generate synthetic faces as PNG files.",
-        "cli.production.cluster_faces:cluster": "Sort faces into clusters with mini-batch k-means.",
+        "cli.production.cluster_faces:cluster": "Sort faces into clusters by mini-batch k-means.",
         "cli.registry.outbox:outbox": "List and drop the batches that you submitted.",
         "cli.registry.retract:retract": "Withdraw the registration of an image, a batch or a stage.",
         "cli.registry.erase:erase": "Delete the files of registered images from all nodes.",
@@ -81,7 +81,7 @@ _SECTIONS: Final = {
     "Keys and roles": {
         "cli.access.key:key": "Create and manage signing keys.",
         "cli.access.role:role": "Grant and revoke roles.",
-        "cli.access.stolen_key:reinstate": "Propose undoing the withdrawal of images, batches or stages.",
+        "cli.access.stolen_key:reinstate": "Propose to undo withdrawals of images, batches or stages.",
         "cli.access.encrypted_image_access:view": "Share encrypted batches with viewers.",
         "cli.access.checkpoint:checkpoint": "Sign checkpoints, which make blocks final.",
     },
@@ -90,7 +90,7 @@ _SECTIONS: Final = {
         "cli.production.train:train": "Train a generator on real faces.",
         "cli.production.train_anonymizer:train_anonymizer": "Train the networks that replace faces in photographs.",
         "cli.production.evaluate:evaluate": "Measure the quality of a generator against held-out people.",
-        "cli.production.privacy_report:privacy_report": "Test whether a generator or a data set reveals real people.",
+        "cli.production.privacy_report:privacy_report": "Test whether a generator or a set reveals real people.",
         "cli.production.expression:expression": "Recognise facial expressions.",
         "cli.production.ablation:ablation": "Repeat the paper's ablation study on a small budget.",
         "cli.production.paper_report:report": "Write a page with the paper's tables and figures for a run.",

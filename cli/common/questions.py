@@ -31,9 +31,7 @@ def confirm(question: str) -> bool:
     )
 
 
-yes_option = click.option(
-    "--yes", "-y", is_flag=True, help="Continue after warnings without asking for confirmation."
-)
+yes_option = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation after warnings.")
 
 
 def confirm_loss(question: str, *, is_waived: bool) -> None:

@@ -80,8 +80,8 @@ def regenerate_flags(command: Callable[..., object]) -> Callable[..., object]:
             "--regenerate",
             is_flag=True,
             help="Regenerate every image and compare the pixels; fail if that is not possible. By default, only "
-            "public images from the built-in 'portraits' generator are checked, and large sets are sampled "
-            "at random.",
+            "public images from the built-in 'portraits' generator are regenerated, and large sets are "
+            "sampled at random.",
         ),
         click.option("--no-regenerate", is_flag=True, help="Do not regenerate any images."),
     )

@@ -60,7 +60,7 @@ if TYPE_CHECKING:
 @click.option(
     "--include-model",
     is_flag=True,
-    help="Also download the generator, if its author published it, and check its hash. The generator is not run.",
+    help="Also download the generator, if it was published, and check its hash without running it.",
 )
 @file_option(
     "--from",

@@ -59,10 +59,9 @@ _KEEP_BOTH: Final = (
     cls=LongNameOption,
     type=click.IntRange(min=0, max=2**32 - 1),
     metavar="N",
-    help="Withdraw only record N of the batch. Records count from 0, so an audit's 'image 8' is record 7.  "
-    "[default: the whole batch]",
+    help="Withdraw only record N, counting from 0 (an audit's 'image 8' is record 7).  [default: all]",
 )
-@click.option("--reason", required=True, help="Reason for the withdrawal. It is public on the chain.")
+@click.option("--reason", required=True, help="Reason, which is public on the chain.")
 @click.option(
     "--keep-attached",
     is_flag=True,
@@ -93,9 +92,8 @@ def retract(
     reason, and nodes stop serving the file. To delete a file but keep its registration valid, use `facechain
     erase`.
 
-    Later batches that contain these images lose them too. The command lists the affected batches by the same author
-    and, when run interactively, asks for confirmation. Scripts must pass --key. The exit code is 5 if one of the
-    images remains valid because an older batch also registered it.
+    Later batches with these images lose them too. The command lists any by the same author, and asks first when run
+    interactively. Scripts must pass --key. The exit code is 5 if an older batch keeps one of the images valid.
     """
     from facechain.node.client.submitting.removals.retraction import send_retractions
 
