@@ -40,8 +40,8 @@ def image_look_up(
 
     named = hash_or_file(subject)
     if isinstance(named, bytes):
-        return partial(audit_hash, digest=named, trusted=trusted, keeper=trust_store)
-    return partial(audit_image, image=open_image(named), trusted=trusted, keeper=trust_store)
+        return partial(audit_hash, digest=named, trusted=trusted, trust_store=trust_store)
+    return partial(audit_image, image=open_image(named), trusted=trusted, trust_store=trust_store)
 
 
 def network_and_trust_store(

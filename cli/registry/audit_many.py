@@ -117,7 +117,7 @@ def _audit_images(run: AuditRun, given: Sequence[Path | str], output: AuditOutpu
     batches = []
 
     async def check(client: NodeApi) -> None:
-        done, audits = 0, audit_each(client, iter(remaining), trusted=trusted, keeper=trust_store)
+        done, audits = 0, audit_each(client, iter(remaining), trusted=trusted, trust_store=trust_store)
         async with aclosing(regenerate_each(client, audits, run.policy)) as results:
             async for item in results:
                 batch = await run.resolver.batch_instead_of(client, item.audit, list_length=len(given))

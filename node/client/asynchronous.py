@@ -161,10 +161,12 @@ class AsyncNodeClient:
         """
         trust_store = self._trust_store()
         if isinstance(image, str):
-            found = await audit_hash(self.api, read_digest(image), trusted=self._trusted, keeper=trust_store)
+            found = await audit_hash(
+                self.api, read_digest(image), trusted=self._trusted, trust_store=trust_store
+            )
         else:
             found = await audit_image(
-                self.api, await in_thread(_read, image), trusted=self._trusted, keeper=trust_store
+                self.api, await in_thread(_read, image), trusted=self._trusted, trust_store=trust_store
             )
         found = await with_cut_off(self.api, found, trust_store)
         return await regenerate_one(self.api, found, RegenerationPolicy(regenerate=regenerate))
@@ -177,7 +179,9 @@ class AsyncNodeClient:
         An unreadable image yields a result with an error. The next images are read in the background.
         `regenerate` is explained at `audit_batch`, which also checks that a batch folder is complete.
         """
-        audits = audit_each(self.api, each_input(images), trusted=self._trusted, keeper=self._trust_store())
+        audits = audit_each(
+            self.api, each_input(images), trusted=self._trusted, trust_store=self._trust_store()
+        )
         return regenerate_each(self.api, audits, RegenerationPolicy(regenerate=regenerate))
 
     async def audit_batch(

@@ -232,7 +232,7 @@ async def _audit(node: ApiThread, digest: bytes, trust_store: TrustStore, lie: b
     async with Liar(node.url, token=node.token) as client:
         client.lie = lie
         try:
-            found = await audit_hash(client, digest, trusted=trust_store.network_id, keeper=trust_store)
+            found = await audit_hash(client, digest, trusted=trust_store.network_id, trust_store=trust_store)
         except ClientError as error:
             return error.diagnostics()
     return found.result.value

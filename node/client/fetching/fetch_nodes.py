@@ -251,7 +251,11 @@ class FetchNodes:
             return own.claim.result is Result.WITHDRAWN
         client, store = self.client, self._prover.trust_store
         found = await audit_hash(
-            client, image.record.pixel_hash, trusted=own.provenance.network_id, keeper=store, ready=proofs
+            client,
+            image.record.pixel_hash,
+            trusted=own.provenance.network_id,
+            trust_store=store,
+            ready=proofs,
         )
         if not await is_proven_gone(client, replace(image, part=own), found, store):
             if await repeats_erased_image(client, replace(image, part=own), found):

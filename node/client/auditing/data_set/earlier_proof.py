@@ -74,7 +74,7 @@ async def _reinstated_images(there: NodeAndNetwork, earlier: BatchPart, part: Ba
     if not positions:
         return found
     asked = each_input(part.records[index].pixel_hash.hex() for index in positions)
-    audits = audit_each(there.node, asked, trusted=part.provenance.network_id, keeper=there.trust_store)
+    audits = audit_each(there.node, asked, trusted=part.provenance.network_id, trust_store=there.trust_store)
     async with aclosing(audits):
         for index in positions:
             audit = (await anext(audits)).audit

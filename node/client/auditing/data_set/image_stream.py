@@ -142,7 +142,7 @@ async def with_audits(
             waiting.append(item)
             yield as_input(item)
 
-    audits = audit_each(trust.node, inputs(), trusted=trust.trusted, keeper=trust.trust_store)
+    audits = audit_each(trust.node, inputs(), trusted=trust.trusted, trust_store=trust.trust_store)
     async with aclosing(audits):
         async for found in audits:
             yield waiting.popleft(), found

@@ -60,7 +60,7 @@ async def is_proven_gone(
     if _shows_withdrawn(member, asked) or _shows_erased(member, asked):
         return True
     record, place = member.record, (member.part.id, member.index)
-    audit = partial(audit_hash, client, trusted=member.part.provenance.network_id, keeper=trust_store)
+    audit = partial(audit_hash, client, trusted=member.part.provenance.network_id, trust_store=trust_store)
     with suppress(NotFoundError, Unproven):
         if member.is_erased and _shows_erased(member, await audit(record.file_hash)):
             return True

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from facechain.consensus.audit.combine_registrations import Result, result_of
 from facechain.consensus.audit.revocation import reasons_of
+from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.base.short_repr import short_repr
 from facechain.node.client.base.asyncio_bridge import in_thread
 
@@ -150,30 +151,32 @@ class Audit:
         return erased_by(provenance, (claim.provenance for claim in self.claims))
 
 
+@old_keywords(keeper="trust_store")
 async def audit_hash(
     client: NodeApi,
     digest: bytes,
     *,
     trusted: bytes | None,
-    keeper: TrustStore | None = None,
+    trust_store: TrustStore | None = None,
     ready: PrefetchedEvidence | None = None,
 ) -> Audit:
     """Find the registrations of the image with this pixel hash or file hash, and verify their proofs.
 
-    `trusted` is the id of the network that the auditor trusts. `keeper` has the headers and checkpoints saved
+    `trusted` is the id of the network that the auditor trusts. `trust_store` has the headers and checkpoints saved
     by earlier audits. Without it, a proof is trusted only if signed checkpoints link it to that network's
     genesis. `ready` has proofs that a bulk audit has already fetched or verified, which saves requests.
     """
-    found = await judge_claims(client, digest, None, trusted=trusted, keeper=keeper, ready=ready)
+    found = await judge_claims(client, digest, None, trusted=trusted, trust_store=trust_store, ready=ready)
     return _audit(found, digest, None, trusted)
 
 
+@old_keywords(keeper="trust_store")
 async def audit_image(
     client: NodeApi,
     image: AuditedImage,
     *,
     trusted: bytes | None,
-    keeper: TrustStore | None = None,
+    trust_store: TrustStore | None = None,
     ready: PrefetchedEvidence | None = None,
 ) -> Audit:
     """Find an image's registrations through a node, and verify their proofs.
@@ -185,7 +188,9 @@ async def audit_image(
 
     from .remote_registry import RemoteRegistry
 
-    registry = RemoteRegistry(client=client, image=image, network_id=trusted, trust_store=keeper, ready=ready)
+    registry = RemoteRegistry(
+        client=client, image=image, network_id=trusted, trust_store=trust_store, ready=ready
+    )
     lookup = await look_up(registry)
     match = lookup.match
     proofs = registry.proofs[None if match is None else match.pixel_hash]
@@ -227,18 +232,19 @@ async def portable_proof(client: NodeApi, found: Audit) -> bytes | None:
     return linked if agrees else claim.proof
 
 
+@old_keywords(keeper="trust_store")
 def audit_proof(
     image: AuditedImage | bytes,
     proof: bytes,
     *,
     trusted: bytes | None,
     headers: LightClient | None = None,
-    keeper: TrustStore | None = None,
+    trust_store: TrustStore | None = None,
 ) -> Audit:
     """Check that a proof file shows `image` to be registered, without asking a node. Bytes are an image's hash.
 
     The proof is checked against the block headers in `headers` or, by default, those that the trust store
-    `keeper` saved from earlier audits. Raise DecodeError if the file is malformed.
+    `trust_store` saved from earlier audits. Raise DecodeError if the file is malformed.
     """
     from facechain.consensus.audit.evidence_verification import Subject
     from facechain.consensus.audit.judgement import TrustAnchors, judge
@@ -246,7 +252,7 @@ def audit_proof(
     from facechain.consensus.image_records import Record
 
     evidence = Evidence.decode(proof)
-    own = TrustAnchors(network_id=trusted) if keeper is None else keeper.own(genesis_of(evidence))
+    own = TrustAnchors(network_id=trusted) if trust_store is None else trust_store.own(genesis_of(evidence))
     registered_file = Record.decode(evidence.record.record).file_hash
     if isinstance(image, bytes):
         about = Subject(file_hash=image) if image == registered_file else Subject(pixel_hash=image)
@@ -254,8 +260,8 @@ def audit_proof(
         is_file = image.is_lossy and registered_file == image.file_hash
         about = Subject(pixel_hash=None if is_file else image.pixel_hash, file_hash=image.file_hash)
     judgement = judge([evidence], about, replace(own, headers=headers or own.headers))
-    if keeper is not None and judgement.primary is not None:
-        keeper.remember(judgement.primary.seen)
+    if trust_store is not None and judgement.primary is not None:
+        trust_store.remember(judgement.primary.seen)
     found = JudgedClaims(judgement=judgement, proofs=(proof,))
     if isinstance(image, bytes):
         return _audit(found, image, None, trusted)

@@ -15,6 +15,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.base.short_repr import short_repr
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError, ExitCode
@@ -118,8 +119,9 @@ class Audited:
         return ExitCode.FAILED if self.error is None else self.error.exit_code
 
 
+@old_keywords(keeper="trust_store")
 async def audit_each(
-    client: NodeApi, asked: Iterator[AuditInput], *, trusted: bytes | None, keeper: TrustStore | None
+    client: NodeApi, asked: Iterator[AuditInput], *, trusted: bytes | None, trust_store: TrustStore | None
 ) -> AsyncGenerator[Audited, None]:
     """Audit each image or hash in `asked`, and yield the results in order.
 
@@ -132,11 +134,11 @@ async def audit_each(
             ahead = asyncio.ensure_future(groups.next())
             while group:
                 has_proofs = any(ready for *_, ready in group)
-                own = await keeper.at(client) if keeper is not None and has_proofs else None
-                judged = await in_thread(_judge_some, group, PrefetchedVerifier(trusted, keeper, own))
+                own = await trust_store.at(client) if trust_store is not None and has_proofs else None
+                judged = await in_thread(_judge_some, group, PrefetchedVerifier(trusted, trust_store, own))
                 group = group[len(judged) :]
                 for item in judged:
-                    yield await _audit_one(client, item, trusted=trusted, trust_store=keeper)
+                    yield await _audit_one(client, item, trusted=trusted, trust_store=trust_store)
     finally:
         ahead.cancel()
         await asyncio.wait([ahead])
@@ -154,9 +156,9 @@ async def _audit_one(
         return Audited(name=name, audit=None, error=found)
     try:
         if isinstance(found, bytes):
-            audit = await audit_hash(client, found, trusted=trusted, keeper=trust_store, ready=ready)
+            audit = await audit_hash(client, found, trusted=trusted, trust_store=trust_store, ready=ready)
         else:
-            audit = await audit_image(client, found, trusted=trusted, keeper=trust_store, ready=ready)
+            audit = await audit_image(client, found, trusted=trusted, trust_store=trust_store, ready=ready)
     except Unproven as error:
         return Audited(name=name, audit=None, error=error)
     return Audited(name=name, audit=audit)

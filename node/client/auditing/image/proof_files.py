@@ -75,7 +75,7 @@ async def fetch_proof(
     if pixel_hash is None:
         raise NoProof("an image that cannot be registered has no proof of absence")
     try:
-        content, absence = await fetch_absence(client, pixel_hash, trusted=trusted, keeper=trust_store)
+        content, absence = await fetch_absence(client, pixel_hash, trusted=trusted, trust_store=trust_store)
     except (NotFoundError, RefusedError) as error:
         raise NoProof(f"the node has no proof of absence: {error.message}") from error
     return Proof(content=content, absence=absence.for_bare_hash() if found.image is None else absence)
@@ -126,13 +126,15 @@ def verify_proof(
             advice="use it to verify the batch's folder",
         )
 
-    def judge(chain: LightClient | None, keeper: TrustStore | None) -> Audit | JudgedAbsence:
+    def judge(chain: LightClient | None, trust_store: TrustStore | None) -> Audit | JudgedAbsence:
         try:
             if is_absence_file(data):
                 pixel_hash = own if isinstance(own, bytes) else own.pixel_hash
-                found = judge_absence_file(data, pixel_hash, trusted=trusted, headers=chain, keeper=keeper)
+                found = judge_absence_file(
+                    data, pixel_hash, trusted=trusted, headers=chain, trust_store=trust_store
+                )
                 return found.for_bare_hash() if isinstance(own, bytes) else found
-            return audit_proof(own, data, trusted=trusted, headers=chain, keeper=keeper)
+            return audit_proof(own, data, trusted=trusted, headers=chain, trust_store=trust_store)
         except DecodeError as error:
             raise UsageError(f"{name}: {error.what}", expected=error.expected, got=error.got) from error
 

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Final, TypeAlias
 
+from facechain.consensus.base.renamed import old_keywords
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import CheckFailedError, NotFoundError
 from facechain.node.client.base.responses import Fields, NodeStatus
@@ -66,12 +67,13 @@ class PrefetchedVerifier:
     once.
     """
 
+    @old_keywords(keeper="trust_store")
     def __init__(
-        self, trusted: bytes | None, keeper: TrustStore | None, own: TrustAnchors | None = None
+        self, trusted: bytes | None, trust_store: TrustStore | None, own: TrustAnchors | None = None
     ) -> None:
         """`own` is what `TrustStore.at` returned for the node that sent the proofs."""
         self._trusted = trusted
-        self._trust_store = keeper
+        self._trust_store = trust_store
         self._kept = own
         self._shared: SharedProof | None = None
 
@@ -120,13 +122,14 @@ class PrefetchedVerifier:
         return self._kept
 
 
+@old_keywords(keeper="trust_store")
 async def judge_claims(
     client: NodeApi,
     digest: bytes,
     subject: Subject | None,
     *,
     trusted: bytes | None,
-    keeper: TrustStore | None,
+    trust_store: TrustStore | None,
     distance: int | None = None,
     change: str = "",
     search: Search | None = None,
@@ -135,7 +138,7 @@ async def judge_claims(
     """Fetch and verify a proof for every registration of the image with the hash `digest`.
 
     Proofs that lead to the node's newest block are the most complete, so the auditor's saved headers
-    (`keeper`) are first extended to that block. If that fails, proofs that lead to the newest checkpoint are
+    (`trust_store`) are first extended to that block. If that fails, proofs that lead to the newest checkpoint are
     used.
 
     `subject` has the hashes of the audited image, or is None if only a hash is audited. `ready` has proofs
@@ -150,21 +153,21 @@ async def judge_claims(
 
     if isinstance(ready, JudgedClaims):
         return ready
-    own = TrustAnchors(network_id=trusted) if keeper is None else await keeper.at(client, digest)
+    own = TrustAnchors(network_id=trusted) if trust_store is None else await trust_store.at(client, digest)
     claims, missing = await _fetch(client, digest, client.evidence, ready)
     if not claims and distance is None:
         status = await client.status()
         has_moved = own.node is None or own.node.tip != status.tip
-        if has_moved and keeper is not None:
-            own = await keeper.follow(client, digest, None)
+        if has_moved and trust_store is not None:
+            own = await trust_store.follow(client, digest, None)
         if has_moved or ready is not None:
             # Fetch again, so that "not found" is at least as recent as the height that is reported with it.
             claims, missing = await _fetch(client, digest, client.evidence)
         search = None if claims else replace(_search(client, status, own), unproven=missing)
     for _ in range(TIP_TRIES):
-        if keeper is None or is_up_to_date(own, claims.values()):
+        if trust_store is None or is_up_to_date(own, claims.values()):
             break
-        own = await keeper.follow(client, digest, _genesis_for(keeper, claims))
+        own = await trust_store.follow(client, digest, _genesis_for(trust_store, claims))
         if not is_up_to_date(own, claims.values()):
             claims, missing = await _fetch(client, digest, client.evidence)
     about = subject or _subject(digest, claims)
@@ -175,8 +178,8 @@ async def judge_claims(
         again = await in_thread(verify, tuple(linked.values()), about, own)
         if linked and again.result is not Result.UNVOUCHED:
             found, claims = again, linked
-    if keeper is not None and found.primary is not None and found.primary.seen != own.seen:
-        await in_thread(keeper.remember, found.primary.seen)
+    if trust_store is not None and found.primary is not None and found.primary.seen != own.seen:
+        await in_thread(trust_store.remember, found.primary.seen)
     return JudgedClaims(judgement=found, proofs=tuple(claims))
 
 

@@ -108,5 +108,5 @@ class RemoteRegistry:
         self, digest: bytes, subject: Subject, ready: PrefetchedEvidence | None = None
     ) -> JudgedClaims:
         return await judge_claims(
-            self.client, digest, subject, trusted=self.network_id, keeper=self.trust_store, ready=ready
+            self.client, digest, subject, trusted=self.network_id, trust_store=self.trust_store, ready=ready
         )

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
+from facechain.consensus.base.renamed import old_keywords
 from facechain.node.client.base.api_tokens import ask_node
 from facechain.node.client.base.errors import CheckFailedError, UsageError
 
@@ -65,12 +66,13 @@ def fetch(role: str, key: bytes, *, api: str, data_dir: DataDir) -> RoleFile:
     return ask_node(api, data_dir, lambda node: role_file(node, role, key))
 
 
+@old_keywords(keeper="trust_store")
 def fetch_with_headers(
-    role: str, key: bytes, keeper: TrustStore | None, *, api: str, data_dir: DataDir
+    role: str, key: bytes, trust_store: TrustStore | None, *, api: str, data_dir: DataDir
 ) -> tuple[RoleFile, LightClient | None]:
     """Fetch a proof of when `key` held a role, together with the block headers against which to check it.
 
-    The headers come from the auditor's local store of verified headers, passed as `keeper`. That store is
+    The headers come from the auditor's local store of verified headers, passed as `trust_store`. That store is
     first brought up to date from the node. None is returned in place of the headers if there is no such
     store, or if the node is on another network.
     """
@@ -79,9 +81,9 @@ def fetch_with_headers(
     async def ask(node: NodeApi) -> tuple[RoleFile, LightClient | None]:
         file = await role_file(node, role, key)
         genesis = Genesis.decode(file.genesis)
-        if keeper is None or genesis.network_id != keeper.network_id:
+        if trust_store is None or genesis.network_id != trust_store.network_id:
             return file, None
-        own, anchor = await keeper.follow(node, None, genesis), file.proof.anchor
+        own, anchor = await trust_store.follow(node, None, genesis), file.proof.anchor
         refuse_conflict(own)
         return file, own.saved_headers if own.final_hash(anchor.height) == anchor.hash else own.usable_headers
 

@@ -81,14 +81,14 @@ def image(path: Path, data: bytes) -> AuditedImage:
 def by_hash(node: ApiThread, digest: bytes, client: type[NodeApi] = NodeApi) -> Audit:
     trusted = node.genesis.network_id
     return ask(
-        node, lambda opened: audit_hash(opened, digest, trusted=trusted, keeper=node.trust_store), client
+        node, lambda opened: audit_hash(opened, digest, trusted=trusted, trust_store=node.trust_store), client
     )
 
 
 def by_image(node: ApiThread, found: AuditedImage, client: type[NodeApi] = NodeApi) -> Audit:
     trusted = node.genesis.network_id
     return ask(
-        node, lambda opened: audit_image(opened, found, trusted=trusted, keeper=node.trust_store), client
+        node, lambda opened: audit_image(opened, found, trusted=trusted, trust_store=node.trust_store), client
     )
 
 
@@ -106,7 +106,9 @@ def test_the_file_decides_about_a_lossy_image_that_another_decoder_reads_otherwi
     found = by_image(node, here)
     assert (found.result, found.digest) == (Result.VERIFIED, here.pixel_hash)
     assert found.primary is not None
-    again = audit_proof(here, found.primary.proof, trusted=node.genesis.network_id, keeper=node.trust_store)
+    again = audit_proof(
+        here, found.primary.proof, trusted=node.genesis.network_id, trust_store=node.trust_store
+    )
     assert again.result is Result.VERIFIED
 
 
@@ -122,7 +124,9 @@ def test_a_keyed_grey_png_that_was_registered_as_opaque_is_found_by_its_file(
     found = by_image(node, here)
     assert found.result is Result.VERIFIED
     assert found.primary is not None
-    again = audit_proof(here, found.primary.proof, trusted=node.genesis.network_id, keeper=node.trust_store)
+    again = audit_proof(
+        here, found.primary.proof, trusted=node.genesis.network_id, trust_store=node.trust_store
+    )
     assert again.result is Result.VERIFIED
 
 
