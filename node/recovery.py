@@ -286,7 +286,7 @@ def steps_after(layout: DataDir, loss: Loss) -> Plan | None:
     """Return what the operator of a node does after giving blocks up. A witness goes on by itself."""
     if loss.node is not None or not loss:
         return None
-    if not Outbox.of(layout).groups():
+    if not Outbox.of(layout).batches():
         return Plan("start the node")
     resume = Step(
         "before you publish anything else, run ",

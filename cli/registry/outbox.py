@@ -40,7 +40,7 @@ def list_command(*, data_dir: DataDir, as_json: bool) -> None:
     from facechain.node.client.marking.manage_queued_images import backlogs
     from facechain.node.client.submitting.outbox.store import Outbox
 
-    content = [_summary(group) for group in Outbox.of(data_dir).groups()]
+    content = [_summary(batch) for batch in Outbox.of(data_dir).batches()]
     content += [row for backlog in backlogs(data_dir.root) for row in _marking_rows(backlog)]
     rows = [(_shown_id(item), f"{item['images']:,}", item["state"], item["source"]) for item in content]
     lines = columns(("ID", "IMAGES", "STATE", "FROM"), rows) if rows else ["the outbox is empty"]
@@ -93,10 +93,10 @@ def drop(*, batch: str, data_dir: DataDir) -> None:
     if len(batch) >= _DIGITS_SHOWN and (decision := dismiss_decision(Outbox.of(data_dir), batch.lower())):
         say(f"dismissed {decision.hex()}; it will no longer be reported if it is missing from the chain")
         return
-    group = _find(data_dir, batch)
-    state = _summary(group)["state"]
-    group.drop()
-    say(f"dropped {group.path.name}, which was {state}")
+    saved = _find(data_dir, batch)
+    state = _summary(saved)["state"]
+    saved.drop()
+    say(f"dropped {saved.path.name}, which was {state}")
 
 
 def _shown_id(row: dict[str, Any]) -> str:
@@ -105,14 +105,14 @@ def _shown_id(row: dict[str, Any]) -> str:
     return "-" if row.get("marking") else f"{_UNSENT}{row['id'][:_DIGITS_SHOWN]}"
 
 
-def _summary(group: OutboxBatch) -> dict[str, Any]:
-    draft, known = group.draft(), group.receipt()
+def _summary(batch: OutboxBatch) -> dict[str, Any]:
+    draft, known = batch.draft(), batch.receipt()
     return {
-        "id": group.path.name,
-        "batch": group.batch_id(),
+        "id": batch.path.name,
+        "batch": batch.batch_id(),
         "title": draft.title,
         "link": None if known is None else known.get("link"),
-        "images": len(group.records()),
+        "images": len(batch.records()),
         "state": "not sent" if known is None else str(known["level"]),
         "path": draft.path,
         "source": draft.source,
@@ -144,19 +144,19 @@ def _marking_rows(backlog: Backlog) -> list[dict[str, Any]]:
     ]
 
 
-def _names(group: OutboxBatch) -> tuple[str, ...]:
+def _names(batch: OutboxBatch) -> tuple[str, ...]:
     """Return a batch's name in the outbox, and its id on the chain if it has one."""
     with suppress(CheckFailedError, KeyError):
-        return tuple(filter(None, (group.path.name, group.batch_id())))
-    return (group.path.name,)
+        return tuple(filter(None, (batch.path.name, batch.batch_id())))
+    return (batch.path.name,)
 
 
-def _is_named(group: OutboxBatch, start: str) -> bool:
+def _is_named(batch: OutboxBatch, start: str) -> bool:
     """Return whether a name of the batch has this start, or its link has this id, which may be its first part's."""
-    if any(name.startswith(start) for name in _names(group)):
+    if any(name.startswith(start) for name in _names(batch)):
         return True
     with suppress(CheckFailedError):
-        return f"/{start}?" in str((group.receipt() or {}).get("link"))
+        return f"/{start}?" in str((batch.receipt() or {}).get("link"))
     return False
 
 
@@ -166,20 +166,20 @@ def _find(data_dir: DataDir, batch: str) -> OutboxBatch:
     from facechain.node.client.marking.queue import keys_with_backlog
     from facechain.node.client.submitting.outbox.store import Outbox
 
-    groups, start = tuple(Outbox.of(data_dir).groups()), batch.lower().removeprefix(_UNSENT)
+    batches, start = tuple(Outbox.of(data_dir).batches()), batch.lower().removeprefix(_UNSENT)
     if is_web_address(batch):
         link = read_link(batch)
-        groups = tuple(group for group in groups if link.network in {None, group.draft().network})
+        batches = tuple(saved for saved in batches if link.network in {None, saved.draft().network})
         start = batch = link.batch.hex()
-    matches = [group for group in groups if _is_named(group, start)]
+    matches = [saved for saved in batches if _is_named(saved, start)]
     if not matches and any(key.hex().startswith(batch.lower()) for key in keys_with_backlog(data_dir.root)):
         raise NotFoundError(
             f"{batch} is not a batch but a marking client's queue, and customers may already have its images",
             advice=_RESUME,
         )
     if len(matches) != 1:
-        is_shared = len({_names(group)[-1] for group in matches}) == 1
-        names = ", ".join(group.path.name for group in matches)
+        is_shared = len({_names(saved)[-1] for saved in matches}) == 1
+        names = ", ".join(saved.path.name for saved in matches)
         raise NotFoundError(
             f"{batch} matches {len(matches)} batches in the outbox, but must match exactly one",
             advice=f"use one of their outbox names instead: {names}"

@@ -160,9 +160,9 @@ def use_advance_signatures(queue: ImageQueue, author: bytes) -> None:
     for (first, last, images), signed in groupby(rows, key=lambda row: row[:3]):
         batch = queue.gather_range(first, last)
         if batch is not None and len(queue.images_of(batch)) == images:
-            group = keep_in_outbox(queue, batch, author)
+            saved = keep_in_outbox(queue, batch, author)
             for *_, slot, content in signed:
-                group.keep_statement(slot, Statement.decode(content))
+                saved.keep_statement(slot, Statement.decode(content))
     if rows:
         with queue.transaction() as db:
             db.execute("DELETE FROM signed_in_advance")

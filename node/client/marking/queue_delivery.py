@@ -322,8 +322,8 @@ class QueueSender:
                 timeout_seconds=0,
                 lineage=self.lineage.keys,
             )
-            group = await in_thread(keep_in_outbox, self._queue, batch, self._key.public)
-            receipt = await submitter.deliver(group, wait=0)
+            saved = await in_thread(keep_in_outbox, self._queue, batch, self._key.public)
+            receipt = await submitter.deliver(saved, wait=0)
             places = [(part.id, record) for part in receipt.parts for record in range(part.images)]
             await in_thread(self._queue.keep_places, batch, places)
             confirmations = receipt.confirmations
@@ -381,8 +381,8 @@ class QueueSender:
         await in_thread(self._forget, batch, await batch_height(self._api, batch.statements) or None)
 
     def _forget(self, batch: PendingBatch, height: int | None) -> None:
-        erased, group = self._erased(batch), keep_in_outbox(self._queue, batch, self._key.public)
-        archive_marked(group, height)  # first, or a crash would leave it behind
+        erased, saved = self._erased(batch), keep_in_outbox(self._queue, batch, self._key.public)
+        archive_marked(saved, height)  # first, or a crash would leave it behind
         self._queue.remove(batch)
         for digest, _ in erased:
             self._erasures.remove(digest)

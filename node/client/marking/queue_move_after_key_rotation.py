@@ -113,8 +113,8 @@ def _move(old: ImageQueue, new: ImageQueue) -> int:
     Their files that await upload move too, as do the user's pending requests to erase them.
     """
     # Drop the old key's signed batches. Those that the node already has are found again by their records.
-    for group in Outbox(old.folder).groups():
-        archive_marked(group, None)
+    for batch in Outbox(old.folder).batches():
+        archive_marked(batch, None)
     erased, moved = PendingErasures(old.folder), 0
     while images := _next_images(old):
         digests = {image[0]: image[7] for image in images}

@@ -12,6 +12,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.base.steps import Plan, Step, StepKind
 from facechain.consensus.statement import group_id
 from facechain.consensus.withhold_or_erase_requests import Publication
@@ -78,11 +79,12 @@ class BatchDelivery:
     genesis: Genesis
     parts: tuple[Part, ...]
 
+    @old_keywords(group="batch")
     def __init__(
         self,
         client: NodeApi,
         outbox: Outbox,
-        group: OutboxBatch,
+        batch: OutboxBatch,
         *,
         open_key: Callable[[], LedgerKey],
         timeout_seconds: float,
@@ -92,7 +94,7 @@ class BatchDelivery:
         lineage: Sequence[bytes] = (),
         on_warning: Callable[[str], object] = lambda _: None,
     ) -> None:
-        """Prepare to send `group`, a batch that is stored in the outbox.
+        """Prepare to send `batch`, which is stored in the outbox.
 
         `folder` is the batch's images if they are already loaded; otherwise they are read from disk again for
         the upload. `with_objects` says whether to upload the image files; None keeps the choice of the
@@ -101,7 +103,7 @@ class BatchDelivery:
         """
         self._client = persistent_for(client, timeout_seconds)
         self._outbox = outbox
-        self._group = group
+        self._saved = batch
         self._open_key = open_key
         self._timeout_seconds = timeout_seconds
         self._folder = folder
@@ -122,7 +124,7 @@ class BatchDelivery:
                 then says which statements are missing.
         """
         batch, warnings = await self._check(
-            await prepare_batch(self._client, self._outbox, self._group, self._lineage)
+            await prepare_batch(self._client, self._outbox, self._saved, self._lineage)
         )
         self.draft, self.genesis, self.parts = batch.draft, batch.genesis, batch.parts
         sender = StatementSender(self._client, batch, self._open_key, self._timeout_seconds, pause)
@@ -159,11 +161,11 @@ class BatchDelivery:
         try:
             draft, about_predecessor = await with_predecessor(client, self._outbox, batch.draft, keys[0])
         except UnknownPredecessorError:
-            if not self._group.is_signed:
+            if not self._saved.is_signed:
                 raise
             draft, about_predecessor = batch.draft, ()
-        if draft != batch.draft and not self._group.is_signed:
-            await in_thread(self._group.keep_draft, draft)
+        if draft != batch.draft and not self._saved.is_signed:
+            await in_thread(self._saved.keep_draft, draft)
             batch = replace(batch, draft=draft)
         draft = batch.draft
         if draft.title is not None and not (batch.was_signed or batch.was_complete):

@@ -189,10 +189,10 @@ def with_warnings(folder: BatchFolder, mistakes: Sequence[LikelyMistake]) -> Bat
 def _signed_batches(outbox: Outbox, draft: Draft) -> list[tuple[OutboxBatch, Draft]]:
     """Return the outbox's signed batches for the draft's network, oldest first."""
     found = []
-    for group in outbox.groups():
+    for batch in outbox.batches():
         with suppress(CheckFailedError, OSError):
-            if group.is_signed and draft.network in {None, (earlier := group.draft()).network}:
-                found.append((group, earlier))
+            if batch.is_signed and draft.network in {None, (earlier := batch.draft()).network}:
+                found.append((batch, earlier))
     return found
 
 
@@ -298,20 +298,20 @@ def _is_from(folder: BatchFolder, draft: Draft) -> bool:
 def _most_public_of_folder(folder: BatchFolder, saved: Sequence[tuple[OutboxBatch, Draft]]) -> Draft | None:
     """Return the most public batch that was signed from this folder, and shares an image with it."""
     drafts = []
-    for group, earlier in saved:
+    for batch, earlier in saved:
         with suppress(CheckFailedError, OSError):
             is_here = _is_from(folder, earlier)
-            if is_here and not set(group.records().pixel_hashes()).isdisjoint(folder.records.pixel_hashes()):
+            if is_here and not set(batch.records().pixel_hashes()).isdisjoint(folder.records.pixel_hashes()):
                 drafts.append(earlier)
     return max(drafts, key=lambda draft: (draft.publication.openness, draft.with_objects), default=None)
 
 
 def _saved_draft(outbox: Outbox, batch: bytes) -> Draft | None:
     """Return the draft from which this author submitted a batch, given the id of the batch or of a part."""
-    for group in with_archived(outbox):
+    for saved in with_archived(outbox):
         with suppress(CheckFailedError, OSError):
-            if batch.hex() in {group.batch_id(), *(group.receipt() or {}).get("batches", ())}:
-                return group.draft()
+            if batch.hex() in {saved.batch_id(), *(saved.receipt() or {}).get("batches", ())}:
+                return saved.draft()
     return None
 
 
@@ -477,13 +477,13 @@ def _saved_from_same_folder(
 
     A batch that had the same path but shares no image with the folder is ignored.
     """
-    for group, earlier in reversed(saved):
+    for batch, earlier in reversed(saved):
         if not _is_from(folder, earlier) or earlier.publication is not draft.publication:
             continue
-        if group.batch_id() is None or is_wholly_withdrawn(group):
+        if batch.batch_id() is None or is_wholly_withdrawn(batch):
             continue
-        if not set(group.records().file_hashes()).isdisjoint(folder.records.file_hashes()):
-            return bytes.fromhex((group.receipt() or {})["batches"][0])
+        if not set(batch.records().file_hashes()).isdisjoint(folder.records.file_hashes()):
+            return bytes.fromhex((batch.receipt() or {})["batches"][0])
     return None
 
 

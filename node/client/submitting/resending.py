@@ -98,46 +98,46 @@ async def resume_batches(
     warn = submitter.on_warning or _log.warning
     with suppress(ClientError):  # the checks below report a node that does not answer
         await reopen_lost(client, outbox)
-    signer, due = signer or author, {group.path for group, _ in unfinished(outbox, wait)}
+    signer, due = signer or author, {batch.path for batch, _ in unfinished(outbox, wait)}
     batches = [
-        (group, group.draft()) for group in outbox.groups() if group.path in due or not is_final(group)
+        (batch, batch.draft()) for batch in outbox.batches() if batch.path in due or not is_final(batch)
     ]
     lineage: tuple[bytes, ...] = () if signer is None else (signer,)
     if signer is not None and any(draft.author != signer for _, draft in batches):
         with suppress(UnreachableError):  # each batch reports that error itself
             lineage = (signer, *await predecessors(client, signer))
-    batches = [(group, draft) for group, draft in batches if author is None or draft.author in lineage]
-    finished = [group for group, _ in batches if group.path not in due]
+    batches = [(batch, draft) for batch, draft in batches if author is None or draft.author in lineage]
+    finished = [batch for batch, _ in batches if batch.path not in due]
     lost = await lost_batches(client, finished, warn)
-    due.update(group.path for group in lost)
+    due.update(batch.path for batch in lost)
     sending = partial(replace, submitter, client=client, lineage=lineage)
     queue = [
-        (group, draft, sending(open_key=submitter.open_key if key_of is None else partial(key_of, draft)))
-        for group, draft in in_signed_order([(group, draft) for group, draft in batches if group.path in due])
+        (batch, draft, sending(open_key=submitter.open_key if key_of is None else partial(key_of, draft)))
+        for batch, draft in in_signed_order([(batch, draft) for batch, draft in batches if batch.path in due])
     ]
     failures = await _keep_links(client, queue, warn)
     for failure in {error for _, error in failures.values()}:
         submitter.on_failure(failure, None)
-    for group, draft, sender in queue:
-        if group.path in failures and not await _needs_no_statement(client, group):
-            key, failure = failures[group.path]
-            failure.is_batch_kept = outbox.has_waiting(group)
+    for batch, draft, sender in queue:
+        if batch.path in failures and not await _needs_no_statement(client, batch):
+            key, failure = failures[batch.path]
+            failure.is_batch_kept = outbox.has_waiting(batch)
             yield ResumedBatch(path=draft.path, source=draft.source, error=failure, blocked_key=key)
             continue
         try:
-            receipt = await sender.deliver(group, wait=max(wait, draft.wait))
+            receipt = await sender.deliver(batch, wait=max(wait, draft.wait))
             yield ResumedBatch(path=draft.path, source=draft.source, receipt=receipt)
         except ClientError as error:
             yield ResumedBatch(path=draft.path, source=draft.source, error=error)
 
 
-async def _needs_no_statement(client: NodeApi, group: OutboxBatch) -> bool:
+async def _needs_no_statement(client: NodeApi, batch: OutboxBatch) -> bool:
     """Return whether the node already has a batch, so that no statement needs to be sent for it.
 
     The batch's uploads and erasures can then proceed, even if other batches could not be sent again.
     """
     with suppress(ClientError):
-        return group.batch_id() is not None and not await is_lost(client, group)
+        return batch.batch_id() is not None and not await is_lost(client, batch)
     return False
 
 
@@ -148,22 +148,22 @@ async def _keep_links(
 
     If that fails for a key, the result maps the path of each of its batches to the key and the error.
     """
-    if not any(group.given_link() for group, _, _ in queue):
+    if not any(batch.given_link() for batch, _, _ in queue):
         return {}
     try:
         status = await client.status()
     except ClientError as error:
-        return {group.path: (draft.author, error) for group, draft, _ in queue}
+        return {batch.path: (draft.author, error) for batch, draft, _ in queue}
     by_key: dict[bytes, list[tuple[OutboxBatch, Submitter]]] = {}
-    for group, draft, submitter in queue:
+    for batch, draft, submitter in queue:
         if draft.network == status.network_id and not status.syncing:
-            by_key.setdefault(draft.keys_in(submitter.lineage)[0], []).append((group, submitter))
+            by_key.setdefault(draft.keys_in(submitter.lineage)[0], []).append((batch, submitter))
     failures: dict[Path, tuple[bytes, ClientError]] = {}
     for key, batches in by_key.items():
         try:
             await _resend_in_order(client, key, batches, warn)
         except ClientError as error:
-            failures |= {group.path: (key, error) for group, _ in batches}
+            failures |= {batch.path: (key, error) for batch, _ in batches}
     return failures
 
 
@@ -173,15 +173,15 @@ def unfinished(outbox: Outbox, wait: int) -> Iterator[tuple[OutboxBatch, int]]:
     A submission is incomplete if statements, confirmations or uploads are missing. The number is the larger
     of `wait` and what the original submission asked for.
     """
-    for group in outbox.groups():
-        draft, receipt = group.draft(), group.receipt()
+    for batch in outbox.batches():
+        draft, receipt = batch.draft(), batch.receipt()
         wanted = max(wait, draft.wait)
         if (
-            group.is_being_resent
+            batch.is_being_resent
             or not (receipt and receipt["complete"] and receipt["confirmations"] >= max(wanted, 1))
             or (UploadResult.from_json(receipt["objects"]).needs_retry and draft.folder)
         ):
-            yield group, wanted
+            yield batch, wanted
 
 
 async def _resend_in_order(
@@ -200,12 +200,12 @@ async def _resend_in_order(
     """
     following, skipped = await next_sequence(client, author), 0
     saved: list[tuple[Statement, StatementSender]] = []
-    for group, submitter in batches:
+    for stored, submitter in batches:
         with suppress(DecodeError, FileNotFoundError):  # the delivery reports a damaged entry
-            signed = (group.statement(path.stem) for path in group.path.glob("*.statement"))
+            signed = (stored.statement(path.stem) for path in stored.path.glob("*.statement"))
             if any(statement and statement.sequence >= following for statement in signed):
-                with group.locked():
-                    batch = await prepare_batch(client, submitter.outbox, group, submitter.lineage)
+                with stored.locked():
+                    batch = await prepare_batch(client, submitter.outbox, stored, submitter.lineage)
                     sender = StatementSender(client, batch, submitter.open_key, submitter.timeout_seconds)
                     saved += [(item, sender) for item in await sender.lost_statements(following)]
     senders = {statement.id: sender for statement, sender in saved}

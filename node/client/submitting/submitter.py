@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from facechain.consensus.audit.declared_image_kind import COMPOSITE_DETAIL
 from facechain.consensus.audit.model_terms import TERMS
 from facechain.consensus.base.exit_codes import advice_of
+from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.base.steps import Plan, Step, StepKind
 from facechain.media.dataset.title import TITLE_STAGE_NAME
 from facechain.node.client.base.asyncio_bridge import ResultT, in_thread
@@ -116,14 +117,14 @@ class Submitter:
             submitter, draft = replace(self, lineage=lineage), replace(draft, author=lineage[-1])
         receipt = None
         while receipt is None:
-            group = await self._save(folder, draft, request)
+            batch = await self._save(folder, draft, request)
             with suppress(BatchDroppedError):  # by a submission of the same images, which failed
                 # 5 to 8
                 receipt = await submitter.deliver(
-                    group, wait=request.wait, folder=folder, upload=request.upload
+                    batch, wait=request.wait, folder=folder, upload=request.upload
                 )
         if request.terms:
-            await check_reused_terms(self.client, group, draft, receipt)
+            await check_reused_terms(self.client, batch, draft, receipt)
         return receipt
 
     async def submit(self, folder: BatchFolder, **choices: Any) -> SubmissionReceipt:
@@ -151,20 +152,20 @@ class Submitter:
         """Save a draft, or find its earlier entry. Refuse what the request would change about a signed one."""
         records = await self._encrypted_records(folder) if draft.sealed else folder.records
         keep = partial(self.outbox.keep, draft, records, folder.looks, folder.file_list)
-        group = await in_thread(keep)
-        if request.terms and group.draft().terms != draft.terms:
-            if group.is_signed:
+        batch = await in_thread(keep)
+        if request.terms and batch.draft().terms != draft.terms:
+            if batch.is_signed:
                 raise terms_are_fixed(draft)
-            await in_thread(group.drop)
-            group = await in_thread(keep)
+            await in_thread(batch.drop)
+            batch = await in_thread(keep)
         if request.title is not None:
-            check_same_title(draft, group.draft().title)
-        if request.model is not None and not _models(draft) <= _models(group.draft()):
+            check_same_title(draft, batch.draft().title)
+        if request.model is not None and not _models(draft) <= _models(batch.draft()):
             raise UsageError(
                 f"the images of {folder.path} were already submitted with a different model or without one",
                 advice="a registration cannot be changed; leave out --model to get the existing receipt",
             )
-        return group
+        return batch
 
     async def _encrypted_records(self, folder: BatchFolder) -> Records:
         """Encrypt a batch's images, and return the records to register, with the hashes of the encrypted files.
@@ -179,10 +180,11 @@ class Submitter:
             limit = ENCRYPTED_FILE_BYTES_MAX
         return await in_thread(encrypted_records, folder, self.open_key(), limit)
 
+    @old_keywords(group="batch")
     async def deliver(
-        self, group: OutboxBatch, *, wait: int, folder: BatchFolder | None = None, upload: bool | None = None
+        self, batch: OutboxBatch, *, wait: int, folder: BatchFolder | None = None, upload: bool | None = None
     ) -> SubmissionReceipt:
-        """Sign and send the batch `group` from the on-disk queue, and wait for `wait` confirmations.
+        """Sign and send `batch` from the on-disk queue, and wait for `wait` confirmations.
 
         `folder` is the batch's images, if they are already loaded. `upload` says whether to send the image
         files; None keeps the choice of the last submission.
@@ -191,19 +193,19 @@ class Submitter:
         Any other call fails at once, so that resuming can go on to the next batch.
         """
         try:
-            return await self._deliver(group, wait=wait, folder=folder, upload=upload)
+            return await self._deliver(batch, wait=wait, folder=folder, upload=upload)
         except ClientError as error:
-            error.is_batch_kept = self.outbox.has_waiting(group)
+            error.is_batch_kept = self.outbox.has_waiting(batch)
             raise
 
     async def _deliver(
-        self, group: OutboxBatch, *, wait: int, folder: BatchFolder | None, upload: bool | None
+        self, batch: OutboxBatch, *, wait: int, folder: BatchFolder | None, upload: bool | None
     ) -> SubmissionReceipt:
         warn = self.on_warning or _log.warning
         delivery = BatchDelivery(
             self.client,
             self.outbox,
-            group,
+            batch,
             open_key=self.open_key,
             timeout_seconds=self.timeout_seconds,
             folder=folder,
@@ -212,34 +214,34 @@ class Submitter:
             lineage=self.lineage,
             on_warning=warn,
         )
-        drop = Step("run ", drop_command(group.path.name, self.outbox.data_dir), kind=StepKind.DISCARDS)
+        drop = Step("run ", drop_command(batch.path.name, self.outbox.data_dir), kind=StepKind.DISCARDS)
         turn_seconds = 0 if folder is None else self.timeout_seconds
         try:
-            async with batch_lock(group, timeout_seconds=turn_seconds, on_warning=warn):
-                return await self._run(delivery, group, wait)
+            async with batch_lock(batch, timeout_seconds=turn_seconds, on_warning=warn):
+                return await self._run(delivery, batch, wait)
         except TitleFixedError:
-            _discard(group)  # nothing of it is signed, and it can never be sent
+            _discard(batch)  # nothing of it is signed, and it can never be sent
             raise
         except UnknownPredecessorError as error:
             if folder is None:
                 error.advice = Step(drop, ", and submit the batch with the right link")
             else:
-                _discard(group)
+                _discard(batch)
             raise
         except ModelWithdrawnError as error:
-            if folder is not None and group.statement("part-0000") is None:
-                _discard(group)  # so that the images can be submitted with another model
-            elif not group.draft().is_from_marking_client:
+            if folder is not None and batch.statement("part-0000") is None:
+                _discard(batch)  # so that the images can be submitted with another model
+            elif not batch.draft().is_from_marking_client:
                 resume = command_in(self.outbox.data_dir, "submit", "--resume")
-                kept = Step(f"the batch from {group.draft().source} is kept for ", resume)
+                kept = Step(f"the batch from {batch.draft().source} is kept for ", resume)
                 error.advice = Plan(
                     advice_of(error), Step(kept, "; to discard it or change its model, ", drop)
                 )
             raise
 
-    async def _run(self, delivery: BatchDelivery, group: OutboxBatch, wait: int) -> SubmissionReceipt:
+    async def _run(self, delivery: BatchDelivery, batch: OutboxBatch, wait: int) -> SubmissionReceipt:
         try:
-            await self._check_unsent(group)
+            await self._check_unsent(batch)
             return await delivery.run(wait=wait)
         except ClientError as error:
             receipt = delivery.receipt
@@ -247,20 +249,20 @@ class Submitter:
             self.on_failure(error, receipt if is_begun else None)
             raise
 
-    async def _check_unsent(self, group: OutboxBatch) -> None:
-        if group.receipt() is not None:
+    async def _check_unsent(self, batch: OutboxBatch) -> None:
+        if batch.receipt() is not None:
             return
         try:
-            await check_produced_batch(self.client, self.outbox, group.draft(), group.records())
+            await check_produced_batch(self.client, self.outbox, batch.draft(), batch.records())
         except UsageError as error:
-            error.advice = Step(f"delete {group.path}; then ", advice_of(error) or "", kind=StepKind.DISCARDS)
+            error.advice = Step(f"delete {batch.path}; then ", advice_of(error) or "", kind=StepKind.DISCARDS)
             raise
 
 
-def _discard(group: OutboxBatch) -> None:
+def _discard(batch: OutboxBatch) -> None:
     """Drop a batch that cannot be sent. If another submission has it by now, that one will fail and drop it too."""
     with suppress(BatchBusyError, FileNotFoundError):
-        group.drop()
+        batch.drop()
 
 
 def _models(draft: Draft) -> set[tuple[object, ...]]:

@@ -46,12 +46,12 @@ class _Selection(Outbox):
         self._is_wanted = is_wanted
         self._also = also
 
-    def groups(self) -> tuple[OutboxBatch, ...]:
-        found = {group.path: group for group in self._also}
-        for group in super().groups()[-RECENT_BATCHES:]:
+    def batches(self) -> tuple[OutboxBatch, ...]:
+        found = {batch.path: batch for batch in self._also}
+        for batch in super().batches()[-RECENT_BATCHES:]:
             with suppress(CheckFailedError):
-                if self._is_wanted(group.draft()):
-                    found[group.path] = group
+                if self._is_wanted(batch.draft()):
+                    found[batch.path] = batch
         return tuple(found.values())
 
 
@@ -132,16 +132,16 @@ class UnattendedSubmitter:
         One that is not signed yet is dropped if it is another key's, has another title, or would publish what is
         now to be private.
         """
-        for group in _Selection(self.outbox, lambda draft: draft.manifest_hash == manifest_hash).groups():
-            draft = group.draft()
+        for batch in _Selection(self.outbox, lambda draft: draft.manifest_hash == manifest_hash).batches():
+            draft = batch.draft()
             reveals = self.request.is_private and draft.public
-            if group.statement("part-0000") is not None:
+            if batch.statement("part-0000") is not None:
                 if reveals:
                     self._warn(f"{draft.path} was already signed as a public batch, and stays public")
-                return group
+                return batch
             if draft.author == self.key.public and not reveals and self.request.title in {None, draft.title}:
-                return group
-            group.drop()
+                return batch
+            batch.drop()
         return None
 
     async def _resend_lost(self, submitter: Submitter, path: Path) -> None:
@@ -153,15 +153,15 @@ class UnattendedSubmitter:
         client, key = submitter.client, self.key.public
         network = (await client.status()).network_id
         recent = _Selection(self.outbox, lambda draft: draft.author == key)
-        newest = next(published(reversed(recent.groups()), network), None)
+        newest = next(published(reversed(recent.batches()), network), None)
         lost: list[OutboxBatch] = []
         if await reopen_lost(client, recent) or (newest is not None and await is_lost(client, newest)):
             await reopen_lost(client, self.outbox)
             lost = [
-                group for group in published(self.outbox.groups(), network) if await is_lost(client, group)
+                saved for saved in published(self.outbox.batches(), network) if await is_lost(client, saved)
             ]
         if network not in self._checked:
-            lost += (group for group in published(self.outbox.groups(), network) if group.is_being_resent)
+            lost += (saved for saved in published(self.outbox.batches(), network) if saved.is_being_resent)
             self._checked.add(network)
         if lost:
             self._checked.discard(network)

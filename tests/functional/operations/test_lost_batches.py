@@ -103,9 +103,9 @@ def test_an_erasure_that_was_lost_with_its_batch_is_repeated(folder, other_branc
 @pytest.mark.parametrize("what", ["image", "batch", "killed"])
 def test_a_withdrawn_batch_is_not_sent_again(folder, other_branch, data_dir, capsys, what):
     target = output(capsys, *submit(folder))["batches"][0] if what == "batch" else FIRST
-    (group,) = data_dir.glob("outbox/groups/*")
+    (batch,) = data_dir.glob("outbox/groups/*")
     if what == "killed":
-        (group / "receipt.json").unlink()
+        (batch / "receipt.json").unlink()
     output(capsys, "retract", target, "--reason", "a person", "--key", "sam", "--wait", "1")
     resumed(capsys)  # nothing is refused while the chain has the batch
     layout = DataDir(root=data_dir)
@@ -119,7 +119,7 @@ def test_a_withdrawn_batch_is_not_sent_again(folder, other_branch, data_dir, cap
         assert run(list(command)) != 0
         assert "undo a withdrawal" in " ".join(capsys.readouterr().err.split())
     assert output(capsys, "audit", FIRST, code=1)["result"] == "not-found"
-    assert run(["outbox", "drop", group.name]) == 0
+    assert run(["outbox", "drop", batch.name]) == 0
     assert resumed(capsys) == []
 
 

@@ -284,7 +284,7 @@ def test_nothing_is_signed_while_final_blocks_are_lost(lab, capsys):
         (lost,) = lab.publish("second")
     lab.restore("--replace")
     outbox, submitter = Outbox.of(lab.layout), partial(UnattendedSubmitter, key=PRODUCER, timeout_seconds=5)
-    known = {group.path for group in outbox.groups()}
+    known = {batch.path for batch in outbox.batches()}
     producer = submitter(outbox=outbox, request=SubmitRequest(), on_warning=print)
 
     def try_to_sign(url):
@@ -312,8 +312,8 @@ def test_nothing_is_signed_while_final_blocks_are_lost(lab, capsys):
 
     lab.monkeypatch.delenv("FACECHAIN_API_TOKEN")
     asyncio.run(serve())
-    waiting = [group for group in outbox.groups() if group.path not in known]
-    assert [list(group.path.glob("*.statement")) for group in waiting] == [[], []]
+    waiting = [batch for batch in outbox.batches() if batch.path not in known]
+    assert [list(batch.path.glob("*.statement")) for batch in waiting] == [[], []]
     assert not list(outbox.root.rglob("*.withdrawn"))
 
 

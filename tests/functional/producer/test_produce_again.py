@@ -63,9 +63,9 @@ def test_a_waiting_round_becomes_private_unless_it_is_signed(is_signed, capsys, 
     outage = () if is_signed else ("--api", silent, "--timeout", "0.1")
     run(["submit", "--batch", "out/batch-000001", "--key", "sam", *outage])
     outbox = Outbox(data_dir / FOLDER)
-    assert [group.draft().public for group in outbox.groups()] == [True]
+    assert [batch.draft().public for batch in outbox.batches()] == [True]
     assert run([*rounds, "--private"]) == 0
-    assert [group.draft().public for group in outbox.groups()] == [is_signed]
+    assert [batch.draft().public for batch in outbox.batches()] == [is_signed]
     assert ("stays public" in capsys.readouterr().err) == is_signed
 
 

@@ -398,7 +398,7 @@ def test_producer_waits_with_a_new_batch_while_another_process_locks_a_lost_one(
     ids = ids_of(produce("--batches", "1")[0])
     node = restore()
     with ExitStack() as other_process:
-        other_process.enter_context(Outbox(data_dir / "outbox").groups()[0].locked())
+        other_process.enter_context(Outbox(data_dir / "outbox").batches()[0].locked())
         clock.actions = [other_process.close]
         assert len(produce("--batches", "2")[0]) == 1
     assert on_chain(node, ids) == [True]

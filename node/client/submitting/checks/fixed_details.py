@@ -9,6 +9,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from facechain.consensus.audit.model_terms import TERMS
+from facechain.consensus.base.renamed import old_keywords
 from facechain.media.dataset.title import title_in
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError, UsageError
@@ -63,18 +64,19 @@ def terms_are_fixed(draft: Draft) -> UsageError:
     )
 
 
+@old_keywords(group="batch")
 async def check_reused_terms(
-    client: NodeApi, group: OutboxBatch, draft: Draft, receipt: SubmissionReceipt
+    client: NodeApi, batch: OutboxBatch, draft: Draft, receipt: SubmissionReceipt
 ) -> None:
     """Drop a batch and raise the error if it only repeats a registration from another outbox, with other terms.
 
     A pruned registration passes, because its terms are unknown.
     """
-    if any(group.path.glob("part-*.statement")) or (part := receipt.parts[0].id) is None:
+    if any(batch.path.glob("part-*.statement")) or (part := receipt.parts[0].id) is None:
         return
     if not isinstance(header := (await client.statement(part)).content.get("batch"), dict):
         return
     stated = (TERMS, dict(await stage_details(client, header, "model")).get(TERMS))
     if not any(stated in own.details for own in draft.stages):
-        await in_thread(group.drop)
+        await in_thread(batch.drop)
         raise terms_are_fixed(draft)

@@ -16,6 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from facechain.consensus.base.renamed import old_keywords
 from facechain.media.files.atomic_write import sync_folder
 from facechain.media.files.synced import make_folders
 from facechain.node.client.base.errors import RefusedError
@@ -33,20 +34,21 @@ class OutboxArchive:
     """The archived batches of one network."""
 
     def __init__(self, outbox: Outbox, network: bytes) -> None:
-        self._groups = outbox.root / "groups"
+        self._batches_folder = outbox.root / "groups"
         self._folder = outbox.root / FOLDER / network.hex()
 
     def newest_first(self) -> list[OutboxBatch]:
         return _entries(self._folder, "*")
 
-    def add(self, group: OutboxBatch, height: int) -> None:
+    @old_keywords(group="batch")
+    def add(self, batch: OutboxBatch, height: int) -> None:
         """Move a batch here from the outbox. Raise RefusedError if another process is working on it."""
-        blocks = 1 + sum(-(-path.stat().st_size // DISK_BLOCK_BYTES) for path in group.path.iterdir())
+        blocks = 1 + sum(-(-path.stat().st_size // DISK_BLOCK_BYTES) for path in batch.path.iterdir())
         make_folders(self._folder, mode=PRIVATE_MODE)
-        _move(group, self._folder / f"{height:012d}-{blocks * DISK_BLOCK_BYTES}-{group.path.name}")
+        _move(batch, self._folder / f"{height:012d}-{blocks * DISK_BLOCK_BYTES}-{batch.path.name}")
 
     def newest_height(self) -> int:
-        return max((int(group.path.name.split("-")[0]) for group in self.newest_first()), default=0)
+        return max((int(batch.path.name.split("-")[0]) for batch in self.newest_first()), default=0)
 
     def trim(self) -> None:
         """Delete the oldest batches until the archive fits into `ARCHIVE_BYTES_MAX`.
@@ -54,37 +56,39 @@ class OutboxArchive:
         Batches that registered a model are deleted last, because other batches refer to that model.
         """
         used_bytes = 0
-        for group in sorted(
+        for batch in sorted(
             self.newest_first(), key=lambda item: not (item.path / "stage-0000.statement").exists()
         ):
-            used_bytes += int(group.path.name.split("-")[1])
+            used_bytes += int(batch.path.name.split("-")[1])
             if used_bytes > ARCHIVE_BYTES_MAX:
-                group.drop()
+                batch.drop()
 
-    def take_back(self, group: OutboxBatch) -> None:
+    @old_keywords(group="batch")
+    def take_back(self, batch: OutboxBatch) -> None:
         """Move an archived batch back into the outbox."""
-        make_folders(self._groups)
+        make_folders(self._batches_folder)
         with suppress(FileNotFoundError):  # another process has moved it
-            _move(group, self._groups / group.path.name.split("-")[2])
+            _move(batch, self._batches_folder / batch.path.name.split("-")[2])
 
 
-def archive_marked(group: OutboxBatch, height: int | None) -> None:
+@old_keywords(group="batch")
+def archive_marked(batch: OutboxBatch, height: int | None) -> None:
     """Move a marking client's batch into its data directory's archive, or delete it if no node has had all of it.
 
     Without a `height`, the batch counts as the newest.
     """
-    if group.batch_id() is None:
-        group.drop()
+    if batch.batch_id() is None:
+        batch.drop()
         return
-    archive = OutboxArchive(Outbox(shared_outbox(group.path.parents[1])), group.draft().network or b"")
-    archive.add(group, archive.newest_height() + 1 if height is None else height)
+    archive = OutboxArchive(Outbox(shared_outbox(batch.path.parents[1])), batch.draft().network or b"")
+    archive.add(batch, archive.newest_height() + 1 if height is None else height)
     with suppress(FileNotFoundError, RefusedError):  # another process is trimming it
         archive.trim()
 
 
 def with_archived(outbox: Outbox) -> list[OutboxBatch]:
     """Return every batch that could be sent again: those in the outbox, and the archived ones of all networks."""
-    return [*outbox.groups(), *_entries(outbox.root / FOLDER, "*/*")]
+    return [*outbox.batches(), *_entries(outbox.root / FOLDER, "*/*")]
 
 
 def _entries(folder: Path, pattern: str) -> list[OutboxBatch]:
@@ -92,22 +96,22 @@ def _entries(folder: Path, pattern: str) -> list[OutboxBatch]:
     return [OutboxBatch(path) for path in sorted(paths, key=lambda path: path.name, reverse=True)]
 
 
-def _move(group: OutboxBatch, target: Path) -> None:
+def _move(batch: OutboxBatch, target: Path) -> None:
     """Move an outbox entry to `target`.
 
     `target` already exists if the batch was submitted again. In that case, only the statements and withdrawal
     markers that it lacks are moved, and the rest of the entry is deleted.
     """
     is_duplicate = target.exists()
-    with group.locked():
+    with batch.locked():
         if is_duplicate:
-            for path in list(group.path.iterdir()):
+            for path in list(batch.path.iterdir()):
                 if path.suffix in {".statement", ".withdrawn"} and not (target / path.name).exists():
                     path.rename(target / path.name)
             sync_folder(target)
         else:
-            group.path.rename(target)
+            batch.path.rename(target)
     sync_folder(target.parent)
-    sync_folder(group.path.parent)
+    sync_folder(batch.path.parent)
     if is_duplicate:
-        group.drop()
+        batch.drop()

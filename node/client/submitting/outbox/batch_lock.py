@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import ExitStack, asynccontextmanager
 from typing import Final
 
+from facechain.consensus.base.renamed import old_keywords
 from facechain.node.client.base.errors import RefusedError
 
 from .store import BatchBusyError, OutboxBatch
@@ -24,8 +25,9 @@ class BatchDroppedError(RefusedError):
 
 
 @asynccontextmanager
+@old_keywords(group="batch")
 async def batch_lock(
-    group: OutboxBatch, *, timeout_seconds: float, on_warning: Callable[[str], object]
+    batch: OutboxBatch, *, timeout_seconds: float, on_warning: Callable[[str], object]
 ) -> AsyncIterator[None]:
     """Lock a batch, and wait for up to `timeout_seconds` if another task or process has the lock.
 
@@ -38,11 +40,11 @@ async def batch_lock(
     with ExitStack() as stack:
         while True:
             try:
-                stack.enter_context(group.locked())
+                stack.enter_context(batch.locked())
                 break
             except FileNotFoundError as error:
                 raise BatchDroppedError(
-                    f"batch {group.path.name} was dropped from the outbox by another process",
+                    f"batch {batch.path.name} was dropped from the outbox by another process",
                     advice="submit the images again",
                 ) from error
             except BatchBusyError as error:

@@ -45,18 +45,18 @@ def last_index(records: Records) -> int:
 def uses_in_outbox(outbox: Outbox, commitment: bytes, network: bytes | None = None) -> list[SeedUse]:
     """Return a seed's private batches, and the public ones that have reached a node of `network`, or of any."""
     found = []
-    for group in outbox.groups():
+    for batch in outbox.batches():
         with suppress(CheckFailedError, OSError):
-            if commitment.hex().encode() not in (group.path / "batch.json").read_bytes():
+            if commitment.hex().encode() not in (batch.path / "batch.json").read_bytes():
                 continue  # much faster than parsing it
-            draft = group.draft()
+            draft = batch.draft()
             generation, is_public = generation_of(draft), draft.publication is Publication.PUBLISHED
             if is_public:
-                counts = bool(draft.seed and group.batch_id()) and network in {None, draft.network}
+                counts = bool(draft.seed and batch.batch_id()) and network in {None, draft.network}
             else:
                 counts = "checkpoint_sha256" in generation
             if counts:
-                found.append(SeedUse.of(generation, last_index(group.records()), public=is_public))
+                found.append(SeedUse.of(generation, last_index(batch.records()), public=is_public))
     return found
 
 

@@ -133,16 +133,16 @@ class SentDecisions:
         return sorted(self._folder.glob("[0-9]*.json"))
 
     def _only_marked(self, known: set[bytes]) -> Iterator[SentDecision]:
-        for group in with_archived(self._outbox):
-            for marker in sorted(group.path.glob("part-*-whole.withdrawn")):
+        for batch in with_archived(self._outbox):
+            for marker in sorted(batch.path.glob("part-*-whole.withdrawn")):
                 with suppress(*_DAMAGED):
                     part = bytes.fromhex(
-                        (group.receipt() or {})["parts"][int(marker.name.split("-")[1])]["id"]
+                        (batch.receipt() or {})["parts"][int(marker.name.split("-")[1])]["id"]
                     )
-                    if part not in known and group.draft().network == self._network:
+                    if part not in known and batch.draft().network == self._network:
                         change = Retract(target=part, record=None, reason="withdrawn before")
                         yield SentDecision(
-                            id=sha256(part), author=group.draft().author, change=change, is_only_marked=True
+                            id=sha256(part), author=batch.draft().author, change=change, is_only_marked=True
                         )
 
     def dismiss(self, decision: bytes) -> None:
@@ -184,9 +184,9 @@ def _read(path: Path) -> SentDecision | None:
 def dismiss_decision(outbox: Outbox, start: str) -> bytes | None:
     """Dismiss the only decision whose id begins with the digits `start`, and return that id. Otherwise return None."""
     networks = {bytes.fromhex(path.name) for path in (outbox.root / FOLDER).glob(_ID)}
-    for group in with_archived(outbox):
+    for batch in with_archived(outbox):
         with suppress(*_DAMAGED):
-            if any(group.path.glob("*.withdrawn")) and (network := group.draft().network):
+            if any(batch.path.glob("*.withdrawn")) and (network := batch.draft().network):
                 networks.add(network)
     logs = [SentDecisions(outbox.root, network) for network in networks]
     found = {item.id: log for log in logs for item in log.oldest_first() if item.id.hex().startswith(start)}

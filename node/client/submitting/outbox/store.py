@@ -1,6 +1,6 @@
 """The outbox, a folder in the data directory that stores submitted batches so that a crash cannot lose them.
 
-A batch (a "group" of statements) is written in full before any node is contacted, and each statement is
+A batch is written in full before any node is contacted, and each statement is
 written before it is sent. All writes are atomic and synced. After a crash, `facechain submit --resume`
 continues from here.
 
@@ -37,6 +37,7 @@ from facechain.consensus.audit.batch_versions import predecessor_in, version_key
 from facechain.consensus.audit.model_terms import image_terms, model_terms
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.hashing import sha256
+from facechain.consensus.base.renamed import old_keywords, old_methods
 from facechain.consensus.base.steps import Command
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.image_records import Records
@@ -339,6 +340,7 @@ def shared_outbox(outbox: Path) -> Path:
     return next((path for path in (outbox, outbox.parent.parent) if path.name == FOLDER), outbox)
 
 
+@old_methods(groups="batches")
 class Outbox:
     """A folder that keeps submitted batches on disk, so that a submission can be resumed after a crash."""
 
@@ -356,12 +358,13 @@ class Outbox:
         """The data directory that an advised command must name to find this outbox."""
         return shared_outbox(self.root).parent
 
-    def has_waiting(self, group: OutboxBatch) -> bool:
+    @old_keywords(group="batch")
+    def has_waiting(self, batch: OutboxBatch) -> bool:
         """Return whether `facechain submit --resume` will find a batch here after this program has ended.
 
         A client without a data directory deletes its outbox when it closes, and a marking client sends its own batches.
         """
-        return group.exists and not is_temporary(str(self.root)) and self.root == shared_outbox(self.root)
+        return batch.exists and not is_temporary(str(self.root)) and self.root == shared_outbox(self.root)
 
     def keep(
         self, draft: Draft, records: Records, looks: tuple[bytes, ...], file_list: bytes | None = None
@@ -371,25 +374,25 @@ class Outbox:
         `draft` describes the batch. `records` are its images' exact hashes, and `looks` their perceptual
         hashes.
         """
-        group = OutboxBatch(self.root / "groups" / _name(draft, records))
+        batch = OutboxBatch(self.root / "groups" / _name(draft, records))
         seeds = _seeds_of(draft)
-        if seeds and group.exists and _seeds_of(group.draft()) != seeds:
+        if seeds and batch.exists and _seeds_of(batch.draft()) != seeds:
             # The earlier submission lacked a seed, so its watermarks do not resolve. Register the images
             # again.
-            group = OutboxBatch(self.root / "groups" / _name(draft, records, seeds))
+            batch = OutboxBatch(self.root / "groups" / _name(draft, records, seeds))
         labels = draft.labels_digest
         accepted = {labels} if draft.published_labels else {labels, None}
-        if labels and group.exists and group.draft().labels_digest not in accepted:
+        if labels and batch.exists and batch.draft().labels_digest not in accepted:
             # The same images were produced again with other labels, which need a registration of their own.
-            group = OutboxBatch(self.root / "groups" / _name(draft, records, seeds + labels.encode()))
-        if group.exists and not group.is_signed and group.draft().title != draft.title:
-            group.drop()
-        if group.exists:
-            if file_list is not None and group.file_list() is None:
-                write_durably(group.path / "file-list", file_list)
-            return group
-        make_folders(group.path.parent)
-        with temporary_folder(group.path.parent) as scratch:
+            batch = OutboxBatch(self.root / "groups" / _name(draft, records, seeds + labels.encode()))
+        if batch.exists and not batch.is_signed and batch.draft().title != draft.title:
+            batch.drop()
+        if batch.exists:
+            if file_list is not None and batch.file_list() is None:
+                write_durably(batch.path / "file-list", file_list)
+            return batch
+        make_folders(batch.path.parent)
+        with temporary_folder(batch.path.parent) as scratch:
             write_durably(scratch / "records.bin", records.packed)
             if draft.public:
                 write_durably(scratch / "looks.bin", b"".join(looks))
@@ -397,16 +400,16 @@ class Outbox:
                 write_durably(scratch / "file-list", file_list)
             write_durably(scratch / "batch.json", _encode(draft.to_json()))
             try:
-                scratch.rename(group.path)
+                scratch.rename(batch.path)
             except OSError:
-                if not OutboxBatch(group.path).exists:
+                if not OutboxBatch(batch.path).exists:
                     raise
                 # Another submission has saved the same images meanwhile.
                 return self.keep(draft, records, looks, file_list)
-        sync_folder(group.path.parent)
-        return group
+        sync_folder(batch.path.parent)
+        return batch
 
-    def groups(self) -> tuple[OutboxBatch, ...]:
+    def batches(self) -> tuple[OutboxBatch, ...]:
         """Return every submitted batch that is saved in this folder, oldest first."""
         found = []
         for path in (self.root / "groups").glob("[0-9a-f]*"):
@@ -422,13 +425,13 @@ class Outbox:
         submission was completed from this outbox. Batches with a `version_key` are skipped, because they are
         identified by their first part and not by their group.
         """
-        for group in reversed(self.groups()):
+        for batch in reversed(self.batches()):
             with suppress(CheckFailedError, OSError, KeyError, TypeError, ValueError):  # a damaged receipt
-                receipt = group.receipt()
+                receipt = batch.receipt()
                 if (
                     receipt is not None
                     and receipt["group"] == group_id.hex()
-                    and not group.draft().version_key
+                    and not batch.draft().version_key
                 ):
                     return tuple(map(bytes.fromhex, receipt["batches"])) if receipt["complete"] else ()
         return ()
@@ -465,11 +468,11 @@ class Outbox:
             for path in (self.root / "stages").glob("[0-9a-f]*")
             if path.read_bytes() == statement.hex().encode("ascii")
         ]
-        for group in self.groups():
+        for batch in self.batches():
             with suppress(CheckFailedError, DecodeError):  # a damaged batch cannot be sent
-                if not (group.receipt() or {}).get("complete"):
+                if not (batch.receipt() or {}).get("complete"):
                     signed = {
-                        path: group.statement(path.stem) for path in group.path.glob("stage-*.statement")
+                        path: batch.statement(path.stem) for path in batch.path.glob("stage-*.statement")
                     }
                     files += (path for path, stage in signed.items() if stage and stage.id == statement)
         for path in files:

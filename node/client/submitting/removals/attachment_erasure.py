@@ -12,6 +12,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.base.hashing import sha256
+from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.withhold_or_erase_requests import Erasure, FileState
 from facechain.media.dataset.attachments import (
@@ -171,15 +172,16 @@ async def _attached_files(client: NodeApi, outbox: Outbox | None, batch: bytes) 
 
 
 def _saved_list(outbox: Outbox, batch: bytes) -> bytes | None:
-    return next((group.file_list() for _, group, _ in batches_with(outbox, {batch})), None)
+    return next((saved.file_list() for _, saved, _ in batches_with(outbox, {batch})), None)
 
 
-def erasure_name(group: OutboxBatch) -> bytes:
+@old_keywords(group="batch")
+def erasure_name(batch: OutboxBatch) -> bytes:
     """Return the name under which `PendingErasures` stores the erasure of a batch's attachments.
 
     The name stays the same when the batch is archived.
     """
-    return sha256(f"attachments {group.path.name.rpartition('-')[2]}".encode())
+    return sha256(f"attachments {batch.path.name.rpartition('-')[2]}".encode())
 
 
 def _remember(outbox: Outbox, request: Erasure, statement: bytes) -> None:
@@ -187,10 +189,10 @@ def _remember(outbox: Outbox, request: Erasure, statement: bytes) -> None:
 
     If the batch is lost and sent again, the request is then repeated, and no attachment is uploaded.
     """
-    for _, group, _ in batches_with(outbox, {request.batch}):
+    for _, batch, _ in batches_with(outbox, {request.batch}):
         with suppress(ClientError, FileNotFoundError):  # a damaged batch cannot be sent either
-            PendingErasures(outbox.root, group.draft().network).keep_sent(
-                erasure_name(group), request, statement
+            PendingErasures(outbox.root, batch.draft().network).keep_sent(
+                erasure_name(batch), request, statement
             )
 
 

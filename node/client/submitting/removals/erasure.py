@@ -194,15 +194,15 @@ async def _send(
 
 def _remember(outbox: Outbox, sent: dict[Erasure, StatementStatus]) -> None:
     """Record the requests about this outbox's batches, so that sending a lost batch again repeats its erasures."""
-    for group in with_archived(outbox):
+    for batch in with_archived(outbox):
         with suppress(CheckFailedError, FileNotFoundError, KeyError):  # a damaged batch cannot be sent either
             end = 0
-            for part in (group.receipt() or {}).get("parts", ()):
+            for part in (batch.receipt() or {}).get("parts", ()):
                 start, end = end, end + part["images"] * RECORD_BYTES
                 for request in (item for item in sent if item.batch.hex() == part["id"]):
-                    records = Records(group.records().packed[start:end])
+                    records = Records(batch.records().packed[start:end])
                     name = records.root() if request.record is None else records[request.record].file_hash
-                    erasures = PendingErasures(outbox.root, group.draft().network)
+                    erasures = PendingErasures(outbox.root, batch.draft().network)
                     erasures.keep_sent(name, request, sent[request].id)
 
 
@@ -215,27 +215,27 @@ async def _withhold(images: list[WaitingImage]) -> list[WaitingImage]:
 def _waiting_in(outbox: Outbox, target: WithdrawalTarget) -> Iterator[WaitingImage]:
     """Find the image `target` in the batches that are saved on disk (`outbox`) and may not be in a block yet."""
     wanted, erasures = {target.digest, target.pixel_hash}, PendingErasures(outbox.root)
-    for group in outbox.groups():
+    for batch in outbox.batches():
         with suppress(CheckFailedError, OSError, KeyError):  # a damaged batch cannot be sent either
-            receipt = group.receipt()
+            receipt = batch.receipt()
             if receipt and receipt["complete"] and receipt["confirmations"]:
                 continue
-            records = group.records()
+            records = batch.records()
             pairs = zip(records.pixel_hashes(), records.file_hashes(), strict=True)
             for digest in dict.fromkeys(file for pixels, file in pairs if pixels in wanted or file in wanted):
-                request = _request_for(group, digest)
+                request = _request_for(batch, digest)
                 yield WaitingImage(
-                    author=group.draft().author, file_hash=digest, request=request, erasures=erasures
+                    author=batch.draft().author, file_hash=digest, request=request, erasures=erasures
                 )
 
 
-def _request_for(group: OutboxBatch, file_hash: bytes) -> Erasure | None:
-    """Return the request that would make nodes erase one file of `group`, a batch that is saved on the local disk.
+def _request_for(batch: OutboxBatch, file_hash: bytes) -> Erasure | None:
+    """Return the request that would make nodes erase one file of `batch`, which is saved on the local disk.
 
     Return None if the statement that registers this file has not been signed yet.
     """
-    for path in sorted(group.path.glob("part-*.statement")):
-        statement = group.statement(path.stem)
+    for path in sorted(batch.path.glob("part-*.statement")):
+        statement = batch.statement(path.stem)
         if statement is not None and isinstance(payload := statement.decode_payload(), ImageBatch):
             hashes = payload.records.file_hashes()
             if file_hash in hashes:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.hashing import sha256
+from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.image_records import Records
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.batch_file import read_batch_file
@@ -79,11 +80,12 @@ class Delivered:
     model: UploadState = UploadState.NONE_DUE
 
     @classmethod
-    def of_receipt(cls, group: OutboxBatch) -> Delivered | None:
+    @old_keywords(group="batch")
+    def of_receipt(cls, batch: OutboxBatch) -> Delivered | None:
         """Return what a batch's receipt in the outbox says, or None if it has none."""
-        if (receipt := group.receipt()) is None:
+        if (receipt := batch.receipt()) is None:
             return None
-        draft, upload = group.draft(), UploadResult.from_json(receipt["objects"])
+        draft, upload = batch.draft(), UploadResult.from_json(receipt["objects"])
         return cls(
             network=bytes.fromhex(receipt["network_id"]),
             parts=tuple(map(bytes.fromhex, receipt["batches"])),
@@ -152,10 +154,10 @@ class FolderGuard:
         network = None
         with suppress(ClientError):
             network = (await client.status()).network_id
-        groups, reasons = await in_thread(self._groups_by_manifest), {}
+        batches, reasons = await in_thread(self._batches_by_manifest), {}
         for folder in folders:
             try:
-                own = groups.get(sha256((folder / MANIFEST_FILE).read_bytes()), [])
+                own = batches.get(sha256((folder / MANIFEST_FILE).read_bytes()), [])
                 reason = await self._reason(client, network, folder, own)
             except DAMAGE as error:
                 reason = f"it could not be checked: {error}"
@@ -163,20 +165,20 @@ class FolderGuard:
                 reasons[folder] = reason
         return reasons
 
-    def _groups_by_manifest(self) -> dict[bytes, list[OutboxBatch]]:
+    def _batches_by_manifest(self) -> dict[bytes, list[OutboxBatch]]:
         known, found = self._manifests.copy(), dict[bytes, list["OutboxBatch"]]()
         self._manifests.clear()
-        for group in self.outbox.groups():
+        for batch in self.outbox.batches():
             with suppress(*DAMAGE):
-                manifest = self._manifests[group.path] = known.get(group.path) or group.draft().manifest_hash
-                found.setdefault(manifest, []).append(group)
+                manifest = self._manifests[batch.path] = known.get(batch.path) or batch.draft().manifest_hash
+                found.setdefault(manifest, []).append(batch)
         return found
 
     async def _reason(
-        self, client: NodeApi, network: bytes | None, folder: Path, groups: Sequence[OutboxBatch]
+        self, client: NodeApi, network: bytes | None, folder: Path, batches: Sequence[OutboxBatch]
     ) -> str | None:
         """Decide about one folder. `network` is that of the node, or None if the node does not answer."""
-        found = await in_thread(_most_open, groups, network) or await _named_in_folder(client, folder)
+        found = await in_thread(_most_open, batches, network) or await _named_in_folder(client, folder)
         if found is None:
             return _NO_RECORD
         (batch, records), contents = found, await in_thread(self.read_contents, folder)
@@ -197,13 +199,13 @@ def _model_in(folder: Path) -> PublishedModel | None:
     return None if stage is None else PublishedModel.in_stage(stage["details"])
 
 
-def _most_open(groups: Sequence[OutboxBatch], network: bytes | None) -> tuple[Delivered, Records] | None:
+def _most_open(batches: Sequence[OutboxBatch], network: bytes | None) -> tuple[Delivered, Records] | None:
     """Choose among the complete submissions of one folder the one that promises others the most."""
     found = []
-    for group in groups:
+    for saved in batches:
         with suppress(*DAMAGE):
-            if (batch := Delivered.of_receipt(group)) and batch.is_registered:
-                found.append((batch, group.records()))
+            if (batch := Delivered.of_receipt(saved)) and batch.is_registered:
+                found.append((batch, saved.records()))
     return max(
         found,
         key=lambda item: (item[0].is_public, item[0].is_encrypted, item[0].network == network),

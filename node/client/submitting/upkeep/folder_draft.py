@@ -28,12 +28,12 @@ def draft_of_folder(outbox: Outbox, folder: Path) -> Draft | None:
     named, of_path = None, None
     with suppress(*DAMAGE):
         named = read_registration(folder)
-    for group in outbox.groups():
+    for batch in outbox.batches():
         with suppress(*DAMAGE):
-            draft, part = group.draft(), group.statement("part-0000")
+            draft, part = batch.draft(), batch.statement("part-0000")
             if named is not None and part is not None and part.id == named.parts[0]:
                 return draft
-            if named is not None and named.parts[0].hex() in (group.receipt() or {}).get("batches", ()):
+            if named is not None and named.parts[0].hex() in (batch.receipt() or {}).get("batches", ()):
                 return draft
             if named is None and Path(draft.path).resolve() == folder.resolve():
                 of_path = draft
@@ -43,13 +43,13 @@ def draft_of_folder(outbox: Outbox, folder: Path) -> Draft | None:
 def describe_damaged_folders(outbox: Outbox) -> tuple[str, str] | None:
     """Name the submitted batch folders that have empty or short files, with advice. Return None if there are none."""
     try:
-        groups = outbox.groups()
+        batches = outbox.batches()
     except OSError:  # `doctor` has its own check of permissions
         return None
     damaged = set()
-    for age, group in enumerate(reversed(groups)):
+    for age, batch in enumerate(reversed(batches)):
         with suppress(*DAMAGE):
-            check, path = is_damaged if age < SEARCHED_WHOLE else has_short_description, group.draft().path
+            check, path = is_damaged if age < SEARCHED_WHOLE else has_short_description, batch.draft().path
             if check(Path(path)):
                 damaged.add(path)
     if not damaged:

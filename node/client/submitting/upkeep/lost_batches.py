@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind
 from facechain.consensus.payloads import Retract
 from facechain.media.files.synced import sync_files
@@ -60,18 +61,19 @@ class BatchWithdrawn(RefusedError):
     """A batch is not sent, because some of it was withdrawn or erased."""
 
 
-def is_final(group: OutboxBatch) -> bool:
+@old_keywords(group="batch")
+def is_final(batch: OutboxBatch) -> bool:
     """Return whether a batch has been seen below a checkpoint, so that only a restore can lose it."""
-    return (group.path / FINAL_FILE).exists()
+    return (batch.path / FINAL_FILE).exists()
 
 
 def forget_finality(outbox: Outbox) -> None:
     """Have the next resumption check every batch again, because a restored node may lack even final ones."""
-    _unmark_final(outbox.groups())
+    _unmark_final(outbox.batches())
 
 
-def _unmark_final(groups: Iterable[OutboxBatch]) -> None:
-    _mark((group.path / FINAL_FILE for group in groups if is_final(group)), is_set=False)
+def _unmark_final(batches: Iterable[OutboxBatch]) -> None:
+    _mark((batch.path / FINAL_FILE for batch in batches if is_final(batch)), is_set=False)
 
 
 async def reopen_lost(client: NodeApi, outbox: Outbox) -> bool:
@@ -85,16 +87,16 @@ async def reopen_lost(client: NodeApi, outbox: Outbox) -> bool:
     final, archived = await _lost_though_final(client, outbox, status.network_id)
     await in_thread(_unmark_final, [*archived, *final][::-1])
     await in_thread(_mark_from_record, outbox, status.network_id, archived)
-    for group in reversed(archived):  # the newest goes last, so that an interrupted run is continued
-        await in_thread(OutboxArchive(outbox, status.network_id).take_back, group)
+    for batch in reversed(archived):  # the newest goes last, so that an interrupted run is continued
+        await in_thread(OutboxArchive(outbox, status.network_id).take_back, batch)
     return bool(final or archived)
 
 
-def _mark_from_record(outbox: Outbox, network: bytes, groups: Sequence[OutboxBatch]) -> None:
+def _mark_from_record(outbox: Outbox, network: bytes, batches: Sequence[OutboxBatch]) -> None:
     """Mark the withdrawals of marked images that were made before their batch had left the marking queue."""
     from facechain.node.client.submitting.outbox.sent_decisions import SentDecisions
 
-    slots = {name: (group, slot) for group in groups for name, slot in statement_slots(group).items()}
+    slots = {name: (batch, slot) for batch in batches for name, slot in statement_slots(batch).items()}
     for item in SentDecisions(outbox.root, network).oldest_first() if slots else ():
         if isinstance(item.change, Retract) and item.change.target.hex() in slots:
             note_withdrawals([slots[item.change.target.hex()]])
@@ -109,15 +111,15 @@ async def describe_lost(client: NodeApi, outbox: Outbox) -> tuple[str, str] | No
     if status.syncing:
         return None
     final, archived = await _lost_though_final(client, outbox, status.network_id)
-    others = (group for group in outbox.groups() if not is_final(group))
-    lost = [group for group in published(others, status.network_id) if await is_lost(client, group)]
+    others = (batch for batch in outbox.batches() if not is_final(batch))
+    lost = [batch for batch in published(others, status.network_id) if await is_lost(client, batch)]
     names, withdrawn = list[str](), list[str]()
-    for group in (*archived[::-1], *final[::-1], *lost):
+    for batch in (*archived[::-1], *final[::-1], *lost):
         with suppress(*_UNREADABLE):
-            name = (group.batch_id() or group.path.name)[:16]
-            if not is_wholly_withdrawn(group):
-                names.append(f"{name} from {group.draft().source}")
-                if not group.draft().is_from_marking_client and any(group.path.glob("*.withdrawn")):
+            name = (batch.batch_id() or batch.path.name)[:16]
+            if not is_wholly_withdrawn(batch):
+                names.append(f"{name} from {batch.draft().source}")
+                if not batch.draft().is_from_marking_client and any(batch.path.glob("*.withdrawn")):
                     withdrawn.append(name)
     if not names:
         return None
@@ -149,28 +151,31 @@ def _advice_for_lost(data_dir: Path, withdrawn: Sequence[str], *, must_resume: b
     return Plan(*steps)
 
 
-def is_wholly_withdrawn(group: OutboxBatch) -> bool:
+@old_keywords(group="batch")
+def is_wholly_withdrawn(batch: OutboxBatch) -> bool:
     """Return whether the user has withdrawn every part of a batch. Losing such a batch does no harm."""
-    parts = range(len((group.receipt() or {})["parts"]))
-    return all((group.path / f"part-{index:04d}{_WHOLE}.withdrawn").exists() for index in parts)
+    parts = range(len((batch.receipt() or {})["parts"]))
+    return all((batch.path / f"part-{index:04d}{_WHOLE}.withdrawn").exists() for index in parts)
 
 
-def published(groups: Iterable[OutboxBatch], network: bytes) -> Iterator[OutboxBatch]:
+@old_keywords(groups="batches")
+def published(batches: Iterable[OutboxBatch], network: bytes) -> Iterator[OutboxBatch]:
     """Yield the batches that were once submitted in full to `network`. Damaged entries are skipped."""
-    for group in groups:
+    for batch in batches:
         with suppress(*_UNREADABLE):
-            if group.given_link() and (group.receipt() or {})["network_id"] == network.hex():
-                yield group
+            if batch.given_link() and (batch.receipt() or {})["network_id"] == network.hex():
+                yield batch
 
 
-async def is_lost(client: NodeApi, group: OutboxBatch) -> bool:
+@old_keywords(group="batch")
+async def is_lost(client: NodeApi, batch: OutboxBatch) -> bool:
     """Return whether the last part of a `published` batch is neither in a block nor in the mempool."""
-    if (receipt := group.receipt()) is None:  # a running producer has moved it
+    if (receipt := batch.receipt()) is None:  # a running producer has moved it
         return False
     if receipt["complete"]:
         return await status_if_held(client, bytes.fromhex(receipt["batches"][-1])) is None
     with suppress(DecodeError):  # sending it again has failed, so the receipt lacks the id
-        if (last := group.statement(f"part-{len(receipt['parts']) - 1:04d}")) is not None:
+        if (last := batch.statement(f"part-{len(receipt['parts']) - 1:04d}")) is not None:
             return await status_if_held(client, last.id) is None
     return True
 
@@ -179,17 +184,17 @@ async def _lost_though_final(
     client: NodeApi, outbox: Outbox, network: bytes
 ) -> tuple[list[OutboxBatch], list[OutboxBatch]]:
     """Return the final batches and the archived batches that the node has lost, each list newest first."""
-    final = sorted(published(filter(is_final, outbox.groups()), network), key=lambda group: -group.height())
+    final = sorted(published(filter(is_final, outbox.batches()), network), key=lambda batch: -batch.height())
     archived = published(OutboxArchive(outbox, network).newest_first(), network)
     return await _until_held(client, final), await _until_held(client, archived)
 
 
 async def _until_held(client: NodeApi, newest_first: Iterable[OutboxBatch]) -> list[OutboxBatch]:
     lost = []
-    for group in newest_first:
-        if not await is_lost(client, group):
+    for batch in newest_first:
+        if not await is_lost(client, batch):
             break
-        lost.append(group)
+        lost.append(batch)
     return lost
 
 
@@ -203,22 +208,22 @@ async def warn_of_lost_links(
     with suppress(ClientError, DecodeError, *_UNREADABLE):
         network, following = (await client.status()).network_id, await next_sequence(client, key)
 
-        def of_key(groups: Iterable[OutboxBatch]) -> Iterator[OutboxBatch]:
+        def of_key(batches: Iterable[OutboxBatch]) -> Iterator[OutboxBatch]:
             return (
-                group
-                for group in published(groups, network)
-                if (group.receipt() or {}).get("author") == key.hex()
+                batch
+                for batch in published(batches, network)
+                if (batch.receipt() or {}).get("author") == key.hex()
             )
 
-        own = await in_thread(list, of_key(reversed(outbox.groups())))
+        own = await in_thread(list, of_key(reversed(outbox.batches())))
         mined = sorted(filter(OutboxBatch.height, own), key=OutboxBatch.height, reverse=True)
         archived = of_key(OutboxArchive(outbox, network).newest_first())
-        lists = (mined, (group for group in own if not group.height()), archived)
-        lost = [group for groups in lists for group in await _until_held(client, groups)]
+        lists = (mined, (batch for batch in own if not batch.height()), archived)
+        lost = [batch for batches in lists for batch in await _until_held(client, batches)]
         at_stake = [
-            group
-            for group in lost
-            if following <= _signed_sequence(group) < math.inf and not any(group.path.glob("*.withdrawn"))
+            batch
+            for batch in lost
+            if following <= _signed_sequence(batch) < math.inf and not any(batch.path.glob("*.withdrawn"))
         ]
         if at_stake:
             first = min(at_stake, key=_signed_sequence)
@@ -236,15 +241,15 @@ def in_signed_order(batches: Sequence[tuple[OutboxBatch, Draft]]) -> list[tuple[
     Lost batches keep their ids, and so their links, only if they are sent again in that order.
     """
     queues: dict[bytes, deque[tuple[OutboxBatch, Draft]]] = defaultdict(deque)
-    for group, draft in sorted(batches, key=lambda item: _signed_sequence(item[0])):
-        queues[draft.author].append((group, draft))
+    for batch, draft in sorted(batches, key=lambda item: _signed_sequence(item[0])):
+        queues[draft.author].append((batch, draft))
     return [queues[draft.author].popleft() for _, draft in batches]
 
 
-def _signed_sequence(group: OutboxBatch) -> float:
+def _signed_sequence(batch: OutboxBatch) -> float:
     """Return the sequence number of a batch's first part, or infinity if that is not signed."""
     with suppress(CheckFailedError, DecodeError):  # its delivery reports the damage
-        if (statement := group.statement("part-0000")) is not None:
+        if (statement := batch.statement("part-0000")) is not None:
             return statement.sequence
     return math.inf
 
@@ -252,10 +257,10 @@ def _signed_sequence(group: OutboxBatch) -> float:
 def batches_with(outbox: Outbox, targets: Container[bytes]) -> list[tuple[bytes, OutboxBatch, str]]:
     """Return the id, the batch and the slot of each part or stage among `targets`. This reads the whole archive."""
     found = []
-    for group in with_archived(outbox):
+    for batch in with_archived(outbox):
         with suppress(CheckFailedError, DecodeError, FileNotFoundError, KeyError):  # it cannot be sent either
-            slots = {bytes.fromhex(name): slot for name, slot in statement_slots(group).items()}
-            found += [(name, group, slot) for name, slot in slots.items() if name in targets]
+            slots = {bytes.fromhex(name): slot for name, slot in statement_slots(batch).items()}
+            found += [(name, batch, slot) for name, slot in slots.items() if name in targets]
     return found
 
 
@@ -266,14 +271,15 @@ def note_withdrawals(withdrawn: Iterable[tuple[OutboxBatch, str]], *, is_whole: 
     """
     ending = f"{_WHOLE}.withdrawn" if is_whole else ".withdrawn"
     _mark(
-        group.path / (slot + ending if slot.startswith("part") else "stages.withdrawn")
-        for group, slot in withdrawn
+        batch.path / (slot + ending if slot.startswith("part") else "stages.withdrawn")
+        for batch, slot in withdrawn
     )
 
 
+@old_keywords(group="batch")
 async def note_stale_withdrawals(
     client: NodeApi,
-    group: OutboxBatch,
+    batch: OutboxBatch,
     slot: str,
     lost: bytes,
     *,
@@ -294,12 +300,13 @@ async def note_stale_withdrawals(
     if not all(item.flag("erasure") for item in found) or any(
         [key in keys or await is_administrator(client, key) for key in erasers]
     ):
-        await in_thread(note_withdrawals, [(group, slot)])
+        await in_thread(note_withdrawals, [(batch, slot)])
 
 
-def statement_slots(group: OutboxBatch) -> dict[str, str]:
+@old_keywords(group="batch")
+def statement_slots(batch: OutboxBatch) -> dict[str, str]:
     """Return the slot of each of a batch's statements, by its id in hex."""
-    receipt = group.receipt() or {}
+    receipt = batch.receipt() or {}
     slots = {
         item["id"]: f"{kind}-{number:04d}"
         for kind in ("stage", "part")
@@ -307,27 +314,28 @@ def statement_slots(group: OutboxBatch) -> dict[str, str]:
         if item["id"]
     }
     if not receipt.get("complete"):
-        for path in group.path.glob("*.statement"):
-            if (statement := group.statement(path.stem)) is not None:
+        for path in batch.path.glob("*.statement"):
+            if (statement := batch.statement(path.stem)) is not None:
                 slots[statement.id.hex()] = path.stem
     return slots
 
 
-def check_not_withdrawn(outbox: Outbox, group: OutboxBatch, slot: str) -> None:
+@old_keywords(group="batch")
+def check_not_withdrawn(outbox: Outbox, batch: OutboxBatch, slot: str) -> None:
     """Raise BatchWithdrawn if sending the statement of `slot` could bring back something that was withdrawn."""
-    if any((group.path / f"{name}.withdrawn").exists() for name in (slot, "stages")):
+    if any((batch.path / f"{name}.withdrawn").exists() for name in (slot, "stages")):
         raise BatchWithdrawn(
-            f"the batch from {group.draft().source} was not sent again because that could undo a withdrawal "
+            f"the batch from {batch.draft().source} was not sent again because that could undo a withdrawal "
             "or an erasure",
-            advice=_advice_for_withdrawn(outbox, group),
+            advice=_advice_for_withdrawn(outbox, batch),
         )
 
 
-def _advice_for_withdrawn(outbox: Outbox, group: OutboxBatch) -> str:
-    drop = Step("run ", drop_command(group.path.name, outbox.data_dir), kind=StepKind.DISCARDS)
-    if not group.draft().is_from_marking_client:
+def _advice_for_withdrawn(outbox: Outbox, batch: OutboxBatch) -> str:
+    drop = Step("run ", drop_command(batch.path.name, outbox.data_dir), kind=StepKind.DISCARDS)
+    if not batch.draft().is_from_marking_client:
         return Step(drop, ", and submit only the images that should stay")
-    remove = Command(join_words(["rm", *sorted(map(str, group.path.glob("*.withdrawn")))]))
+    remove = Command(join_words(["rm", *sorted(map(str, batch.path.glob("*.withdrawn")))]))
     keep = Step(
         "to register the other marked images, run ",
         remove,
@@ -352,20 +360,20 @@ async def lost_batches(
         if status["syncing"]:  # it lacks batches that the chain has, and signing them again would equivocate
             warn(f"{unchecked}: it is still catching up; try again later")
             return lost
-        for group in finished:
-            receipt = group.receipt()
+        for batch in finished:
+            receipt = batch.receipt()
             if receipt is None or receipt["network_id"] != status["network_id"]:
                 continue
             height = await batch_height(client, map(bytes.fromhex, receipt["batches"]))
-            if height is None and not any(group.path.glob("*.withdrawn")):
-                source = group.draft().source
+            if height is None and not any(batch.path.glob("*.withdrawn")):
+                source = batch.draft().source
                 warn(
                     f"the batch from {source} is not on this node's chain; if it is sent again, repeat any withdrawal or erasure that was made from another data directory"
                 )
-            if height is None or await _lacks_files(client, group, receipt):
-                lost.append(group)
+            if height is None or await _lacks_files(client, batch, receipt):
+                lost.append(batch)
             elif height <= (status.get("checkpoint") or {}).get("height", 0):
-                await in_thread(_mark_final, group)
+                await in_thread(_mark_final, batch)
     except ClientError as error:
         warn(f"{unchecked}: {error.diagnostics()}")
     return lost
@@ -382,28 +390,28 @@ async def batch_height(client: NodeApi, parts: Iterable[bytes]) -> int | None:
     return height
 
 
-async def _lacks_files(client: NodeApi, group: OutboxBatch, receipt: dict[str, Any]) -> bool:
+async def _lacks_files(client: NodeApi, batch: OutboxBatch, receipt: dict[str, Any]) -> bool:
     """Return whether the node has lost files of a complete upload, or lacks labels that it would now accept."""
     upload = UploadResult.from_json(receipt["objects"])
     if upload.files_state is UploadState.HELD:
-        files = await files_at_node(client, group.records().file_hashes())
+        files = await files_at_node(client, batch.records().file_hashes())
         if files is UploadState.FAILED:
             return True
-    if upload.attachments is not None and (data := await in_thread(group.file_list)) is not None:
-        listed = PublishedFiles(data, Path(group.draft().path))
+    if upload.attachments is not None and (data := await in_thread(batch.file_list)) is not None:
+        listed = PublishedFiles(data, Path(batch.draft().path))
         return await lacks_attachments(client, bytes.fromhex(receipt["batches"][0]), listed, upload)
-    if upload.attachments == ATTACHMENTS_HELD and (model := group.draft().published_model):
+    if upload.attachments == ATTACHMENTS_HELD and (model := batch.draft().published_model):
         state = await attachment_at_node(client, bytes.fromhex(receipt["batches"][0]), model.content)
-        if state is UploadState.FAILED and group.draft().folder:
+        if state is UploadState.FAILED and batch.draft().folder:
             return True
-    if upload.labels_state in {UploadState.HELD, UploadState.NOT_TAKEN} and group.draft().folder:
+    if upload.labels_state in {UploadState.HELD, UploadState.NOT_TAKEN} and batch.draft().folder:
         return await labels_at_node(client, bytes.fromhex(receipt["batches"][0])) is UploadState.FAILED
     return False
 
 
-def _mark_final(group: OutboxBatch) -> None:
+def _mark_final(batch: OutboxBatch) -> None:
     with suppress(OSError):  # then the batch is only checked once more
-        _mark([group.path / FINAL_FILE])
+        _mark([batch.path / FINAL_FILE])
 
 
 def _mark(markers: Iterable[Path], *, is_set: bool = True) -> None:

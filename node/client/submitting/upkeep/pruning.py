@@ -54,15 +54,15 @@ class OutboxPruner:
             final = (status.get("checkpoint") or {}).get("height", 0)
             settled = max(final, status["height"] - SETTLED_BLOCKS)
             archive = OutboxArchive(self.outbox, bytes.fromhex(status["network_id"]))
-            for group in await in_thread(self.outbox.groups):
+            for saved in await in_thread(self.outbox.batches):
                 with suppress(RefusedError, *DAMAGE):
-                    batch = Delivered.of_receipt(group) if self._is_deleted(group) else None
-                    if batch is None or batch.network.hex() != status["network_id"] or group.is_being_resent:
+                    batch = Delivered.of_receipt(saved) if self._is_deleted(saved) else None
+                    if batch is None or batch.network.hex() != status["network_id"] or saved.is_being_resent:
                         continue
                     if (height := await batch_height(client, batch.parts)) is None:
                         continue
                     if reason_to_keep(replace(batch, is_settled=height <= settled), None) is None:
-                        await in_thread(self._archive, archive, group, height)
+                        await in_thread(self._archive, archive, saved, height)
                         pruned += 1
                     elif batch.is_registered:  # the others are newer
                         break
@@ -71,23 +71,23 @@ class OutboxPruner:
             with suppress(OSError):
                 await in_thread(archive.trim)
 
-    def _is_deleted(self, group: OutboxBatch) -> bool:
-        if group.path not in self._folders:
-            path = Path(group.draft().path)
-            self._folders[group.path] = path if self.is_own(path) else None
-        folder = self._folders[group.path]
+    def _is_deleted(self, batch: OutboxBatch) -> bool:
+        if batch.path not in self._folders:
+            path = Path(batch.draft().path)
+            self._folders[batch.path] = path if self.is_own(path) else None
+        folder = self._folders[batch.path]
         return folder is not None and not folder.exists()
 
-    def _archive(self, archive: OutboxArchive, group: OutboxBatch, height: int) -> None:
+    def _archive(self, archive: OutboxArchive, batch: OutboxBatch, height: int) -> None:
         """Archive a batch, after deleting the saved ids of its generation, filter and clustering stages.
 
         These stages belong to this batch alone, so no later batch refers to them.
         """
-        draft, network = group.draft(), bytes.fromhex((group.receipt() or {})["network_id"])
+        draft, network = batch.draft(), bytes.fromhex((batch.receipt() or {})["network_id"])
         for number, stage in reversed(list(enumerate(draft.stages))):
             if stage.stage_type not in {StageType.GENERATION, StageType.FILTER, StageType.CLUSTERING}:
                 break
-            if (signed := group.statement(f"stage-{number:04d}")) is not None:
+            if (signed := batch.statement(f"stage-{number:04d}")) is not None:
                 self.outbox.drop_stage(network, signed.author, signed.payload)
-        archive.add(group, height)
-        self._folders.pop(group.path, None)
+        archive.add(batch, height)
+        self._folders.pop(batch.path, None)

@@ -137,9 +137,9 @@ class BatchSearch:
     def _saved_batches(self) -> Mapping[str, OutboxBatch]:
         """The outbox's batches, by the id of their first part in hex."""
         saved = {}
-        for group in with_archived(self._outbox):
+        for batch in with_archived(self._outbox):
             with suppress(CheckFailedError, OSError, LookupError):  # a damaged or unsent batch
-                saved[(group.receipt() or {})["batches"][0]] = group
+                saved[(batch.receipt() or {})["batches"][0]] = batch
         return saved
 
     async def _add_attachments(self, batch: CopiedBatch) -> None:

@@ -46,7 +46,7 @@ def test_both_save_the_batch_at_once(image_node, tmp_path, monkeypatch):
     meet_before(monkeypatch, store, "temporary_folder")
     receipts, registered = submit_twice(image_node, tmp_path, [None, None])
     assert (len(registered), receipts) == (1, registered * 2)
-    assert len(store.Outbox(tmp_path / "outbox").groups()) == 1
+    assert len(store.Outbox(tmp_path / "outbox").batches()) == 1
 
 
 @pytest.mark.slow
@@ -62,7 +62,7 @@ async def test_batch_that_is_dropped_while_a_task_waits_for_it_is_saved_again(
 ):
     async with AsyncNodeClient(image_node.url, token=image_node.token, data_dir=tmp_path) as node:
         first = await node.submit([IMAGE], key=SUBMITTER)
-        (group,) = store.Outbox(tmp_path / "outbox").groups()
+        (batch,) = store.Outbox(tmp_path / "outbox").batches()
         waits = asyncio.Event()
 
         async def pause(_seconds):
@@ -70,8 +70,8 @@ async def test_batch_that_is_dropped_while_a_task_waits_for_it_is_saved_again(
             await asyncio.sleep(0)
 
         monkeypatch.setattr(batch_lock, "pause", pause)
-        with group.locked():
+        with batch.locked():
             second = asyncio.create_task(node.submit([IMAGE], key=SUBMITTER))
             await waits.wait()
-        group.drop()
+        batch.drop()
         assert (await second).batch == first.batch

@@ -41,26 +41,26 @@ def draft_of(images: Path, *, private: bool = False, network: bytes | None = NET
 
 def test_a_batch_is_read_back_as_it_was_kept(outbox: Outbox, images: Path) -> None:
     batch, draft = read_batch(images), draft_of(images)
-    group = outbox.keep(draft, batch.records, batch.looks)
-    assert (group.draft(), group.records(), group.looks()) == (draft, batch.records, batch.looks)
-    assert outbox.keep(draft, batch.records, batch.looks).path == group.path
-    assert [found.path for found in outbox.groups()] == [group.path]
-    assert {path.stat().st_mode & 0o077 for path in group.path.iterdir()} == {0}
+    saved = outbox.keep(draft, batch.records, batch.looks)
+    assert (saved.draft(), saved.records(), saved.looks()) == (draft, batch.records, batch.looks)
+    assert outbox.keep(draft, batch.records, batch.looks).path == saved.path
+    assert [found.path for found in outbox.batches()] == [saved.path]
+    assert {path.stat().st_mode & 0o077 for path in saved.path.iterdir()} == {0}
 
 
 def test_sizes_are_kept_and_batches_of_release_0_1_0_have_one(outbox: Outbox, images: Path) -> None:
     (images / "large.png").write_bytes(make_png(9, size=64))
     batch, draft = read_batch(images), draft_of(images)
-    group = outbox.keep(draft, batch.records, batch.looks)
-    assert group.draft().sizes == ((3, 32, 32), (1, 64, 64))
-    path = group.path / "batch.json"
+    saved = outbox.keep(draft, batch.records, batch.looks)
+    assert saved.draft().sizes == ((3, 32, 32), (1, 64, 64))
+    path = saved.path / "batch.json"
     content = json.loads(path.read_text())
     path.write_text(json.dumps({**content, "sizes": [[3, 32]]}))
     with pytest.raises(CheckFailedError):
-        group.draft()
+        saved.draft()
     del content["sizes"]
     path.write_text(json.dumps(content))
-    assert group.draft() == replace(draft, sizes=())
+    assert saved.draft() == replace(draft, sizes=())
 
 
 def test_private_and_public_and_other_networks_are_batches_of_their_own(outbox: Outbox, images: Path) -> None:
@@ -70,26 +70,26 @@ def test_private_and_public_and_other_networks_are_batches_of_their_own(outbox: 
     elsewhere = outbox.keep(draft_of(images, network=bytes(32)), batch.records, batch.looks)
     assert len({public.path, private.path, elsewhere.path}) == 3
     assert private.looks() == ()
-    assert len(outbox.groups()) == 3
+    assert len(outbox.batches()) == 3
 
 
 def test_the_network_is_noted_once_it_is_known(outbox: Outbox, images: Path) -> None:
     batch = read_batch(images)
-    group = outbox.keep(draft_of(images, network=None), batch.records, batch.looks)
-    group.set_network(NETWORK)
-    assert group.draft() == replace(draft_of(images), network=NETWORK)
+    saved = outbox.keep(draft_of(images, network=None), batch.records, batch.looks)
+    saved.set_network(NETWORK)
+    assert saved.draft() == replace(draft_of(images), network=NETWORK)
 
 
 def test_statements_receipts_and_stages_are_kept(outbox: Outbox, images: Path) -> None:
     batch = read_batch(images)
-    group = outbox.keep(draft_of(images), batch.records, batch.looks)
-    assert group.statement("part-0000") is None
-    assert group.receipt() is None
+    saved = outbox.keep(draft_of(images), batch.records, batch.looks)
+    assert saved.statement("part-0000") is None
+    assert saved.receipt() is None
     statement = ChainBuilder().batch()
-    group.keep_statement("part-0000", statement)
-    group.keep_receipt({"complete": True})
-    assert group.statement("part-0000") == statement
-    assert group.receipt() == {"complete": True}
+    saved.keep_statement("part-0000", statement)
+    saved.keep_receipt({"complete": True})
+    assert saved.statement("part-0000") == statement
+    assert saved.receipt() == {"complete": True}
     assert outbox.stage_id(NETWORK, SUBMITTER.public, b"stage") is None
     outbox.keep_stage(NETWORK, SUBMITTER.public, b"stage", statement.id)
     assert outbox.stage_id(NETWORK, SUBMITTER.public, b"stage") == statement.id
@@ -98,27 +98,27 @@ def test_statements_receipts_and_stages_are_kept(outbox: Outbox, images: Path) -
 
 def test_a_batch_that_was_cut_off_while_it_was_written_is_not_there(outbox: Outbox, images: Path) -> None:
     batch = read_batch(images)
-    group = outbox.keep(draft_of(images), batch.records, batch.looks)
-    group.path.rename(group.path.with_name(f".{group.path.name}.cut"))
-    assert outbox.groups() == ()
+    saved = outbox.keep(draft_of(images), batch.records, batch.looks)
+    saved.path.rename(saved.path.with_name(f".{saved.path.name}.cut"))
+    assert outbox.batches() == ()
     assert outbox.keep(draft_of(images), batch.records, batch.looks).draft() == draft_of(images)
 
 
 @pytest.mark.parametrize("damage", ["{", "[]", '{"format": "facechain-outbox-1"}', '{"format": "x"}'])
 def test_damage_is_named(outbox: Outbox, images: Path, damage: str) -> None:
     batch = read_batch(images)
-    group = outbox.keep(draft_of(images), batch.records, batch.looks)
-    (group.path / "batch.json").write_text(damage)
+    saved = outbox.keep(draft_of(images), batch.records, batch.looks)
+    (saved.path / "batch.json").write_text(damage)
     with pytest.raises(CheckFailedError, match=r"batch\.json"):
-        group.draft()
+        saved.draft()
 
 
 def test_only_one_command_works_on_a_batch(outbox: Outbox, images: Path) -> None:
     batch = read_batch(images)
-    group = outbox.keep(draft_of(images), batch.records, batch.looks)
-    with group.locked(), pytest.raises(RefusedError, match="another process is working"), group.locked():
+    saved = outbox.keep(draft_of(images), batch.records, batch.looks)
+    with saved.locked(), pytest.raises(RefusedError, match="another process is working"), saved.locked():
         pass
-    with group.locked():
+    with saved.locked():
         pass
 
 
@@ -138,7 +138,7 @@ def test_a_failed_write_leaves_what_was_there(tmp_path: Path, monkeypatch: pytes
 
 def test_the_file_is_json_that_people_can_read(outbox: Outbox, images: Path) -> None:
     batch = read_batch(images)
-    group = outbox.keep(draft_of(images), batch.records, batch.looks)
-    content = json.loads((group.path / "batch.json").read_text())
+    saved = outbox.keep(draft_of(images), batch.records, batch.looks)
+    content = json.loads((saved.path / "batch.json").read_text())
     assert content["network"] == NETWORK.hex()
     assert content["path"] == str(images)
