@@ -49,8 +49,8 @@ def limit_warning(checkpoints: Checkpoints) -> str:
     if checkpoints.links is None or checkpoints.links.count < LINKS_WARNED:
         return ""
     return (
-        f"proof files need {checkpoints.links.count} of at most {MAX_LINKS} checkpoints, and each change of "
-        "administrators can add one"
+        f"proof files need {checkpoints.links.count} checkpoints (the limit is {MAX_LINKS}), and each "
+        "change of administrators can add another"
     )
 
 

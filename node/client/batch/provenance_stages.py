@@ -139,7 +139,7 @@ def mark_terms(
     """
     label = model or MODEL_LABEL
     if (stated := _with_detail(stages, model, (TERMS, terms), label)) is None:
-        raise BatchRejected(f"The stage of model {model} cannot take terms", advice="leave out --terms")
+        raise BatchRejected(f"Cannot add terms to the stage of model {model}", advice="leave out --terms")
     return _put(stages, stated), label
 
 

@@ -55,7 +55,7 @@ def with_details(folder: BatchFolder, added: Mapping[str, str], *, option: str) 
         if len(details) <= MAX_STAGE_DETAILS and len(stages) <= STAGES_MAX:
             return replace(folder, stages=tuple(stages.values()), clustering=own.label)
     raise BatchRejected(
-        f"the stages of {folder.path} cannot take {'a title' if option == '--title' else option}",
+        f"cannot add {'a title' if option == '--title' else option} to the stages of {folder.path}",
         advice=f"leave out {option}",
     )
 
