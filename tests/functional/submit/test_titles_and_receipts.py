@@ -137,6 +137,13 @@ def test_stopped_run_of_celeba_is_not_replaced_by_portraits(capsys, silent, monk
     assert "the stopped run began with celeba-32" in capsys.readouterr().err
 
 
+def test_full_receipt_says_which_block_completed_the_batch(two_parts, capsys):
+    receipt = output(capsys, *submit(two_parts, "--wait", "1"))
+    assert run(submit(two_parts, "--verbose")) == 0
+    (row,) = (line for line in capsys.readouterr().out.splitlines() if line.startswith("receipt "))
+    assert f"in block {max(part['height'] for part in receipt['parts'])} " in row
+
+
 @pytest.mark.parametrize("has_outbox", [True, False])
 def test_listed_id_is_accepted_for_all_parts(two_parts, capsys, data_dir, has_outbox):
     receipt = output(capsys, *submit(two_parts))
