@@ -308,10 +308,10 @@ def read_sources(text: str) -> Sources:
     """
     content = json.loads(text)
     if not isinstance(content, dict) or not isinstance(context := content.pop("@context", {}), dict):
-        raise ValueError("it is no object with its context")  # noqa: TRY004 - the file is at fault, not the caller
+        raise ValueError("it is not a JSON object with an inline context")  # noqa: TRY004 - the file is at fault, not the caller
     items = list(_items(content))
     if any(key in {"@context", "@import"} for key, _ in (*items, *_items(context))):
-        raise ValueError("it has a further context")
+        raise ValueError("it has an additional context")
     meanings = {
         term: str(item.get("@id", term) if isinstance(item, dict) else item) for term, item in context.items()
     }
@@ -333,7 +333,7 @@ def _expanded(term: str, meanings: Mapping[str, str]) -> str:
             term = meanings[prefix] + rest
         else:
             return term if colon else meanings.get("@vocab", "") + term
-    raise ValueError("its context defines a term in circles")
+    raise ValueError("its context has a circular definition")
 
 
 def _items(content: object) -> Iterator[tuple[str, Any]]:
