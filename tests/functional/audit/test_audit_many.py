@@ -244,7 +244,7 @@ def test_the_summary_counts_earlier_answers_and_lines_without_a_hash_are_audited
     command = ["audit", str(faces), "--out", str(out)]
     assert "from_earlier_run" not in output(capsys, *command)
     assert run([*command, "--api", silent]) == 0
-    assert "4 answers are from an earlier run, and do not cover later withdrawals" in capsys.readouterr().out
+    assert "4 results are from an earlier run and do not cover later withdrawals" in capsys.readouterr().out
     out.write_text(out.read_text().replace(rows(out)[0]["file_hash"], ""))
     assert [output(capsys, *command)["from_earlier_run"] for _ in range(2)] == [3, 4]
     out.write_text(f"subject,result,exit_code\n{faces}/00000001.png,verified,0\n")
@@ -280,4 +280,4 @@ def test_a_checksum_list_shows_the_names_and_that_only_hashes_were_checked(
     assert run(["audit", "-"]) == 0
     out, err = capsys.readouterr()
     assert out.startswith(f"VERIFIED  {digest} (hash only, listed as my face.png)")
-    assert "Only the listed hashes were checked, and not the files" in err
+    assert "Only the listed hashes" in err

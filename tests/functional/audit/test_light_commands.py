@@ -125,7 +125,7 @@ def test_bad_files_and_options_are_one_clear_line(
         (("verify", str(other)), 3, "is not a role proof; to verify an image"),
         (("verify", str(cut)), 3, f"{cut}: "),
         (("verify", str(role), "--headers", str(other)), 3, "expected a facechain headers file"),
-        (("verify", str(role), str(role), "--height", "1"), 3, "--height applies only to a role proof"),
+        (("verify", str(role), str(role), "--height", "1"), 3, "--height applies only"),
         (("headers", "sync", "--out", str(other)), 3, "expected a facechain headers file"),
         (("headers", "sync", "--out", str(chain), "--network", "ab" * 32), 2, "not to abab"),
         (("role", "prove", PRODUCER.public.hex(), "producer", "--out", str(other), "--network", "ab" * 32), 2, "network"),

@@ -161,7 +161,7 @@ def test_other_pixels_than_the_rendered_ones_are_not_attested(
     pixels = np.random.Generator(np.random.PCG64(1)).integers(0, 256, size=(2, 32, 32, 3), dtype=np.uint8)
     claimed = registered(capsys, batch_of(tmp_path / "claimed", pixels, model=model))
     text = refused(capsys, 2, "attest", image(claimed, 0), "--key", "carol")
-    assert "generating the image again did not give the registered pixels" in text
+    assert "only an exact match" in text
     assert output(capsys, "audit", image(claimed, 0), "--regenerate", code=2)["regenerated"] is False
 
 
@@ -170,7 +170,7 @@ def test_without_the_model_there_is_nothing_to_attest(
 ) -> None:
     text = refused(capsys, 3, "attest", image(batch, 0), "--key", "carol")
     assert "the registered model is not built in" in text
-    assert "cannot be generated again or attested" in text
+    assert "cannot be regenerated" in text
     plain = images(tmp_path / "plain", 1)
     output(capsys, *submit(plain))
     text = refused(capsys, 2, "attest", str(plain / "00000000.png"), "--key", "carol")

@@ -196,6 +196,6 @@ def test_the_printed_commands_resume_and_fetch_from_the_named_node(capsys, image
     for more in ([], ["--data-dir", "stranger"]):
         assert run(["list", "--api", image_node.url, *more]) == 0
         err = capsys.readouterr().err
-        assert "is not checked" in err
+        assert "not been verified" in err
         assert run(shlex.split(err.partition("check one: facechain")[2])) == 0
         assert capsys.readouterr().out.startswith("FETCHED")

@@ -348,7 +348,7 @@ def test_failed_audit_saves_no_proof(node, capsys, tmp_path, monkeypatch):
     for subject in (str(batch.files[1]), "batch", batch.group.hex()):
         assert run(["audit", subject, "--proof", "saved"]) == 2
         outcome = "failed" if subject.endswith(".png") else "did not pass"
-        assert f"saved: not written, the audit {outcome}" in capsys.readouterr().err
+        assert f"saved was not written: the audit {outcome}" in capsys.readouterr().err
     assert not Path("saved").exists()
 
 

@@ -129,7 +129,7 @@ def test_model_is_stored_once_and_can_be_added_to_registered_images(said):
     write_generator(Path("own.onnx"), lambda model: setattr(model, "doc_string", "x" * PIECE_BYTES))
     plain = link_in(said(f"{OWN} --out plain"))
     assert "has not published it" in said(f"fetch {plain} --out without --include-model")
-    assert "ask its author" in said("audit without --regenerate", 8)
+    assert "ask the author" in said("audit without --regenerate", 8)
     said(f"{OWN} --publish-model --out one --no-submit")
     assert "training faces" in said("submit --batch one --dry-run")
     shutil.make_archive("one", "zip", base_dir="one")
