@@ -224,7 +224,7 @@ def test_public_generator_never_publishes_the_digest_of_faces_that_it_was_only_e
     assert not any(digest.encode() in path.read_bytes() for path in Path("public").glob("*.*"))
     assert "cannot confirm" not in said(f"{EVALUATE} --generator public --beside public")
     on_own_data = "evaluate --data open --count 20 --no-distances --generator public --beside public"
-    assert "another data_sha256" in said(on_own_data, 3)
+    assert "different data_sha256" in said(on_own_data, 3)
 
     # Release 0.12.0 wrote the digest into the run, and from there into generated folders and batches.
     stage_file, batch_file = Path("public/stage.json"), Path("batch/batch.json")
@@ -277,7 +277,7 @@ def test_count_of_evaluate_is_lowered_or_refused_before_the_training(said):
     held_out = json.loads(Path("run/dataset.json").read_text())["heldout_images"]
     assert f"--evaluate is lowered to {held_out} faces" in text
     assert f'"evaluated_images": {held_out}' in text
-    assert "too few faces to evaluate with" in said(f"{train} --out none --holdout-share 0", 3)
+    assert "too few faces for an evaluation" in said(f"{train} --out none --holdout-share 0", 3)
     assert not Path("none/checkpoints").exists()
     said(f"{TRAIN} --out private --evaluate 1", 3)
     assert "earlier attempt" not in said(f"{TRAIN} --out private")
@@ -305,12 +305,12 @@ def test_dry_run_refuses_what_the_real_run_refuses(said, options):
 def test_dry_run_of_a_good_run_changes_nothing(said):
     assert '"config"' in said(f"{TRAIN} --out run --dry-run")
     assert '"config"' in said("train --preset ppsa-adapt --dry-run")
-    assert "shape differs" in said("train --preset ppsa-adapt --from portraits --dry-run", 3)
+    assert "architecture differs" in said("train --preset ppsa-adapt --from portraits --dry-run", 3)
     assert not Path("run").exists()
     said(f"{TRAIN} --out run")
     before = {path: path.read_bytes() for path in Path("run").rglob("*") if path.is_file()}
     assert "finished training run" in said(f"{TRAIN} --out run --dry-run", 3)
     assert '"config"' in said(f"{TRAIN} --out run --resume --dry-run")
     min(Path("faces").rglob("*.png")).unlink()
-    assert "started on other data" in said(f"{TRAIN} --out run --resume --dry-run", 3)
+    assert "different data" in said(f"{TRAIN} --out run --resume --dry-run", 3)
     assert {path: path.read_bytes() for path in Path("run").rglob("*") if path.is_file()} == before

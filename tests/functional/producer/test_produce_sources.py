@@ -86,7 +86,7 @@ def test_the_built_in_portraits_need_only_the_image_and_the_chain(capsys):
     assert (found["exact"], provenance["width"], provenance["model"]["name"]) == (True, 128, "portraits")
     assert "FairFace" in provenance["terms"]
     code, said = failure(capsys, *produce("--generator", "portraits", "--terms", "mine", out="other"))
-    assert (code, "this generator is built in" in said) == (3, True)
+    assert (code, "built-in generator" in said) == (3, True)
 
 
 def test_studio_is_proven_and_its_submitted_copies_accuse_nobody(capsys):
@@ -172,7 +172,7 @@ def test_people_and_labels_stay_with_their_images_and_private_names_with_the_aut
     Path("theirs/labels.csv").write_text("\n".join(["file;identity;pose;prompt", *rows]))
     source = ("--images", "theirs", "--model", "flux")
     assert run(produce(*source)) == 0
-    assert "blank images are left out (1): seed0000.JPG" in capsys.readouterr().err
+    assert "blank images were skipped (1): seed0000.JPG" in capsys.readouterr().err
     assert [(row["person"], row["pose"]) for row in table()] == [
         ("Quentin", 1),
         ("Annabel", 2),
@@ -227,9 +227,9 @@ def test_options_that_do_not_fit_the_source_are_explained(capsys):
         (folder[:2], "add --model NAME"),
         (("--images", "empty", "--model", "m"), "contains no images"),
         ((*folder, "--generator", "g.onnx"), "only one source"),
-        ((*folder, "--engine", "ray"), "leave out --engine"),
+        ((*folder, "--engine", "ray"), "omit --engine"),
         ((*folder, "--per-person", "2"), "only a portrait generator"),
-        ((*folder, "--terms", "a\nb"), "one line"),
+        ((*folder, "--terms", "a\nb"), "single line"),
         (("--generator", "g.onnx", "--with", "sex=male"), "use --generator portraits"),
         (("--generator", "g.onnx", "--checkpoint", "g.onnx"), "give only --generator"),
         (("--generator", "g.onnx", "--count", "3", "--clusters", "125"), "more clusters than images"),

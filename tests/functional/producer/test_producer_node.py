@@ -223,7 +223,7 @@ def test_stopped_round_with_other_options_and_damaged_batch_are_made_anew(produc
         patch.setattr(imagestore, "write_file", disk_full)
         produce("--batches", "1", "--count", "5")
     made, log = produce("--batches", "1", "--no-submit")
-    assert "starting the round again" in log
+    assert "restarting the round" in log
     assert (made[0]["images"], made[0]["receipt"], registered(image_node)) == (4, None, [])
     Path("out/batch-000001/images/00000002.png").write_bytes(b"")
     assert "moved a damaged batch" in produce("--batches", "1")[1]
@@ -236,12 +236,12 @@ def test_folders_of_others_are_refused(capsys):
         return capsys.readouterr().err
 
     with rounds.RoundsFolder(Path("out")).claim():
-        assert "another producer is working" in refusal()
+        assert "another producer" in refusal()
     Path("out/batch-000001").mkdir()
     Path("out/rounds.json").write_text("{")
     assert "rounds.json is damaged" in refusal()
     Path("out/rounds.json").unlink()
-    assert "already holds a batch" in refusal()
+    assert "already contains a batch" in refusal()
     assert folders() == ["batch-000001"]
 
 
@@ -420,7 +420,7 @@ def test_keep_never_deletes_the_only_copy_of_a_public_batch(produce, capsys):
     assert (code, "only copy" in error, Path("out").exists()) == (3, True, False)
     produce("--batches", "1", "--no-objects")
     _, log = produce("--batches", "2", "--keep", "0", "--no-objects", "--private")
-    assert (folders(), log.count("--keep leaves")) == (["batch-000001"], 1)
+    assert (folders(), log.count("--keep did not delete")) == (["batch-000001"], 1)
     output(capsys, *submit(Path("out/batch-000001")))
     produce("--batches", "2", "--keep", "0")
     assert folders() == []

@@ -117,7 +117,7 @@ def test_a_resumed_run_keeps_its_own_settings(tmp_path: Path) -> None:
     assert json.loads(same.stdout)["images_seen"] == json.loads(first.stdout)["images_seen"] == 32
     assert "own settings" not in same.stderr
     other = invoke("train", *out, *settings, "--images", 64, "--set", "flip=false", "--resume")
-    assert "own settings and ignores --images 64 (it has 32), --set flip=false\n" in other.stderr
+    assert "own settings and ignores --images 64 (the run uses 32), --set flip=false\n" in other.stderr
     assert json.loads(other.stdout)["finished"]
 
 

@@ -65,7 +65,7 @@ def test_another_command_changes_nothing_and_publishes_no_private_seed(capsys):
     output(capsys, *COMMAND, "--private")
     whole = contents(BATCH)
     empty_unsynced(BATCH, keeps_description=True)
-    assert "its batch is private" in refusal(capsys)
+    assert "contains a private batch" in refusal(capsys)
     for other in (("--count", "7"), ("--clusters", "1"), ("--seed", "8")):
         assert "the same files" in refusal(capsys, "--private", *other)
     output(capsys, *COMMAND, "--private")

@@ -89,7 +89,7 @@ def test_a_private_run_that_is_stopped_twice_keeps_its_random_seed_in_the_data_d
     assert kept.stat().st_mode & 0o077 == 0
     assert seed not in capsys.readouterr().err
     assert not any(seed.encode() in data for data in contents(STOPPED).values())
-    assert "whose seed is not in" in refusal(capsys, "--private", "--data-dir", "other")
+    assert "seed is not in" in refusal(capsys, "--private", "--data-dir", "other")
     result = output(capsys, *COMMAND, "--private")
     assert (result["seed"], Path(result["seed_file"]), engine.generated) == (seed, kept.resolve(), [4, 5])
     assert not any(seed.encode() in data for data in contents("batch").values())
@@ -144,7 +144,7 @@ def test_another_command_is_told_what_the_folder_holds(engine, capsys):
         (("--generator", str(write_portraits(Path("q.onnx")))), "the source"),
     ]:
         said = refusal(capsys, *options)
-        assert f"{STOPPED} holds a stopped run of 24 public images" in said
+        assert f"{STOPPED} contains a stopped run of 24 public images" in said
         assert f"differs in {named}" in said
     assert contents(STOPPED) == before
     Path("p.onnx").rename("moved.onnx")
@@ -169,7 +169,7 @@ def test_two_processes_do_not_make_one_batch(capsys):
     "options, said",
     [
         (("--count", str(2**20 + 1)), "at most 1,048,576 images"),
-        (("--first", str(2**32 - 9), "--seed", "7"), "no images beyond"),
+        (("--first", str(2**32 - 9), "--seed", "7"), "lower --first"),
         (("--first", "3"), "that batch's --seed"),
         (("--clusters", "25"), "more clusters than images"),
     ],
@@ -185,9 +185,9 @@ def test_first_adds_the_people_that_a_larger_batch_has(capsys):
     assert earlier["next_first"] == 9
     assert run([*COMMAND, *seed, "--first", "8", "--count", "15", "--out", "more"]) == 0
     said = capsys.readouterr().err
-    assert ("using --first 9" in said, "already has" in said) == (True, False)
+    assert ("using --first 9" in said, "an earlier batch" in said) == (True, False)
     assert run([*COMMAND, *seed, "--out", "whole"]) == 0
-    assert "New ones start at --first 24" in capsys.readouterr().err
+    assert "use --first 24" in capsys.readouterr().err
     assert sorted(contents("more/images").items()) == sorted(contents("whole/images").items())[9:]
     rows = map(json.loads, Path("more/metadata.jsonl").read_text().splitlines())
     assert {row["person"] for row in rows} == {3, 4, 5, 6, 7}

@@ -177,7 +177,7 @@ def test_portraits_are_clustered_by_the_face_unless_the_user_chooses(faces, tmp_
 def test_a_chart_among_the_faces_is_refused_although_its_thumbnail_would_fit(tmp_path):
     save(tmp_path / "faces", [*made_faces(people=2, per_person=1, side=32).images, scene(800, 400)])
     with pytest.raises(
-        DatasetError, match=r"002\.png differs in size from 000\.png: 800x400 instead of 32x32"
+        DatasetError, match=r"002\.png is not the same size as 000\.png: 800x400 instead of 32x32"
     ):
         open_stored_images(tmp_path / "faces")
 

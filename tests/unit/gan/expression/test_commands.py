@@ -179,7 +179,7 @@ def test_a_batch_is_annotated_and_the_annotation_checked(tmp_path: Path, express
     assert done("show", batch / "expressions.jsonl")["n"] == 5
     other = make_batch(tmp_path / "other", count=4)
     (batch / "expressions.jsonl").rename(other / "expressions.jsonl")
-    assert "describes other images" in str(invoke("show", other).exception)
+    assert "different set of images" in str(invoke("show", other).exception)
     (other / "manifest.json").write_text("{}")
     assert "is not a valid manifest" in str(invoke("show", other).exception)
 
@@ -195,7 +195,7 @@ def test_only_a_whole_batch_is_annotated(tmp_path: Path, expression_run: Path) -
     batch = make_batch(tmp_path / "batch")
     (batch / "images/00000002.png").unlink()
     refused = invoke("predict", batch, "--annotate", "--classifier", expression_run)
-    assert "is not as it was produced" in str(refused.exception)
+    assert "changed since it was produced" in str(refused.exception)
     assert not (batch / "expressions.jsonl").exists()
     plain = invoke("predict", batch / "images", "--annotate", "--classifier", expression_run)
     assert "needs exactly one batch folder" in str(plain.exception)
@@ -264,7 +264,7 @@ def states_of(folder: Path) -> list[str]:
         (("evaluate", "--data", "{}/bad.zip"), "truncated"),
         (("evaluate", "--data", "{}/bored"), "bored/a.png has no known class"),
         (("predict", "{}/bad.zip"), "truncated"),
-        (("predict", "{}/empty"), "no images in the data set"),
+        (("predict", "{}/empty"), "no images found"),
         (("predict",), "Missing argument"),
         (("train", "--data", "{}/bored", "--out", "{}/run", "--preset", "tiny"), "no known class"),
         (("show", "{}/bad.zip"), "line 1: expected JSON"),

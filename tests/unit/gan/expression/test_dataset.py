@@ -82,7 +82,7 @@ def test_without_need_of_labels_none_are_looked_for(tmp_path: Path) -> None:
         ({"readme.txt": b"no faces"}, "no images found"),
         (
             {"happy/a.png": grey_png(GREY), "labels.csv": b"file,name\nhappy/a.png,sad\n"},
-            "happy by its folder, and sad in labels.csv",
+            "happy according to its folder, and sad in labels.csv",
         ),
         (
             {"happy/a.png": grey_png(GREY), "labels.csv": b"file,name\nhappy/a.png,bored\n"},

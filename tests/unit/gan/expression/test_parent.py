@@ -40,7 +40,7 @@ def test_a_parent_that_does_not_fit_is_refused(expression_run, expression_faces,
         "preset tiny, but the run needs one network of preset other": {
             "config": replace(TINY, preset="other", classifier=replace(TINY.classifier, stem=4))
         },
-        "other data than this run": {"faces": replace(expression_faces, digest="11" * 32)},
+        "same data as this run": {"faces": replace(expression_faces, digest="11" * 32)},
     }
     for told, change in refused.items():
         with pytest.raises(ProducerError, match=told):

@@ -137,7 +137,7 @@ CONSTANT = elsewhere(numpy_helper.from_array(np.ones(2, np.float32)))
         (lambda model: elsewhere(model.graph.initializer[0]), "external data"),
         (adding(branch(helper.make_node("Constant", [], ["c"], value=CONSTANT))), "external data"),
         (second_input, "one float32 input"),
-        (ending_with("Transpose", perm=[0, 2, 3, 1]), "it gives float32 (1, 32, 32, 3)"),
+        (ending_with("Transpose", perm=[0, 2, 3, 1]), "it returns float32 (1, 32, 32, 3)"),
         (ending_with("Log"), "not finite"),
         (lambda model: helper.set_model_props(model, {"facechain": '{"format": "x-9"}'}), "format 'x-9'"),
     ],

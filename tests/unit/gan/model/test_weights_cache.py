@@ -32,5 +32,5 @@ def test_a_file_in_torchs_folder_takes_the_place_of_a_package(opened, package, t
     shutil.copy(packaged, kept)
     assert opened() == kept
     kept.write_bytes(b"<html>not found</html>")
-    with pytest.raises(CheckpointError, match=f"{kept.name} does not match"):
+    with pytest.raises(CheckpointError, match=f"{kept.name} is not"):
         opened()

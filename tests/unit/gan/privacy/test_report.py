@@ -104,7 +104,7 @@ def test_a_checkpoint_gets_its_own_report_and_never_that_of_the_run(
     assert trained.artifact == loaded.digest != file_digest(tmp_path / "generator.safetensors")
 
     shutil.copy(loaded.path, tmp_path)
-    with pytest.raises(PrivacyError, match="describes another generator"):
+    with pytest.raises(PrivacyError, match="describes a different generator"):
         report_on(tmp_path, faces, device=cpu, options=OPTIONS)
     assert (tmp_path / "stage.json").read_bytes() == of_run
 
@@ -216,9 +216,7 @@ def test_runs_that_misread_their_data_are_told_and_not_judged(
     known = json.loads((folder / "dataset.json").read_text())
     del known["files"]
     (folder / "dataset.json").write_text(json.dumps({**known, "identities": 0}))
-    with pytest.raises(
-        PrivacyError, match=r"release 0\.1\.0 knew 0 people where 90 are named.*whom it held out"
-    ):
+    with pytest.raises(PrivacyError, match=r"release 0\.1\.0 counted 0 people.* 90,.*held-out people"):
         report_on(folder, faces, device=cpu, options=OPTIONS)
     (folder / "dataset.json").write_text(json.dumps({**known, "digest": "22" * 32}))
     twice = replace(faces, former_digest="22" * 32, census=IngestStatistics(left_out=Counter({COPY: 270})))
@@ -245,7 +243,7 @@ def test_a_discriminator_that_taught_the_generator_nothing_says_nothing_about_it
     config = replace(ROOMY, **changes)
     TrainingRun(tmp_path, config=config, faces=faces, device=cpu, holdout_share=HOLDOUT).run()
     report = report_on(tmp_path, faces, options=OPTIONS, device=cpu)
-    assert "learned nothing" in report.missing[0]
+    assert "not learned anything" in report.missing[0]
     assert not any("discriminator" in attack.name for attack in report.attacks)
 
 
@@ -255,7 +253,7 @@ def test_a_generator_of_another_step_than_the_discriminator(
     folder = copy_of(honest, tmp_path / "run")
     replace_generator(folder, load_generator(folder / "generator.safetensors").module, images_seen=4_000)
     report = report_on(folder, faces, device=cpu, options=replace(OPTIONS, generated=16))
-    assert "another step" in report.missing[0]
+    assert "different steps" in report.missing[0]
 
 
 def test_private_training_and_its_report_by_command(data: Path, tmp_path: Path) -> None:
@@ -283,7 +281,7 @@ def test_private_training_and_its_report_by_command(data: Path, tmp_path: Path) 
     assert "settings; --dry-run lists" in trained.stderr
     assert "R1 and R2" not in trained.stderr
     planned = CliRunner().invoke(producer.train, ["--dry-run", "--dp-epsilon", "9", "--preset", "tiny"])
-    assert "private training: R1 and R2 are off" in planned.stderr
+    assert "private training: R1 and R2 are disabled" in planned.stderr
     told = json.loads(trained.stdout)
     assert (told["dp_unit"], told["dp_steps"]) == ("identity", 4)
     arguments = [str(out), "--data", str(data), "--generated", "32", "--false-match-rate", "1e-4"]

@@ -141,7 +141,7 @@ def test_a_network_that_cannot_tell_the_people_apart_is_refused(home, tmp_path, 
             tmp_path / "unnamed", {f"{person}.png": photograph(person) for person in range(220)}
         )
     with pytest.raises(
-        FilterError, match=f"cannot tell the people of {data.name} apart: it recognises {second}"
+        FilterError, match=f"cannot tell the people in {data.name} apart: it recognises {second}"
     ):
         comparison(data, write_recognizer(tmp_path / "blind.onnx", **network))
 
@@ -150,13 +150,13 @@ def test_the_sheet_may_lie_beside_a_folder_images_but_not_in_its_data_set(tmp_pa
     images = write_images(tmp_path / "images", {"0.png": faceless(0)})
     assert open_set(images, Path("/real"), tmp_path / "sheet.png").names == ("0.png",)
     (tmp_path / "metadata.jsonl").write_text('{"file_name": "images/0.png"}\n')
-    with pytest.raises(ConfigError, match="may be passed on with it"):
+    with pytest.raises(ConfigError, match="shared along with the set"):
         open_set(images, Path("/real"), tmp_path / "sheet.png")
 
 
 def test_real_images_without_faces_are_refused(home, tmp_path):
     walls = write_images(tmp_path / "walls", {f"{seed}.png": faceless(seed) for seed in range(220)})
-    with pytest.raises(FilterError, match="a face is found in only 0 of 48 images"):
+    with pytest.raises(FilterError, match="only 0 of the 48 images"):
         comparison(walls)
 
 
@@ -179,10 +179,10 @@ def test_a_saved_filter_is_opened_again_and_notices_another_recognizer(real, tmp
     [
         ("privacy-report set --data real", "to check a set of images, add --recognizer"),
         ("privacy-report set --data real --recognizer r.onnx --probes 5", "--probes is for a training run"),
-        ("privacy-report set --data real --recognizer r.onnx --sheet set/s.png", "may be passed on with it"),
+        ("privacy-report set --data real --recognizer r.onnx --sheet set/s.png", "shared along with the set"),
         ("privacy-report set --data real --recognizer r.onnx --sheet real/s.png", "part of that data set"),
         ("privacy-report set --data real --recognizer real/labels.csv", "is not a face recogniser"),
-        ("privacy-report real/p1 --data real --recognizer r.onnx", "lies inside the other"),
+        ("privacy-report real/p1 --data real --recognizer r.onnx", "inside the other"),
         ("produce --images set --out b --recognizer r.onnx", "has no faces to compare with"),
         (
             "produce --images set --out b --recognizer r.onnx --reference real --filter face",

@@ -45,7 +45,7 @@ def test_the_form_that_a_recognizer_expects_is_found(tmp_path, network, form):
 def test_a_recognizer_that_misses_many_people_gets_a_warning_with_its_input(tmp_path):
     (warning,), _ = trial(tmp_path, mistaken=5, **ANY_FORM)
     assert "will miss some people" in warning
-    assert "of 16 people with its best input (-1 to 1)" in warning
+    assert "of 16 people with its best input format (-1 to 1)" in warning
 
 
 def test_forms_convert_a_red_pixel_as_their_names_say():

@@ -143,15 +143,15 @@ def test_the_built_in_generator_is_reported_with_what_the_package_has(tmp_path: 
     result = invoke("celeba-32", "--mining-blocks", 0, "--json")
     missing = " ".join(json.loads(result.stdout)["missing"])
     assert "produce --generator celeba-32" in missing
-    assert "statistics of the training" in missing
+    assert "training statistics" in missing
     page = Page((tmp_path / "report.html").read_text())
     assert "facechain report: celeba-32" in page.text
     assert "fd_efficientnet_lite0" in page.text
     assert len(page.fetched) == 1
     assert "report.html already exists" in str(invoke("celeba-32").exception)
-    assert "no run folder portraits" in str(invoke("portraits").exception)
+    assert "not found: portraits" in str(invoke("portraits").exception)
     other = write_zip(made_faces(people=8, per_person=1), tmp_path / "other.zip")
-    assert "other data" in str(invoke("celeba-32", "--faces", other, "--out", "more.html").exception)
+    assert "was not trained on" in str(invoke("celeba-32", "--faces", other, "--out", "more.html").exception)
 
 
 def test_energy_follows_from_hours_and_the_assumed_power(everything: dict[str, Path]) -> None:
@@ -197,11 +197,11 @@ def test_what_another_generator_made_or_left_is_refused(
         Sources(run=embedded, evaluation=everything["evaluation"]),
         Sources(run=embedded, batch=everything["batch"], receipt=everything["receipt"]),
     ):
-        with pytest.raises(ReportError, match="another generator"):
+        with pytest.raises(ReportError, match="different generator"):
             gather(sources)
     shutil.copytree(everything["evaluation"], tmp_path / "mixed")
     (tmp_path / "mixed" / "stage.json").write_bytes((embedded / "stage.json").read_bytes())
-    with pytest.raises(ReportError, match=r"stage\.json belongs to another generator"):
+    with pytest.raises(ReportError, match=r"stage\.json belongs to a different generator"):
         gather(Sources(run=everything["run"], evaluation=tmp_path / "mixed"))
 
 
@@ -213,7 +213,7 @@ def test_a_receipt_places_the_batch_that_it_speaks_of_and_no_other(
     changes: tuple[dict[str, object], ...] = ({"group": "00" * 32}, {"group": None}, {"parts": []})
     for change in changes:
         (tmp_path / "other.json").write_text(json.dumps({"receipt": told["receipt"] | change}))
-        with pytest.raises(ReportError, match="the receipt of another batch"):
+        with pytest.raises(ReportError, match="receipt for a different batch"):
             gather(Sources(run=run, batch=batch, receipt=tmp_path / "other.json"))
     with pytest.raises(ReportError, match="--batch"):
         gather(Sources(run=run, receipt=everything["receipt"]))

@@ -48,4 +48,4 @@ def test_overlap_with_a_private_run_and_an_unknown_ancestor_get_warnings(run_fol
     file = shutil.copytree(run_folder, tmp_path / "run") / "generator.safetensors"
     save_generator(file, load_generator(file).module, replace(PRIVATE, start_sha256="ab" * 32), images_seen=1)
     added, unchecked = open_start(str(file)).check_overlap(FACES)
-    assert ("its ε adds" in added, "started was not checked" in unchecked) == (True, True)
+    assert ("its ε adds" in added, "training run is unknown" in unchecked) == (True, True)
