@@ -37,8 +37,8 @@ if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.batch.batch_reader import BatchFolder
     from facechain.node.client.detecting import Detected
-    from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
     from facechain.node.client.submitting.outbox.store import OutboxBatch
+    from facechain.node.client.submitting.receipts import SubmissionReceipt
     from facechain.node.settings.data_dir import DataDir
 
 checkpoint_option = path_option(

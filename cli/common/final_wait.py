@@ -15,7 +15,7 @@ from .output import say, say_detail, say_warning
 if TYPE_CHECKING:
     from facechain.node.client.base.checkpoint_status import Checkpoints, Overdue
     from facechain.node.client.base.low_level_client import NodeApi
-    from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
+    from facechain.node.client.submitting.receipts import SubmissionReceipt
 
     from .submit_image_batch import SubmissionTarget
 

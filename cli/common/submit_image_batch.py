@@ -29,9 +29,9 @@ if TYPE_CHECKING:
     from facechain.media.dataset.folder_listing import Counted
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.batch.batch_reader import BatchFolder
-    from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
     from facechain.node.client.submitting.likely_mistakes import LikelyMistake
     from facechain.node.client.submitting.outbox.store import Outbox
+    from facechain.node.client.submitting.receipts import SubmissionReceipt
     from facechain.node.client.submitting.request import SubmitRequest
     from facechain.node.client.submitting.submitter import RunBlocking, Submitter
     from facechain.node.settings.data_dir import DataDir

@@ -16,8 +16,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from facechain.media.dataset.file_list import FolderSummary
-    from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
     from facechain.node.client.submitting.planning import BatchPlan
+    from facechain.node.client.submitting.receipts import SubmissionReceipt
     from facechain.node.client.submitting.request import SubmitRequest
 
 _LOCAL_LINK: Final = (

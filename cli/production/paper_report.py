@@ -132,7 +132,7 @@ def mine_blocks(count: int) -> "MinedBlocks":
     from facechain.consensus.params import Params
     from facechain.consensus.proof_of_work import target_to_bits
     from facechain.gan.report.mining_benchmark import HEX, PAPER_ZERO_DIGITS, MinedBlocks
-    from facechain.node.client.submitting.batch_splitting_and_receipts import records_per_part
+    from facechain.node.client.submitting.batch_splitting import records_per_part
 
     target = HEX ** (64 - PAPER_ZERO_DIGITS)
     previous, hashes, seconds, processor = bytes(32), 0, [], time.process_time()

@@ -80,8 +80,8 @@ if TYPE_CHECKING:
     from facechain.gan.clusters.clustering import ClusteringOptions
     from facechain.media.marks.marker import Marker
     from facechain.media.watermark.interface import Watermarks
-    from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
     from facechain.node.client.submitting.likely_mistakes import LikelyMistake
+    from facechain.node.client.submitting.receipts import SubmissionReceipt
     from facechain.node.settings.data_dir import DataDir
 
 STORE_FOLDER = "images"

@@ -34,8 +34,8 @@ if TYPE_CHECKING:
     from facechain.gan.batch.description import BatchDescription
     from facechain.gan.batch.producer import BatchProducer
     from facechain.gan.batch.rounds import Round
-    from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
     from facechain.node.client.submitting.likely_mistakes import LikelyMistake
+    from facechain.node.client.submitting.receipts import SubmissionReceipt
     from facechain.node.client.submitting.request import SubmitRequest
     from facechain.node.client.submitting.unattended import UnattendedSubmitter
 

@@ -22,9 +22,9 @@ from facechain.node.client.administering.lost_decisions import LostDecision, fin
 from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.client.marking.manage_queued_images import Backlog, backlogs, deliver_backlog
 from facechain.node.client.marking.queue_delivery import QueueKey
-from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
 from facechain.node.client.submitting.key_rotation_lookup import successors
 from facechain.node.client.submitting.outbox.store import Draft
+from facechain.node.client.submitting.receipts import SubmissionReceipt
 from facechain.node.client.submitting.resending import resume_batches
 from facechain.node.keys.keystore import Keystore, KeystoreError
 from facechain.node.settings.data_dir import known_network

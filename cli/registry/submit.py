@@ -56,9 +56,9 @@ if TYPE_CHECKING:
     from facechain.consensus.params import Genesis
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.batch.batch_reader import BatchFolder
-    from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
     from facechain.node.client.submitting.likely_mistakes import LikelyMistake
     from facechain.node.client.submitting.planning import BatchPlan
+    from facechain.node.client.submitting.receipts import SubmissionReceipt
 
 T = TypeVar("T")
 

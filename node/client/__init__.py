@@ -78,8 +78,8 @@ if TYPE_CHECKING:
     from .marking.queue import BacklogFullError
     from .marking.results import ImageReceipt, MarkedImage
     from .marking.synchronous import MarkingClient
-    from .submitting.batch_splitting_and_receipts import SubmissionReceipt
     from .submitting.planning import BatchPlan
+    from .submitting.receipts import SubmissionReceipt
     from .submitting.removals.erasure import ErasureReceipt
     from .submitting.resending import ResumedBatch
     from .submitting.uploads.copy_upload import UploadedBatch, UploadedCopy
@@ -209,7 +209,7 @@ _MODULES = {
     ".marking.synchronous": "MarkingClient",
     ".submitting.uploads.copy_upload": "UploadedBatch UploadedCopy",
     ".submitting.removals.erasure": "ErasureReceipt",
-    ".submitting.batch_splitting_and_receipts": "SubmissionReceipt",
+    ".submitting.receipts": "SubmissionReceipt",
     ".submitting.planning": "BatchPlan",
     ".submitting.resending": "ResumedBatch",
     ".submitting.uploads.upload_result": "UploadResult UploadState",

@@ -62,9 +62,9 @@ if TYPE_CHECKING:
     from .compliance.report import Compliance
     from .decrypting import DecryptionKey, SavedImages
     from .fetching.results import FetchedBatch
-    from .submitting.batch_splitting_and_receipts import SubmissionReceipt
     from .submitting.delivery import Progress
     from .submitting.planning import BatchPlan
+    from .submitting.receipts import SubmissionReceipt
     from .submitting.removals.erasure import ErasureReceipt
     from .submitting.resending import ResumedBatch
     from .submitting.submitter import Submitter

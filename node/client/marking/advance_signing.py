@@ -20,7 +20,7 @@ from facechain.consensus.statement import Statement
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.final_blocks import check_final_blocks
 from facechain.node.client.batch.provenance_stages import MODEL_LABEL
-from facechain.node.client.submitting.batch_splitting_and_receipts import part_header, split
+from facechain.node.client.submitting.batch_splitting import part_header, split
 from facechain.node.client.submitting.checks.withdrawn_models import (
     ModelWithdrawnError,
     check_models,

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import CheckFailedError
-from facechain.node.client.submitting.uploads.thumbnails_and_privacy_warnings import publication_of
+from facechain.node.client.submitting.publication import publication_of
 
 from .queue import BatchKey
 from .queue_move_after_key_rotation import take_over

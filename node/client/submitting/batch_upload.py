@@ -27,7 +27,7 @@ from facechain.node.client.submitting.uploads.attachment_upload import (
 )
 from facechain.node.client.submitting.uploads.file_upload import Progress, send_objects
 from facechain.node.client.submitting.uploads.label_upload import send_labels
-from facechain.node.client.submitting.uploads.thumbnails_and_privacy_warnings import send_references
+from facechain.node.client.submitting.uploads.thumbnails import send_references
 from facechain.node.client.submitting.uploads.upload_result import (
     KEPT_BACK,
     LABELS_ERASED,

@@ -29,21 +29,22 @@ from facechain.node.client.submitting.checks.fixed_details import (
     check_registered_title,
 )
 from facechain.node.client.submitting.outbox.store import RESUME_COMMAND
-from facechain.node.client.submitting.removals.shared_images import removed_images
-from facechain.node.client.submitting.upkeep.lost_batches import BatchWithdrawn
-from facechain.node.client.submitting.uploads.thumbnails_and_privacy_warnings import (
+from facechain.node.client.submitting.publication import (
     OLD_NODE_PUBLISHES,
     already_public_warnings,
     predates_erasure,
 )
+from facechain.node.client.submitting.removals.shared_images import removed_images
+from facechain.node.client.submitting.upkeep.lost_batches import BatchWithdrawn
 
 from .batch_parts import registered_parts
-from .batch_splitting_and_receipts import Part, SubmissionReceipt
+from .batch_splitting import Part
 from .batch_upload import BatchUpload
 from .folder_registration import note_registration
 from .key_rotation_lookup import NO_ROLE, advice_without_role
 from .predecessor import UnknownPredecessorError, with_predecessor
 from .prepared_batch import PreparedBatch, prepare_batch
+from .receipts import SubmissionReceipt
 from .reuse import more_public_batch, reusable
 from .statement_sender import StatementSender
 

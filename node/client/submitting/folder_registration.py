@@ -23,7 +23,7 @@ from facechain.media.errors import FileRejected
 if TYPE_CHECKING:
     from facechain.node.client.submitting.outbox.store import OutboxBatch
 
-    from .batch_splitting_and_receipts import SubmissionReceipt
+    from .receipts import SubmissionReceipt
 
 
 def note_registration(

@@ -31,7 +31,7 @@ from facechain.node.client.submitting.checks.produced_batch_checks import check_
 from facechain.node.client.submitting.outbox.seed_uses import own_secrets
 from facechain.node.client.submitting.outbox.store import Draft, Outbox
 
-from .batch_splitting_and_receipts import records_per_part, split
+from .batch_splitting import records_per_part, split
 
 if TYPE_CHECKING:
     from facechain.consensus.params import Genesis

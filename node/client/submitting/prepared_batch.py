@@ -11,7 +11,8 @@ from facechain.node.client.submitting.removals.pending_erasures import PendingEr
 from facechain.node.client.submitting.upkeep.lost_batches import statement_slots
 from facechain.node.client.submitting.uploads.upload_result import UploadResult
 
-from .batch_splitting_and_receipts import Part, StatementProgress, split
+from .batch_splitting import Part, split
+from .receipts import StatementProgress
 from .statement_signing import check_same_network
 
 if TYPE_CHECKING:

@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
 
-    from .batch_splitting_and_receipts import SubmissionReceipt
+    from .receipts import SubmissionReceipt
 
 
 _log = logging.getLogger(__name__)

@@ -20,16 +20,13 @@ from facechain.media.dataset.label_digest import DIGEST_DETAIL
 from facechain.media.dataset.title import title_in
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError, NotFoundError
+from facechain.node.client.submitting.publication import ALREADY_PUBLIC, publication_of
 from facechain.node.client.submitting.uploads.attachment_upload import attachment_at_node
 from facechain.node.client.submitting.uploads.label_upload import labels_at_node
-from facechain.node.client.submitting.uploads.thumbnails_and_privacy_warnings import (
-    ALREADY_PUBLIC,
-    publication_of,
-)
 from facechain.node.client.submitting.uploads.upload_result import UploadState
 
 from .batch_parts import all_parts, stage_details
-from .batch_splitting_and_receipts import Part, part_header, split
+from .batch_splitting import Part, part_header, split
 from .key_rotation_lookup import predecessors, stolen_since
 
 if TYPE_CHECKING:

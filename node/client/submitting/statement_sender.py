@@ -46,8 +46,9 @@ from facechain.node.client.submitting.upkeep.lost_batches import (
 )
 from facechain.node.client.submitting.uploads.pieces import statement_in_pieces
 
-from .batch_splitting_and_receipts import MISSING, Part, StatementProgress, part_header
+from .batch_splitting import Part, part_header
 from .prepared_batch import BatchProgress, PreparedBatch
+from .receipts import MISSING, StatementProgress
 from .reuse import reusable
 from .signing_again import check_in_step, check_really_lost
 from .statement_signing import sign_now

@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from facechain.node.client.batch.batch_reader import BatchFolder
     from facechain.node.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
 
-    from .batch_splitting_and_receipts import SubmissionReceipt
+    from .receipts import SubmissionReceipt
 
 _log = logging.getLogger(__name__)
 

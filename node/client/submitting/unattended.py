@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
     from facechain.node.client.base.low_level_client import NodeApi
 
-    from .batch_splitting_and_receipts import SubmissionReceipt
+    from .receipts import SubmissionReceipt
     from .request import SubmitRequest
 
 RECENT_BATCHES: Final = 100

@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, Final
 from facechain.consensus.upgrade import blocks_of_days
 from facechain.node.client.base.errors import ClientError
 from facechain.node.client.base.responses import DailyQuota
-from facechain.node.client.submitting.batch_splitting_and_receipts import STATEMENT_OVERHEAD_BYTES
+from facechain.node.client.submitting.batch_splitting import STATEMENT_OVERHEAD_BYTES
 from facechain.node.client.submitting.reuse import reusable
 
 if TYPE_CHECKING:
     from facechain.consensus.params import Params
     from facechain.node.client.base.low_level_client import NodeApi
-    from facechain.node.client.submitting.batch_splitting_and_receipts import Part
+    from facechain.node.client.submitting.batch_splitting import Part
     from facechain.node.client.submitting.outbox.store import Draft
 
 ASK_SECONDS: Final = 5.0

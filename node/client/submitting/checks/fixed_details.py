@@ -17,8 +17,8 @@ from facechain.node.client.submitting.batch_parts import stage_details
 
 if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
-    from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
     from facechain.node.client.submitting.outbox.store import Draft, OutboxBatch
+    from facechain.node.client.submitting.receipts import SubmissionReceipt
 
 
 class TitleFixedError(UsageError):

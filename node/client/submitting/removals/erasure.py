@@ -35,9 +35,9 @@ from facechain.node.client.base.final_blocks import check_final_blocks
 from facechain.node.client.submitting.batch_parts import author_of_pruned
 from facechain.node.client.submitting.key_rotation_lookup import is_administrator, predecessors
 from facechain.node.client.submitting.outbox.archive import with_archived
+from facechain.node.client.submitting.publication import predates_erasure
 from facechain.node.client.submitting.statement_signing import status_if_held
 from facechain.node.client.submitting.upkeep.lost_batches import warn_of_lost_links
-from facechain.node.client.submitting.uploads.thumbnails_and_privacy_warnings import predates_erasure
 
 from .attachment_erasure import attachment_warnings
 from .pending_erasures import PendingErasures, WaitingImage

@@ -25,10 +25,10 @@ from facechain.media.errors import FileRejected
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import CheckFailedError, ClientError
 from facechain.node.client.submitting.batch_parts import registered_records
+from facechain.node.client.submitting.publication import publication_of
 from facechain.node.client.submitting.uploads.attachment_upload import attachment_at_node
 from facechain.node.client.submitting.uploads.file_upload import files_at_node
 from facechain.node.client.submitting.uploads.label_upload import labels_at_node
-from facechain.node.client.submitting.uploads.thumbnails_and_privacy_warnings import publication_of
 from facechain.node.client.submitting.uploads.upload_result import UploadResult, UploadState
 
 from .lost_batches import batch_height

@@ -28,9 +28,9 @@ from facechain.node.client.base.errors import CheckFailedError, ClientError, Not
 from facechain.node.client.base.low_level_client import LOOK_UPS_PER_REQUEST
 from facechain.node.client.submitting.batch_parts import all_parts, registered_records, stage_details
 from facechain.node.client.submitting.outbox.archive import with_archived
+from facechain.node.client.submitting.publication import publication_of
 
 from .label_upload import state_of
-from .thumbnails_and_privacy_warnings import publication_of
 from .upload_result import UploadState
 
 if TYPE_CHECKING:

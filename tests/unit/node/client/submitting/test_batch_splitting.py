@@ -1,4 +1,4 @@
-"""Parts, headers and receipts, checked by the rules of the network."""
+"""Parts and their headers, checked by the rules of the network."""
 
 from dataclasses import replace
 from pathlib import Path
@@ -10,17 +10,9 @@ from facechain.consensus.image_records import Records
 from facechain.consensus.params import MIB, Params
 from facechain.consensus.statement import ABSENT, NEVER_EXPIRES, group_id, sign_statement
 from facechain.consensus.validation import check_statement
-from facechain.node.client.base.responses import Receipt
 from facechain.node.client.batch.batch_reader import BatchFolder, read_batch
 from facechain.node.client.submitting import planning
-from facechain.node.client.submitting.batch_splitting_and_receipts import (
-    MISSING,
-    StatementProgress,
-    SubmissionReceipt,
-    part_header,
-    records_per_part,
-    split,
-)
+from facechain.node.client.submitting.batch_splitting import part_header, records_per_part, split
 from facechain.node.client.submitting.outbox.store import Draft
 from facechain.node.client.submitting.request import SubmitRequest
 from support.chain import SUBMITTER, easy_params, make_records, seed
@@ -121,32 +113,6 @@ def test_references_become_statement_ids(tmp_path: Path) -> None:
     (part,) = split(draft, batch.records, batch.looks, Params())
     header = part_header(draft, (part,), part, {"training": seed("id")})
     assert (header.model, header.clustering) == (seed("id"), bytes.fromhex("ab" * 32))
-
-
-def receipt(*levels: str) -> SubmissionReceipt:
-    return SubmissionReceipt(
-        network=NETWORK,
-        author=SUBMITTER.public,
-        group=bytes(32),
-        images=2,
-        stages=(),
-        parts=tuple(
-            StatementProgress(
-                slot=f"part-{number}", label=f"part {number}", level=level, confirmations=number
-            )
-            for number, level in enumerate(levels)
-        ),
-        objects={"sent": 0},
-    )
-
-
-def test_a_receipt_is_at_the_level_of_its_lowest_part() -> None:
-    assert receipt("confirmed", "sealed").level == "sealed"
-    assert receipt("relayed", "queued", "confirmed").level == "queued"
-    assert receipt("confirmed", MISSING).level == MISSING
-    assert receipt("confirmed", MISSING).missing == ("part-1",)
-    assert receipt("confirmed", Receipt.REFUSED).to_json()["complete"] is False
-    assert receipt("confirmed", "confirmed").to_json()["confirmations"] == 0
 
 
 def test_records_are_not_copied_when_there_is_one_part(tmp_path: Path) -> None:
