@@ -277,7 +277,7 @@ async def _open_image(client: NodeApi, batch: PrivateBatch, key: bytes, number: 
     return await asyncio.to_thread(_decrypt_and_check, number, record, data, key)
 
 
-def _decrypt_and_check(number: int, record: Record, sealed: bytes, key: bytes) -> DecryptedImage:
+def _decrypt_and_check(number: int, record: Record, encrypted: bytes, key: bytes) -> DecryptedImage:
     """Decrypt one downloaded image, and check that both the file and its pixels have the registered hashes.
 
     A failure is reported in the result's `fault` instead of being raised.
@@ -286,10 +286,10 @@ def _decrypt_and_check(number: int, record: Record, sealed: bytes, key: bytes) -
     from facechain.node.keys.image_encryption import EncryptedFileInvalid, decrypt_image
 
     failed = partial(DecryptedImage, number=number, record=record, data=None)
-    if sha256(sealed) != record.file_hash:
+    if sha256(encrypted) != record.file_hash:
         return failed(fault=f"the node's file does not match the registered hash {record.file_hash.hex()}")
     try:
-        data = decrypt_image(sealed, key)
+        data = decrypt_image(encrypted, key)
         if pixel_hash(decode_image(data)) != record.pixel_hash:
             return failed(
                 fault=f"the decrypted pixels do not match the registered hash {record.pixel_hash.hex()}"

@@ -12,6 +12,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.consensus.audit.combine_registrations import result_of
+from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.enums_and_permissions import Role, StageType
 from facechain.consensus.image_records import NO_CLUSTER, RECORD_BYTES
 from facechain.consensus.payloads import Stage
@@ -214,12 +215,13 @@ def rank_by_typicality(
         yield int(name), order[start : start + size], None if spread is None else float(spread)
 
 
+@old_keywords(sealed="mined")
 def producers_view(
-    snapshot: ChainSnapshot, catalogue: Catalogue, names: Mapping[bytes, str], sealed: Counter[bytes]
+    snapshot: ChainSnapshot, catalogue: Catalogue, names: Mapping[bytes, str], mined: Counter[bytes]
 ) -> list[dict[str, Any]]:
     """Return one table row for each key that may, or once could, mine blocks or register images.
 
-    The keys with the most image batches come first. `sealed` counts the recent blocks that each key has
+    The keys with the most image batches come first. `mined` counts the recent blocks that each key has
     mined.
     """
     roles: dict[bytes, list[dict[str, Any]]] = {}
@@ -235,7 +237,7 @@ def producers_view(
             "roles": held,
             "batches": batches[key],
             "models": models[key],
-            "blocks": sealed[key],
+            "blocks": mined[key],
         }
         for key, held in roles.items()
     ]

@@ -143,10 +143,10 @@ async def model(request: web.Request) -> web.Response:
 async def producers(request: web.Request) -> web.Response:
     """Show the organisations that may register images or mine blocks."""
     context, catalogue = context_of(request), request.app[CATALOGUE]
-    sealed = Counter(producer for _, producer in recently_mined(context))
+    mined = Counter(producer for _, producer in recently_mined(context))
 
     def compute(snapshot: ChainSnapshot) -> list[dict[str, Any]]:
-        return producers_view(snapshot, catalogue, names_of(snapshot.chain, snapshot.state), sealed)
+        return producers_view(snapshot, catalogue, names_of(snapshot.chain, snapshot.state), mined)
 
     found = await context.reader.view(compute)
     return await show_page(

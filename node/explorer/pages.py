@@ -181,7 +181,7 @@ async def account(request: web.Request) -> web.Response:
     view = await context.reader.view(
         lambda snapshot: account_view(snapshot, key, pooled_sequence=context.next_sequence(key, snapshot))
     )
-    sealed, catalogue = recently_mined(context, key), request.app[CATALOGUE]
+    mined, catalogue = recently_mined(context, key), request.app[CATALOGUE]
 
     def made(snapshot: ChainSnapshot) -> tuple[Any, int]:
         found, total = catalogue.newest(snapshot, 0, author=key, limit=BATCHES_OF_A_KEY)
@@ -194,7 +194,7 @@ async def account(request: web.Request) -> web.Response:
         "account.html",
         account=view,
         equivocations=key_view(context.node.equivocations, key),
-        sealed=sealed,
+        mined=mined,
         batches=batches,
         total=total,
     )

@@ -1,6 +1,6 @@
 """Encrypts and decrypts the image files of private batches, and derives each batch's content key.
 
-In this module, *sealed* means encrypted. Files use the chunked scheme of age (C2SP): ChaCha20-Poly1305 in
+Files use the chunked scheme of age (C2SP): ChaCha20-Poly1305 in
 chunks of 64 KiB, so decryption fails if a chunk is changed, moved, removed or added. The nonce is a keyed
 hash of the image, which makes encryption deterministic. An interrupted submission can therefore recreate the
 files that it registered, and no two images share a nonce.

@@ -20,6 +20,7 @@ from dataclasses import dataclass
 from typing import Any, Final, Protocol, cast
 
 from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.base.renamed import old_attributes
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block, Body, Header, SealedHeader, seal_header
 from facechain.consensus.chain import BlockTree
@@ -189,6 +190,7 @@ class NonceSearch(Protocol):
         """Return a nonce that makes the 152-byte header `prefix` hash below `target`. Cancelling stops the search."""
 
 
+@old_attributes(blocks_sealed="blocks_mined")
 class MinerController:
     """Mines with one key until cancelled."""
 
@@ -217,7 +219,7 @@ class MinerController:
 
         The time is taken afresh for each new tip, and after the clock was set back.
         """
-        self.blocks_sealed = 0
+        self.blocks_mined = 0
 
     @property
     def is_barred(self) -> bool:
@@ -391,7 +393,7 @@ class MinerController:
             log.error("%s was refused: %s", which, error.diagnostics())  # noqa: TRY400
             await self._wait_for_change(TEMPLATE_SECONDS_MAX)
             return
-        self.blocks_sealed += len(blocks)
+        self.blocks_mined += len(blocks)
         for block in blocks:
             log.info(
                 "mined block %d %s with %d %s",

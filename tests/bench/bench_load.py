@@ -223,7 +223,7 @@ async def until_at_rest(session: aiohttp.ClientSession, apis: Sequence[str]) -> 
     return False
 
 
-async def sealed_ids(session: aiohttp.ClientSession, api: str) -> list[set[bytes]]:
+async def mined_ids(session: aiohttp.ClientSession, api: str) -> list[set[bytes]]:
     """Return the ids of the statements in every block of a node."""
     height = (await Look.at(session, api)).height
     blocks = []
@@ -313,7 +313,7 @@ async def load(
         recovered = time.monotonic() - ended
         _, nodes, mining = meter.since()
         everything = {item for author in authors for item in author.acknowledged}
-        blocks = await sealed_ids(session, apis[0])
+        blocks = await mined_ids(session, apis[0])
     found = set().union(*blocks)
     in_time = blocks[: 1 + min(item.height for item in at_end)]
     sealed = len(acknowledged & set().union(*in_time))

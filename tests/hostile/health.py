@@ -28,7 +28,7 @@ BASELINE_FACTOR: Final = 3.0
 """… and how much longer than without an attack, where the machine has other work."""
 RSS_MIB_MAX: Final = 300.0
 """Anonymous memory of a node under any attack."""
-SEALED_SECONDS: Final = 30.0
+MINED_SECONDS: Final = 30.0
 SAMPLE_SECONDS: Final = 0.1
 LOOK_SECONDS: Final = 1.5
 """Answer times are taken for at least this long, and until the honest statement is sealed."""
@@ -141,7 +141,7 @@ class Health:
         return statement
 
     async def _sealed(self, client: NodeApi, statement: Statement) -> None:
-        await client.wait(statement.id, confirmations=1, timeout_seconds=SEALED_SECONDS, poll_seconds=0.2)
+        await client.wait(statement.id, confirmations=1, timeout_seconds=MINED_SECONDS, poll_seconds=0.2)
 
     async def _look(self) -> None:
         """Note what is wrong now that the attack is over."""
@@ -153,7 +153,7 @@ class Health:
         for key, since in self.peers.items():
             if now.get(key, 0.0) < since + 0.5 * taken:
                 self.faults.append(f"honest peer {key[:16]} lost its connection")
-        if not await self.arena.within(self.arena.is_settled, SEALED_SECONDS):
+        if not await self.arena.within(self.arena.is_settled, MINED_SECONDS):
             self.faults.append("the honest nodes have no common tip")
         if int((await self.arena.status())["height"]) <= self.height:
             self.faults.append("no honest block arrived")

@@ -18,7 +18,7 @@ RECOVERY_SECONDS: Final = 20.0
 GIVE_UP_SECONDS: Final = 90.0
 """A network that has not recovered by then is not waited for any longer."""
 LOOK_SECONDS: Final = 0.2
-SEALED_SECONDS: Final = 40.0
+MINED_SECONDS: Final = 40.0
 ASKED_AT_ONCE: Final = 16
 FAULT_WORDS: Final = ("Traceback", "internal error", "unexpected error", "a fault of this node")
 
@@ -95,22 +95,22 @@ def log_faults(nodes: Iterable[HostNode]) -> list[str]:
 async def lost(nodes: Sequence[HostNode], authors: Iterable[Author]) -> dict[bytes, str]:
     """Return the acknowledged statements that are not in a block of every node, and who lacks them.
 
-    They have `SEALED_SECONDS` to get there.
+    They have `MINED_SECONDS` to get there.
     """
-    deadline = time.monotonic() + SEALED_SECONDS
+    deadline = time.monotonic() + MINED_SECONDS
     wanted = [statement.id for author in authors for statement in author.acknowledged]
     missing: dict[bytes, str] = {}
     for node in nodes:
-        left = await _not_sealed(node, wanted)
+        left = await _not_mined(node, wanted)
         while left and time.monotonic() < deadline:
             await asyncio.sleep(1.0)
-            left = await _not_sealed(node, left)
+            left = await _not_mined(node, left)
         for statement_id in left:
             missing[statement_id] = f"{missing.get(statement_id, '')} {node.name}".strip()
     return missing
 
 
-async def _not_sealed(node: HostNode, wanted: Sequence[bytes]) -> list[bytes]:
+async def _not_mined(node: HostNode, wanted: Sequence[bytes]) -> list[bytes]:
     places = asyncio.Semaphore(ASKED_AT_ONCE)
 
     async def is_sealed(client: NodeApi, statement_id: bytes) -> bool:

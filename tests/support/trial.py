@@ -58,7 +58,7 @@ class Trial:
         if receipt["objects"] != {"sent": receipt["images"]}:
             raise RuntimeError(f"expected {receipt['images']} images on the node, got {receipt['objects']}")
         batches = [bytes.fromhex(item) for item in receipt["batches"]]
-        asyncio.run(_sealed_everywhere(self._urls, batches))
+        asyncio.run(_mined_everywhere(self._urls, batches))
         return time.monotonic() - started
 
     def wait_for_images(self, count: int) -> None:
@@ -79,7 +79,7 @@ def _images_on(url: str) -> int:
     return next(int(float(line.split()[1])) for line in lines if line.startswith("facechain_objects "))
 
 
-async def _sealed_everywhere(urls: Sequence[str], statements: Sequence[bytes]) -> None:
+async def _mined_everywhere(urls: Sequence[str], statements: Sequence[bytes]) -> None:
     for url in urls:
         async with NodeApi(url) as client:
             for statement in statements:

@@ -149,7 +149,7 @@ class Tokens:
             "sha256": sha256(token.encode()).hex(),
         }
         if key is not None:
-            signer = EncryptedSigner.seal(key, token.encode())
+            signer = EncryptedSigner.encrypt(key, token.encode())
             content["signer"] = {"public": signer.public.hex(), "box": signer.box.hex()}
         create_private_file(path, json.dumps(content).encode() + b"\n")
         return token

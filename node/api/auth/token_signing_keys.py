@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
+from facechain.consensus.base.renamed import old_methods
 from facechain.consensus.base.signing import SEED_BYTES, LedgerKey
 from facechain.node.keys.external_signer_key import CommandPrivateKey
 
@@ -26,6 +27,7 @@ A fixed nonce is safe here, because each token is random and encrypts exactly on
 """
 
 
+@old_methods(seal="encrypt")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EncryptedSigner:
     """A private signing key, encrypted with an API token.
@@ -38,7 +40,7 @@ class EncryptedSigner:
     box: bytes
 
     @classmethod
-    def seal(cls, key: LedgerKey, token: bytes) -> Self:
+    def encrypt(cls, key: LedgerKey, token: bytes) -> Self:
         """Encrypt a signing key under a newly created token."""
         private = key.private_key
         secret = (

@@ -274,8 +274,8 @@ async def get_batches_by_root(request: web.Request) -> web.Response:
         for item in context.node.pool.of_author(author)
         if item.header.batch is not None and item.header.batch.records_root == root
     ]
-    sealed = await context.reader.view(lambda snapshot: snapshot.chain.batches_of(author, root))
-    ids = list(dict.fromkeys([*sealed, *waiting]))
+    mined = await context.reader.view(lambda snapshot: snapshot.chain.batches_of(author, root))
+    ids = list(dict.fromkeys([*mined, *waiting]))
     return web.json_response(ids_view(ids, BATCHES_BY_ROOT_MAX))
 
 

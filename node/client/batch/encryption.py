@@ -59,8 +59,8 @@ def read_encrypted_files(
     Identical files are yielded once. With `wanted`, only the encrypted files that have those hashes are
     yielded. A file that has changed since the batch was read is left out.
     """
-    sealed = (encrypt_image(data, key) for _, data in read_image_files(folder, skip_changed=True))
-    named = ((sha256(data), data) for data in sealed)
+    encrypted = (encrypt_image(data, key) for _, data in read_image_files(folder, skip_changed=True))
+    named = ((sha256(data), data) for data in encrypted)
     found = (item for item in named if wanted is None or item[0] in wanted)
     # Stop reading once all wanted files are found.
     return islice(found, None if wanted is None else len(wanted))

@@ -156,7 +156,7 @@ class BatchUpload:
         if self.result.is_begun:
             was_wanted = self.result.files_state is not UploadState.KEPT_BACK
         wanted = was_wanted if self.upload is None else self.upload
-        leaves = draft.public or draft.sealed
+        leaves = draft.public or draft.is_encrypted
         if not leaves or not wanted:
             self.result = UploadResult(skipped=KEPT_BACK if leaves else PRIVATE)
             return
@@ -178,7 +178,7 @@ class BatchUpload:
             self.batch.saved.records(),
             self.folder,
             self.on_progress,
-            content_key=await in_thread(self._content_key) if draft.sealed else None,
+            content_key=await in_thread(self._content_key) if draft.is_encrypted else None,
             erased=erased,
             listed=self.listed,
             is_repeat=self._is_repeat,

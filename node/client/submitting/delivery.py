@@ -146,7 +146,7 @@ class BatchDelivery:
             is_finished = True
         finally:
             self.receipt = await in_thread(_save_receipt, upload, is_finished=is_finished)  # 8. receipt
-        if batch.draft.sealed and upload.result.failed:
+        if batch.draft.is_encrypted and upload.result.failed:
             if isinstance(failure := upload.result.failure(), UnreachableError):
                 raise failure
             raise RefusedError(
@@ -296,7 +296,7 @@ def _receipt_of(upload: BatchUpload) -> SubmissionReceipt:
         warnings=(*(() if folder is None else folder.warnings), *dict.fromkeys(progress.warnings)),
         title=draft.title,
         author_name=progress.author_name,
-        publication="encrypted" if draft.sealed else draft.publication.value,
+        publication="encrypted" if draft.is_encrypted else draft.publication.value,
         can_regenerate=draft.can_regenerate,
         link=None if progress.link is None else str(progress.link),
         link_with_mirrors=None if progress.link is None else progress.link.with_mirrors,

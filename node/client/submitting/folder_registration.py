@@ -85,6 +85,6 @@ def _holds(folder: Path, saved: OutboxBatch) -> bool:
     if not all((folder / name).is_file() for name in (BATCH_FILE, MANIFEST_FILE, RECORDS_FILE)):
         return False
     draft = saved.draft()
-    if draft.sealed:  # its records have the hashes of the encrypted files
+    if draft.is_encrypted:  # its records have the hashes of the encrypted files
         return sha256((folder / MANIFEST_FILE).read_bytes()) == draft.manifest_hash
     return (folder / RECORDS_FILE).read_bytes() == saved.records().packed

@@ -271,7 +271,7 @@ def _more_public(
     """Warn of a version that shows more than its predecessor, as the node describes that or the outbox has `saved` it."""
     earlier = earlier if saved is None else saved.publication
     if earlier is not None and planned.openness > earlier.openness:
-        is_encrypted = saved is not None and saved.sealed
+        is_encrypted = saved is not None and saved.is_encrypted
         was, option = ("encrypted", "--encrypt") if is_encrypted else (earlier.value, f"--{earlier.value}")
         warning = f"the earlier version is {was}, but this one is {planned.value}, which makes it more public"
     elif saved is not None and not saved.with_objects and is_uploaded and planned is Publication.PUBLISHED:

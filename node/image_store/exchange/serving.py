@@ -91,7 +91,7 @@ class ImageServer:
         held = self._folders.held(listed)
         held = [item for item in held if self._fits(listed[item])]
         return set_bits(
-            [item for item in held if listed[item] not in private or self._is_sealed(listed[item])]
+            [item for item in held if listed[item] not in private or self._is_encrypted(listed[item])]
         )
 
     def _fits(self, digest: bytes) -> bool:
@@ -110,7 +110,7 @@ class ImageServer:
             self._last = digest, data
         return data if data is None or len(data) <= MAX_FILE_BYTES else None
 
-    def _is_sealed(self, digest: bytes) -> bool:
+    def _is_encrypted(self, digest: bytes) -> bool:
         return self._folders is not None and is_encrypted_image(
             self._folders.get(digest, size=len(MAGIC)) or b""
         )

@@ -194,7 +194,7 @@ async def test_statement_between_chain_and_mempool_is_waited_for() -> None:
         await change
 
 
-async def test_batches_by_root_finds_waiting_and_sealed_ones() -> None:
+async def test_batches_by_root_finds_waiting_and_mined_ones() -> None:
     async with serve() as served:
         payload, header = picture_batch([make_picture(1)])
         statement = await served.node.put(SUBMITTER, payload, header)

@@ -66,7 +66,7 @@ def contents(store: Store) -> dict[str, dict[bytes, bytes]]:
     return rows
 
 
-async def test_two_thousand_blocks_go_off_and_their_statements_are_sealed_again(
+async def test_two_thousand_blocks_go_off_and_their_statements_are_mined_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     made = statements()

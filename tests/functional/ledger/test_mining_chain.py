@@ -97,16 +97,14 @@ async def test_submitted_statements_are_mined_and_leave_the_pool(
         controller.on_statements()
         await eventually(lambda: not len(pool) or mining.done(), seconds=SECONDS, what="an empty pool again")
         sealed = len(chain_writer.chain.tree.active) - 1
-        await eventually(
-            lambda: controller.blocks_sealed == sealed, seconds=SECONDS, what="the miner's count"
-        )
+        await eventually(lambda: controller.blocks_mined == sealed, seconds=SECONDS, what="the miner's count")
         mining.cancel()
         with pytest.raises(asyncio.CancelledError):
             await mining
     blocks = [chain_writer.chain.block(node.hash) for node in chain_writer.chain.tree.active[1:]]
     mined = [item.id for block in blocks if block is not None for item in block.body.statements]
     assert mined == [item.id for item in statements]
-    assert controller.blocks_sealed == len(blocks)
+    assert controller.blocks_mined == len(blocks)
 
 
 @pytest.mark.parametrize(

@@ -47,7 +47,7 @@ def confirmed(node: LiveNode, wanted: list[Statement]) -> bool:
         return all(reader.place_of(item.id) is not None for item in wanted)
 
 
-async def test_statements_handed_to_one_node_are_sealed_and_known_to_all(
+async def test_statements_handed_to_one_node_are_mined_and_known_to_all(
     tmp_path: Path, genesis: Genesis
 ) -> None:
     wanted = statements(genesis, 30)

@@ -51,7 +51,7 @@ async def test_miner_waits_for_a_peer_also_after_a_restart(tmp_path, nobody: End
             await miner.until(lambda: miner.node.status().mining_waits)
             (finding,) = (item for item in examine_status(live_status(miner.node)) if item.name == "mining")
             assert finding.cure.commands[-1] == "facechain db restore --abandon-final-blocks"
-            assert not miner.node.miner.blocks_sealed
+            assert not miner.node.miner.blocks_mined
     async with (
         live_node(tmp_path / "peer", GENESIS) as peer,
         live_node(tmp_path / "miner", GENESIS, mining=PRODUCER, peers=[nobody, peer]) as miner,
@@ -67,7 +67,7 @@ async def test_the_advised_command_ends_the_wait_for_a_peer_that_is_gone(tmp_pat
     line = "db restore --abandon-final-blocks --yes --data-dir"
     assert await asyncio.to_thread(run, [*line.split(), str(tmp_path / "miner")]) == 0
     async with live_node(tmp_path / "miner", GENESIS, mining=PRODUCER, peers=[nobody]) as miner:
-        await miner.until(lambda: miner.node.miner.blocks_sealed)
+        await miner.until(lambda: miner.node.miner.blocks_mined)
 
 
 @pytest.mark.parametrize("case", ["alone", "overridden", "new network"])
@@ -78,4 +78,4 @@ async def test_miner_starts_without_a_peer(tmp_path, nobody, monkeypatch, case):
         await forget(tmp_path, "restored")
     settings = {"peers": [] if case == "alone" else [nobody], "mining_catch_up": case != "overridden"}
     async with live_node(tmp_path / "miner", GENESIS, mining=PRODUCER, **settings) as miner:
-        await miner.until(lambda: miner.node.miner.blocks_sealed)
+        await miner.until(lambda: miner.node.miner.blocks_mined)

@@ -217,11 +217,11 @@ async def test_a_second_node_that_dials_the_first_gives_everything_back(capsys, 
         monkeypatch.setattr(catch_up, "REDIAL_SECONDS", 0 if has_known else 600)
         async with serving(lab) as (server, reports):
             await server.until(lambda: reports)
-            assert ("was restored" in reports[0].text, server.node.miner.blocks_sealed) == (True, 0)
+            assert ("was restored" in reports[0].text, server.node.miner.blocks_mined) == (True, 0)
             await second.node.peer_control.add("127.0.0.1", server.addresses.peer.port)
             await server.until(lambda: server.height >= second.height)
             if not has_known:
-                assert not server.node.miner.blocks_sealed
+                assert not server.node.miner.blocks_mined
                 monkeypatch.setattr(catch_up, "REDIAL_SECONDS", 0)
             height = server.height
             await second.until(lambda: second.node.chain.checkpoint_height > height)

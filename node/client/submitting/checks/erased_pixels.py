@@ -44,7 +44,7 @@ async def erased_pixel_warnings(
 
     A dry run may not know its key. The second warning then covers the erased files of every key.
     """
-    if not (draft.publication is Publication.PUBLISHED or draft.sealed):
+    if not (draft.publication is Publication.PUBLISHED or draft.is_encrypted):
         return []
     if folder.crop_folders:  # no hash of a real face goes to a node before the author has been asked
         return []
@@ -58,7 +58,7 @@ async def erased_pixel_warnings(
         if image.claims > 1 or image.file_state is FileState.ERASED or image.hash in waiting_pixels
     }
     erased: list[str] = []
-    if suspects and not draft.sealed:  # encrypted files are new, whatever their images are
+    if suspects and not draft.is_encrypted:  # encrypted files are new, whatever their images are
         files = await client.find([folder.records[index].file_hash for index in suspects])
         for index, file in zip(list(suspects), files, strict=True):
             if file.file_state is FileState.ERASED or file.hash in waiting:

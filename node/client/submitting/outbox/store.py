@@ -129,6 +129,11 @@ class Draft:
     """
 
     @property
+    def is_encrypted(self) -> bool:
+        """Whether the files are uploaded encrypted. The field has the name of its stored key, `sealed`."""
+        return self.sealed
+
+    @property
     def publication(self) -> Publication:
         """How much of the batch is made public.
 
@@ -213,7 +218,7 @@ class Draft:
         `lineage` is a key followed by those that were rotated to it. Encrypted files are tied to their author's
         key, so a successor cannot take them over.
         """
-        return lineage if self.author in lineage and not self.sealed else (self.author,)
+        return lineage if self.author in lineage and not self.is_encrypted else (self.author,)
 
     @property
     def is_from_marking_client(self) -> bool:

@@ -91,7 +91,7 @@ class Delivered:
             parts=tuple(map(bytes.fromhex, receipt["batches"])),
             is_registered=receipt["complete"],
             is_public=draft.publication is Publication.PUBLISHED,
-            is_encrypted=draft.sealed,
+            is_encrypted=draft.is_encrypted,
             files=upload.files_state,
             labels=UploadState.NONE_DUE if draft.published_labels is None else upload.labels_state,
         )

@@ -28,11 +28,11 @@ def image(size: int) -> bytes:
 
 @pytest.mark.parametrize("size", [0, 1, CHUNK_BYTES - 1, CHUNK_BYTES, CHUNK_BYTES + 1, 3 * CHUNK_BYTES])
 def test_an_image_comes_out_as_it_went_in(size: int) -> None:
-    sealed = encrypt_image(image(size), KEY)
-    assert is_encrypted_image(sealed)
-    assert len(sealed) == encrypted_image_size(size)
-    assert decrypt_image(sealed, KEY) == image(size)
-    assert encrypt_image(image(size), KEY) == sealed, "a repeated submission registers the same files"
+    encrypted = encrypt_image(image(size), KEY)
+    assert is_encrypted_image(encrypted)
+    assert len(encrypted) == encrypted_image_size(size)
+    assert decrypt_image(encrypted, KEY) == image(size)
+    assert encrypt_image(image(size), KEY) == encrypted, "a repeated submission registers the same files"
 
 
 def test_the_format_stays() -> None:
@@ -42,19 +42,24 @@ def test_the_format_stays() -> None:
 
 
 def test_no_change_of_the_bytes_goes_unnoticed() -> None:
-    sealed = encrypt_image(image(2 * CHUNK_BYTES + 100), KEY)
+    encrypted = encrypt_image(image(2 * CHUNK_BYTES + 100), KEY)
     first, second = (HEAD_BYTES + number * WHOLE_CHUNK for number in (0, 1))
     third = second + WHOLE_CHUNK
     changes = {
-        "a bit": sealed[:third] + bytes([sealed[third] ^ 1]) + sealed[third + 1 :],
-        "the nonce": sealed[: HEAD_BYTES - 1] + bytes([sealed[HEAD_BYTES - 1] ^ 1]) + sealed[HEAD_BYTES:],
-        "cut between chunks": sealed[:third],
-        "cut in a chunk": sealed[:-1],
-        "cut to its head": sealed[:HEAD_BYTES],
-        "cut in its head": sealed[: HEAD_BYTES - 1],
-        "chunks swapped": sealed[:first] + sealed[second:third] + sealed[first:second] + sealed[third:],
-        "a chunk again": sealed[:second] + sealed[first:second] + sealed[second:],
-        "longer": sealed + b"\0",
+        "a bit": encrypted[:third] + bytes([encrypted[third] ^ 1]) + encrypted[third + 1 :],
+        "the nonce": encrypted[: HEAD_BYTES - 1]
+        + bytes([encrypted[HEAD_BYTES - 1] ^ 1])
+        + encrypted[HEAD_BYTES:],
+        "cut between chunks": encrypted[:third],
+        "cut in a chunk": encrypted[:-1],
+        "cut to its head": encrypted[:HEAD_BYTES],
+        "cut in its head": encrypted[: HEAD_BYTES - 1],
+        "chunks swapped": encrypted[:first]
+        + encrypted[second:third]
+        + encrypted[first:second]
+        + encrypted[third:],
+        "a chunk again": encrypted[:second] + encrypted[first:second] + encrypted[second:],
+        "longer": encrypted + b"\0",
     }
     for name, changed in changes.items():
         with pytest.raises(EncryptedFileInvalid, match="the key is wrong, or chunk"):
@@ -62,11 +67,11 @@ def test_no_change_of_the_bytes_goes_unnoticed() -> None:
 
 
 def test_other_keys_versions_and_files_are_refused() -> None:
-    sealed = encrypt_image(image(10), KEY)
+    encrypted = encrypt_image(image(10), KEY)
     with pytest.raises(EncryptedFileInvalid, match="the key is wrong, or chunk"):
-        decrypt_image(sealed, seed("another key"))
+        decrypt_image(encrypted, seed("another key"))
     with pytest.raises(EncryptedFileInvalid, match="format version 2 needs a newer release"):
-        decrypt_image(MAGIC + b"\0\2" + sealed[10:], KEY)
+        decrypt_image(MAGIC + b"\0\2" + encrypted[10:], KEY)
     with pytest.raises(EncryptedFileInvalid, match="the file is not encrypted"):
         decrypt_image(b"\x89PNG", KEY)
 

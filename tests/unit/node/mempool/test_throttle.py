@@ -56,7 +56,7 @@ def test_what_others_have_waiting_uses_up_the_burst() -> None:
     assert Site(count()).fill(10 * IDLE_STATEMENTS, 0.0) == OWN_MIN
 
 
-def test_a_node_may_have_waiting_what_is_sealed_of_its_own_in_a_few_seconds() -> None:
+def test_a_node_may_have_waiting_what_is_mined_of_its_own_in_a_few_seconds() -> None:
     site = Site(count())
     for second in range(1, 9):
         site.fill(5_000, float(second), wanted=100)

@@ -85,7 +85,7 @@ async def test_statements_that_wait_already_are_mined_block_after_block(clock: M
     async with running(controller):
         await until(lambda: len(chain.submitted) == 3, "three blocks")
     assert [block.header.height for block in chain.submitted] == [1, 2, 3]
-    assert controller.blocks_sealed == 3
+    assert controller.blocks_mined == 3
 
 
 async def test_the_block_s_time_is_after_the_median_when_the_clock_is_behind(chain: LedgerChain) -> None:
