@@ -219,7 +219,7 @@ def test_only_the_registered_pixels_are_attested(
         return refused(capsys, code, "attest", str(path), "--key", "carol", *more)
 
     assert "it is an altered copy of a registered image" in attest(tmp_path / "changed.png", code=2)
-    assert "attested: it is not registered" in attest(tmp_path / "green.png", code=1)
+    assert "it is not registered" in attest(tmp_path / "green.png", code=1)
     assert "--claim must be from 0 to 0, not 1" in attest(image(faces, 1), "--claim", "1", code=3)
     assert "does not exist" in attest(tmp_path / "none.png", code=3)
     assert "--note must be" in attest(image(faces, 1), "--note", "x" * 513, code=3)

@@ -165,7 +165,7 @@ def test_list_shows_the_good_keys_beside_the_bad_ones(keystore: Keystore, capsys
     assert run(["key", "list", "--json"]) == 5
     out, err = capsys.readouterr()
     assert [item["name"] for item in json.loads(out)] == ["c"]
-    assert (err.count("error: "), err.count("chmod 600"), err.count("b.pem lacks")) == (2, 1, 1)
+    assert (err.count("error: "), err.count("chmod 600"), err.count("b.pem is missing")) == (2, 1, 1)
 
 
 @pytest.mark.parametrize("command", ["new", "list", "show", "export", "import"])

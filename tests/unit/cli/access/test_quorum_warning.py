@@ -1,4 +1,4 @@
-"""Commands and `doctor` warn of a quorum that is no majority or has no spare key, and their advice mends it."""
+"""Commands and `doctor` warn of a quorum that is not a majority or has no spare key, and their advice mends it."""
 
 import re
 from contextlib import ExitStack
@@ -120,7 +120,7 @@ def test_single_administrator_of_version_1_is_advised_up_to_two_of_three(start):
     network = start(administrators=(ALICE,), quorum=1, version=1)
     assert "warning" not in network.run("role propose producer bob --grant --key alice")[1]
     (text,) = decide(network, "role propose admin bob --grant --key ADMIN", "alice")
-    assert "1 of 2 is no majority" in text
+    assert "1 of 2 is not a majority" in text
     assert StepKind.GRANTS_ROLE in quorum_findings(network)[0].cure.kind
     _, add, upgrade, raise_quorum = commands(text)
     decide(network, add, "alice", NEW_KEY="carol")
@@ -141,13 +141,13 @@ def test_grant_that_waits_for_a_block_is_counted(start):
     network = start(administrators=(ALICE,), quorum=1)
     network.node.node.blocks_after_submit = 0
     network.run("role propose admin bob --grant --key alice")
-    assert "1 of 3 is no majority" in network.run("role propose admin carol --grant --key alice")[1]
+    assert "1 of 3 is not a majority" in network.run("role propose admin carol --grant --key alice")[1]
 
 
 def test_approvals_warn_of_their_joint_effect(start):
     network = start(administrators=(ALICE, BOB))
     ids = [network.json(f"role propose admin {name} --grant --key alice")["id"] for name in ("carol", "new")]
-    assert "2 of 4 is no majority" in network.run(f"role approve {' '.join(ids)} --key bob")[1]
+    assert "2 of 4 is not a majority" in network.run(f"role approve {' '.join(ids)} --key bob")[1]
 
 
 @pytest.mark.parametrize("version, verbs", [(1, ["propose"]), (2, ["quorum"])])
@@ -172,6 +172,6 @@ def test_guide_for_an_organisation_that_leaves(start, tmp_path):
                 copied["PROPOSAL_ID"] = proposal[1]
         assert find(step.shown, text)
         network.checkpoint()
-    assert ["2 of 4 is no majority" in text for text in warnings] == [True, True]
+    assert ["2 of 4 is not a majority" in text for text in warnings] == [True, True]
     assert quorum_findings(network) == []
     assert network.audit_and_verify("1.png") == ("verified", "verified")

@@ -111,7 +111,7 @@ def test_one_producer_s_key_can_stay_offline(tmp_path: Path, capsys: Capture) ->
     assert granted == {CAROL, FOREIGN}
     capsys.readouterr()
     code, err = failure(capsys, *init(tmp_path / "g.json", "--admin", "alice", "--reserve-producer", "carol"))
-    assert (code, "--admin twice" in err) == (3, True)
+    assert (code, "--producer twice" in err) == (3, True)
 
 
 @pytest.mark.parametrize("version, producers, share", [(2, 3, (2, 3)), (2, 2, (0, 0)), (1, 3, (0, 0))])
