@@ -16,7 +16,7 @@ NAMED_IN_A_LINE: Final = 3
 _REASONS: Final = {
     "no-room": "there is not enough disk space or quota for it",
     "oversized": "it contains an image that exceeds this node's size limit",
-    "lost": "some of its files were lost on this node, or were uploaded to another node",
+    "lost": "this node has lost some of its files, or they were uploaded to another node",
     "unavailable": "no peer serves the missing files",
     "no-peer": "no connected peer can serve complete data sets",
     "waiting": "the missing files have not arrived yet",

@@ -289,7 +289,7 @@ def _other_keys(source: DataDir, layout: DataDir, reading: Access) -> list[str]:
     present = {name: layout.keys / name for name in sorted(saved)}
     return [
         Notice(
-            f"{path} was kept, but differs from the key of the same name in the backup",
+            f"{path} differs from the key of the same name in the backup, and was left unchanged",
             Step(
                 "to import the key from the backup as well, run ",
                 command_in(layout.root, "key", "import", "NEW_NAME", str(source.keys / name)),

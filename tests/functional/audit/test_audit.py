@@ -70,9 +70,7 @@ def test_an_audit_reads_well(image_node: ApiThread, tmp_path: Path, capsys: Capt
     assert run(["audit", str(path / "images" / "00000002.png"), *elsewhere]) == 8
     page = report(capsys)
     assert page.startswith("UNVOUCHED: you have no trust anchor for this chain\n")
-    assert (
-        "next: give the genesis file or the id of the network that you trust, with --trust-network\n" in page
-    )
+    assert "next: specify the genesis file or the id of the network you trust, with --trust-network\n" in page
     assert f"{network} (not confirmed)" in page
 
 
@@ -181,7 +179,7 @@ def test_a_proof_file_is_verified_without_a_node(
     elsewhere = ("--data-dir", str(tmp_path / "elsewhere"))
     assert run(["verify", str(path / "00000001.png"), str(proof), *elsewhere]) == 8
     assert (
-        "(not confirmed)\nnext: give the genesis file or the id of the network that you trust, with --trust-network"
+        "(not confirmed)\nnext: specify the genesis file or the id of the network you trust, with --trust-network"
         in report(capsys)
     )
     assert run(["verify", str(path / "00000002.png"), str(proof), *network]) == 2

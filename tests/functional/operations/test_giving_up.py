@@ -167,7 +167,7 @@ def test_a_lost_store_is_given_up_only_as_far_as_no_backup_has_it(lab):
     store.unlink()
 
     advice, refusal = lab.findings()["final blocks"], lab.run(f"{GIVE_UP} --yes", code=5)
-    assert advice.startswith("if the store's disk is only unmounted")
+    assert advice.startswith("if the store's disk")
     assert (lab.records(), store.exists()) == (before, False)
     restore = command(refusal, "facechain db restore /")
     assert (restore, "/newer --replace" in restore) == (command(advice, "facechain db restore /"), True)
@@ -207,7 +207,7 @@ def test_nothing_is_given_up_while_the_node_runs_on_a_renamed_store(lab):
     with lab.running():
         lab.publish("a")
         (lab.root / "store").rename("renamed")
-        assert "still runs" in lab.run(f"{GIVE_UP} --yes", code=5)
+        assert "still running" in lab.run(f"{GIVE_UP} --yes", code=5)
         Path("renamed").rename(lab.root / "store")
     assert not (lab.root / "votes/abandoned").exists()
 

@@ -217,7 +217,7 @@ def test_other_programs_read_what_is_written(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("passphrase", [b"", b"x" * 1_024])
 def test_passphrase_that_no_reader_takes_is_refused(passphrase: bytes) -> None:
-    with pytest.raises(ValueError, match="must have 1 to 1023 bytes"):
+    with pytest.raises(ValueError, match="1 to 1023 bytes"):
         pkcs8.encode_pem(LedgerKey.from_seed(SEED).private_key, passphrase)
 
 

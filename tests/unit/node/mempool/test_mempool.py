@@ -61,7 +61,7 @@ def test_consecutive_sequences_are_taken_in_and_found(ledger: Ledger, pool: Memp
 
 def test_a_gap_is_refused_and_names_the_expected_sequence(ledger: Ledger, pool: Mempool) -> None:
     fill(pool, ledger, ledger.note(A, 0))
-    with pytest.raises(SequenceGap, match=r"sequence 3 leaves a gap.* from sequence 1 on") as refused:
+    with pytest.raises(SequenceGap, match=r"sequence 3 leaves a gap.* from sequence 1$") as refused:
         pool.add(ledger.note(A, 3), ledger.tip())
     assert refused.value.code == "sequence-gap"
     assert refused.value.expected == 1
