@@ -267,7 +267,7 @@ def test_set_without_its_list_gets_no_zip_and_does_not_verify_as_whole(lab, caps
     with pytest.raises(urllib.error.HTTPError) as refused:
         download_zip(lab.link.batch.hex())
     with refused.value as answer:
-        assert b"not have the batch's file list" in answer.read()
+        assert b"missing the batch's file list" in answer.read()
     with urllib.request.urlopen(str(lab.link)) as page:
         assert b"missing some of the files" in page.read()
     fetch(capsys, str(lab.link), *reader, code=1)
