@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from facechain.media.verdict.results import Detection
     from facechain.node.client.base.errors import ClientError
 
-PROVEN: Final = "this machine generated the same pixels from the registered seed, so this is not a photograph"
+PROVEN: Final = "this machine generated the same pixels from the registered seed; this is not a photograph"
 REFUTED: Final = "the registered model does not produce this image"
 
 

@@ -152,7 +152,7 @@ DAMAGE: Mapping[str, tuple[Callable[[Path], object], str]] = {
     ),
     "another format": (
         lambda path: change_json(path / "batch.json", format="x"),
-        "must have facechain-batch-1",
+        "instead of facechain-batch-1",
     ),
     "no JSON": (lambda path: (path / "batch.json").write_text("{"), "is not valid JSON"),
     "another size": (lambda path: change_json(path / "batch.json", width=33), "the images are 32 x 32"),
