@@ -231,7 +231,7 @@ def test_options_that_do_not_fit_the_source_are_explained(capsys):
         ((*folder, "--per-person", "2"), "only a portrait generator"),
         ((*folder, "--terms", "a\nb"), "single line"),
         (("--generator", "g.onnx", "--with", "sex=male"), "use --generator portraits"),
-        (("--generator", "g.onnx", "--checkpoint", "g.onnx"), "give only --generator"),
+        (("--generator", "g.onnx", "--checkpoint", "g.onnx"), "only --generator"),
         (("--generator", "g.onnx", "--count", "3", "--clusters", "125"), "more clusters than images"),
         (("--generator", "portraits", "--with", "sex=f"), "choose from female, male"),
     ):

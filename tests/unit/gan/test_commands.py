@@ -257,9 +257,7 @@ def test_bad_input_ends_in_one_line_and_exit_code_3(
     monkeypatch.chdir(tmp_path)
     assert run([command, *arguments]) == 3
     said = joined(capsys.readouterr().err)
-    lines = [
-        line for line in said.splitlines() if not line.startswith(("no --reference", "the generator celeba"))
-    ]
+    lines = [line for line in said.splitlines() if not line.startswith(("no --reference", "the celeba-32"))]
     assert len(lines) == 1
     assert lines[0].startswith("error: ")
     assert not (tmp_path / "batch").exists()
