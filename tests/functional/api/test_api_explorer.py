@@ -148,7 +148,7 @@ async def test_image_page_tells_retraction_attestation_and_second_claims() -> No
         await served.node.put(SUBMITTER, payload, header)
         await served.node.seal()
         page = await served.page(f"/image/{first.pixel_hash.hex()}")
-        assert "AI-generated and attested<" in page
+        assert '"badge good">attested<' in page
         assert "All registrations of this image" in page
         own = await served.page(f"/image/{told.pictures[2].pixel_hash.hex()}")
         assert "attested" not in own.split("</h1>", maxsplit=1)[0].split("<h1>")[1]
