@@ -168,6 +168,7 @@ def test_recovery_verifies_every_honest_image_and_none_of_the_thief(seed, monkey
             assert (code, "reproduced it" in text) == (0 if result == "verified" else 7, False), text
             assert net.get(f"images/{digest}")["result"] == result
             badge = 'good">registered as AI-generated<' if result == "verified" else f'bad">{result}<'
-            assert badge in net.page(f"image/{digest}").partition("</h1>")[0]
+            heading = net.page(f"image/{digest}").partition("</h1>")[0]
+            assert (badge in heading, ">attested<" in heading) == (True, False)
         holders = {entry["key"] for entry in net.get("roles")["entries"] if entry["held"]}
         assert holders == {key.public.hex() for key in (ALICE, BOB, PRODUCER, LAB, OTHER, NEW)}

@@ -264,7 +264,7 @@ def test_an_open_or_empty_token_file_is_refused(tmp_path: Path) -> None:
         load_or_create_token(path)
     path.write_text("short")
     path.chmod(0o600)
-    with pytest.raises(TokenFileError, match="must have 32 or more"):
+    with pytest.raises(TokenFileError, match="32 ASCII characters"):
         load_or_create_token(path)
 
 
