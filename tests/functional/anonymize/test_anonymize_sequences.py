@@ -152,7 +152,7 @@ def test_files_for_the_web_are_continued_and_corrected_in_either_size(anonymize)
     result = opened(Path(image["result"]).read_bytes())
     assert (image["result"], result.format, result.size) == ("public/a.jpg", "JPEG", (70, 50))
     assert "1 image already finished" in anonymize(*web, user="second")
-    assert "another choice of --max-size" in anonymize(*web[2:])
+    assert "a different --max-size" in anonymize(*web[2:])
     printed = {"faces": [{"box": image["faces"][0]["box"], "action": "keep"}]}
     for decided, boxes in ((KEEP | COVER_TAG, [[20, 40, 50, 48]]), (printed, [])):
         (image,) = anonymize("--json", *web, name="a.jpg", decided=decided)["images"]
