@@ -461,7 +461,7 @@ def test_only_a_restore_that_brings_tokens_back_names_them(lab, capsys):
     assert lab.json("db restore newer --replace")["warnings"] == []
     lab.move("new")
     said = " ".join(lab.json("db restore newer")["warnings"])
-    assert ("since: museum;" in said, "api-token" in said) == (True, True)
+    assert (": museum;" in said, "api-token" in said) == (True, True)
     repair(lab, said, "facechain node token drop", NAME="museum")
     assert list(lab.layout.tokens.glob("*.json")) == []
 

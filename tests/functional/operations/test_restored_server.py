@@ -133,7 +133,7 @@ def test_abandoning_on_a_new_server_says_that_later_votes_are_unknown(lab):
 def test_restore_names_a_key_that_it_brings_back(lab):
     (lab.layout.keys / "admin.pem").unlink()
     said = lab.restore()
-    assert ("admin.pem is back" in said, "publisher.pem" in said) == (True, False)
+    assert ("admin.pem was restored" in said, "publisher.pem" in said) == (True, False)
 
 
 async def test_a_former_peer_without_newer_blocks_does_not_end_the_wait(monkeypatch):

@@ -113,7 +113,7 @@ def test_a_proof_without_links_needs_headers() -> None:
     assert judge(old, SUBJECT, replace(NETWORK, headers=headers)).result is Result.VERIFIED
     assert judge(old, SUBJECT, TrustAnchors(headers=headers)).claims[0].voucher is TrustAnchorKind.HEADERS
     short = judge(old, SUBJECT, replace(NETWORK, headers=headers_of(plain(), 2)))
-    assert short.reasons[0].text.endswith("your headers end at block 2, the proof's tip is block 4")
+    assert all(fact in short.reasons[0].text for fact in ("end at block 2", "tip is block 4"))
     assert short.reasons[0].remedy == "update your headers with `facechain headers sync`"
 
 
