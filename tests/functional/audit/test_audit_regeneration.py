@@ -306,7 +306,7 @@ def test_produced_folder_of_another_generator_is_reproduced_but_not_proven(image
     assert "5 regenerated" in text
     assert "does not rule out a photograph" in text
     text = said(capsys, "audit", shutil.copytree(BATCH / "images", "plain"), "--regenerate", *generator)
-    assert "the registered model gives 5 images" in text
+    assert "reproduces 5 images" in text
     assert "does not prove that the claim is true" in text
     assert "5 present, 0 regenerated" in said(capsys, "audit", "unnamed", "-v")
     for name in ("images/00000004.png", "metadata.jsonl"):

@@ -115,4 +115,4 @@ def test_short_answer_names_added_files_and_a_step_that_works(image_node, capsys
     (FACES / "README.md").write_bytes((FACES / "README.md").read_bytes().replace(b"\n", b"\r\n"))
     assert "facechain fetch --from" in answer(FACES)
     (FACES / "train_extra.txt").write_text("1 2 3\n")
-    assert "Not exact: the folder also has train_extra.txt, .DS_Store" in answer(FACES)
+    assert "Not exact: the folder also contains train_extra.txt, .DS_Store" in answer(FACES)

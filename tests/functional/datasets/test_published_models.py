@@ -120,7 +120,7 @@ def test_stranger_with_only_the_link_regenerates_a_trained_model_offline(
     monkeypatch.setattr("socket.socket.connect", lambda *_: pytest.fail("verify opened a connection"))
     assert "fetch LINK --include-model" in said("verify got --regenerate", 8)
     text = said("verify got --regenerate --generator got/generator.safetensors")
-    assert "the registered model gives 2 images" in text
+    assert "reproduces 2 images" in text
     assert "does not rule out a photograph" in text
     assert not re.search("Proven|Not checked", text)
 

@@ -339,8 +339,8 @@ def test_limit_of_links_is_announced_and_headers_lead_past_it(start, monkeypatch
     net = start(version=3)
     net.json("key rotate new --key alice")
     net.checkpoint(BOB, CAROL)
-    assert "1 of at most 1" in doctor(net)["proofs"].found
-    assert "1 of at most 1" in net.run("key rotate newer --key bob")[1]
+    assert "(the limit is 1)" in doctor(net)["proofs"].found
+    assert "(the limit is 1)" in net.run("key rotate newer --key bob")[1]
     net.register(LAB, 1)
     net.checkpoint(NEW, CAROL)
     assert "headers sync" in doctor(net)["proofs"].cure

@@ -249,9 +249,9 @@ def test_options_that_do_not_fit_rounds_are_refused_at_once(capsys):
     for options, words in {
         "--every 10": "is not a duration",
         "--every 9999999999d": "at most 366d",
-        "--every 1m --seed 7": "--seed describes one batch",
-        "--batches 2 --first 8": "--first describes one batch",
-        "--batches 2 --images .": "--images describes one batch",
+        "--every 1m --seed 7": "--seed applies to a single batch",
+        "--batches 2 --first 8": "--first applies to a single batch",
+        "--batches 2 --images .": "--images applies to a single batch",
         "--every 1m --no-submit": "would fill the disk",
         "--keep 2": "use it with --every",
         "--keep 2 --batches 3 --no-submit": "without --no-submit",
@@ -438,7 +438,7 @@ def test_round_waits_for_labels_that_the_node_refuses(produce, clock, tmp_path):
         patch.setattr(ImageFileStore, "keep_labels", disk_full)
         clock.actions = [patch.undo]
         (made,), log = produce("--batches", "1", "--keep", "0", "--expression", "--publish-labels")
-    assert "trying again: the published labels of out/batch-000001 were not uploaded" in log
+    assert "try again: the published labels of out/batch-000001 were not uploaded" in log
     assert (made["receipt"]["objects"], folders()) == ({"sent": 4, "labels": "held"}, [])
     assert len(list(tmp_path.glob("objects/labels/*/*"))) == 1
 

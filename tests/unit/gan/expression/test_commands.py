@@ -133,7 +133,7 @@ def test_training_faces_alone_are_evaluated_when_asked_for_only(tmp_path: Path, 
 
 def test_a_usage_that_does_not_occur_is_refused(expression_data: Path, expression_run: Path) -> None:
     result = invoke("evaluate", "--data", expression_data, "--classifier", expression_run, "--usage", "Test")
-    assert "usage Test; choose with --usage from 14 PublicTest, 70 Training" in str(result.exception)
+    assert "usage Test; use --usage to choose from 14 PublicTest, 70 Training" in str(result.exception)
 
 
 def test_synthetic_faces_get_a_distribution_and_never_an_accuracy(
