@@ -130,7 +130,7 @@ def with_terms(folder: BatchFolder, terms: str | None) -> BatchFolder:
         own = next((dict(stage.details).get(TERMS) for stage in stages if stage.label == label), None)
         text = joined_terms(own, terms.strip()) or ""
         if not (terms.strip() and terms.isprintable() and len(text.encode()) <= MAX_VALUE_BYTES):
-            raise UsageError(f"the terms must be one line of text with at most {MAX_VALUE_BYTES} bytes")
+            raise UsageError(f"the terms must be a single line of text, at most {MAX_VALUE_BYTES} bytes long")
         stages, marked = mark_terms(stages, label, text)
         model = model or marked
     return replace(folder, stages=stages, model=model)

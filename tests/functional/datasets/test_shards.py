@@ -82,7 +82,7 @@ def test_hosted_folder_its_archive_and_one_shard_verify(image_node, capsys):
     ):
         text = said(capsys, command, form)
         assert all(
-            part in text for part in ("6 images", "Unchanged", "4 shards", "not looked into: train.rec")
+            part in text for part in ("6 images", "Unchanged", "4 shards", "without being opened: train.rec")
         )
     for name in PACKERS:
         text = said(capsys, "verify", f"ours/{name}", "--batch", receipt["link"], "--data-dir", "stranger")

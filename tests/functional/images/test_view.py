@@ -116,8 +116,8 @@ def test_a_grant_needs_the_author_a_viewer_and_a_key(ready: dict[str, Any], caps
     refused(capsys, 1, "does not have the viewer role", *grant(ready, viewer="carol"))
     refused(capsys, 5, "unknown-reference", *grant(ready, batch="ab" * 32))
     refused(capsys, 3, "BATCH must be 64 hex digits", *grant(ready, batch="ab"))
-    refused(capsys, 3, "must have 32 bytes, not 31", *grant(ready, content=str(folder / "short.key")))
-    refused(capsys, 3, "must have 32 bytes, not more", *grant(ready, content=str(folder / "long.key")))
+    refused(capsys, 3, "32 bytes long, not 31", *grant(ready, content=str(folder / "short.key")))
+    refused(capsys, 3, "32 bytes long, not more", *grant(ready, content=str(folder / "long.key")))
     refused(capsys, 5, "other users (mode 0644)", *grant(ready, content=str(folder / "open.key")))
 
 
