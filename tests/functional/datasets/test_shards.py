@@ -86,7 +86,7 @@ def test_hosted_folder_its_archive_and_one_shard_verify(image_node, capsys):
         )
     for name in PACKERS:
         text = said(capsys, "verify", f"ours/{name}", "--batch", receipt["link"], "--data-dir", "stranger")
-        assert ("1 shard has the bytes" in text, "Unchanged" in text) == (True, False)
+        assert ("1 shard has the contents" in text, "Unchanged" in text) == (True, False)
     assert (
         json.loads(Path("ours/facechain.registration").read_text())["format"]
         == "facechain-registration-shards-1"
