@@ -178,11 +178,11 @@ class Node:
         self._started = time.monotonic()
         self.chain_writer.moved.subscribe(self._on_update)
         self.chain_writer.moved.subscribe(self.reorgs.on_update)
-        self.chain_writer.blocks_taken.subscribe(self.reorgs.look)
-        chain.checkpoint_located.subscribe(self.reorgs.look)
+        self.chain_writer.blocks_taken.subscribe(self.reorgs.check_refused_branches)
+        chain.checkpoint_located.subscribe(self.reorgs.check_refused_branches)
         self.chain_writer.blocks_taken.subscribe(self.version_watch.on_blocks)
         self.chain_writer.trouble_changed.subscribe(self._on_trouble)
-        self.reorgs.look()
+        self.reorgs.check_refused_branches()
         self.hub.work.equivocations.tell = self.events.publish
         if self.miner is not None:
             self.hub.work.on_admitted = self.miner.on_statements

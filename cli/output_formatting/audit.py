@@ -147,7 +147,7 @@ def audit_json(audit: Audit) -> dict[str, Any]:
             "path": image.path,
             "file_hash": image.file_hash.hex(),
             "pixel_hash": None if image.pixel_hash is None else image.pixel_hash.hex(),
-            "look": image.look.hex(),
+            "look": image.phash.hex(),
         },
         "network_trusted": audit.network_trusted,
         "searched": None if search is None else search.facts(),

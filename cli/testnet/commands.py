@@ -376,7 +376,7 @@ def _watch(network: TrialNetwork, refresh: Callable[[], None], report: Callable[
 
 def _show(network: TrialNetwork, *, as_json: bool) -> tuple[NodeSnapshot, ...]:
     """Poll the nodes, print their status and return it. The format is JSON, a terminal table or plain columns."""
-    views = network.look()
+    views = network.poll_nodes()
     branches = branches_of(views)
     if as_json:
         emit(status_tables.as_json(network.record, views, branches), as_json=True, lines=())
@@ -406,7 +406,7 @@ def _live_display(network: TrialNetwork) -> Iterator[tuple[Callable[[], None], C
     with Live(auto_refresh=False) as screen:
 
         def redraw() -> None:
-            views = network.look()
+            views = network.poll_nodes()
             size = screen.console.size
             tables = status_tables.status_tables_for_terminal(
                 network.record, views, branches_of(views), width=size.width, height=size.height - 1

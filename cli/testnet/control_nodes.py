@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from facechain.cli.errors import CheckFailedError, CommandError, NotFoundError, RefusedError
+from facechain.consensus.base.renamed import old_methods
 from facechain.media.system.processes import ProcessId, wait_for_end
 from facechain.media.system.signals import posix_signal
 
@@ -54,6 +55,7 @@ WITNESS_PACE: Final = ("--every", "4", "--depth", "2")
 Until = Callable[[tuple[NodeSnapshot, ...]], bool | Awaitable[bool]]
 
 
+@old_methods(look="poll_nodes")
 class TrialNetwork:
     """Starts, stops and queries the node processes of a local test network.
 
@@ -248,7 +250,7 @@ class TrialNetwork:
             child.poll()  # reap the child if it has exited
         return process is not None and process.runs(str(self.record.data_dir(name).root))
 
-    def look(self) -> tuple[NodeSnapshot, ...]:
+    def poll_nodes(self) -> tuple[NodeSnapshot, ...]:
         """Poll all nodes for their status concurrently. Raises NotFoundError if the network was taken down."""
         self.reload()
         return asyncio.run(self._poll())

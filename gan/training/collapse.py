@@ -5,6 +5,7 @@ from __future__ import annotations
 import numpy as np
 from numpy.typing import NDArray
 
+from facechain.consensus.base.renamed import old_methods
 from facechain.gan.errors import CollapseError
 
 COLLAPSED_SHARE = 0.05
@@ -20,6 +21,7 @@ def variety(images: NDArray[np.uint8]) -> float:
     return float(images.astype(np.float32).std(axis=0).mean())
 
 
+@old_methods(look="check_samples")
 class CollapseWatch:
     """Compares the variety of generated samples with that of real faces at every checkpoint.
 
@@ -33,7 +35,7 @@ class CollapseWatch:
         self._grace_images = grace_images
         self._collapsed = 0
 
-    def look(self, samples: NDArray[np.uint8], *, images_seen: int) -> float:
+    def check_samples(self, samples: NDArray[np.uint8], *, images_seen: int) -> float:
         """Check generated `samples` for mode collapse, and return their variety relative to real faces.
 
         A result of 1 means that they differ from each other as much as real faces do.

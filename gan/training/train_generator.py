@@ -387,7 +387,7 @@ class TrainingRun:
         write_file(self.folder / SAMPLES / f"{seen:0{NAME_DIGITS}d}.png", grid)
         events.write_grid(np.asarray(Image.open(io.BytesIO(grid))), images_seen=seen)
         loss_curves(read_stats(self.folder), self.folder / LOSSES_FILE)
-        self._variety = round(self._collapse.look(samples, images_seen=seen), 4)
+        self._variety = round(self._collapse.check_samples(samples, images_seen=seen), 4)
         write_file(folder / VARIETY_FILE, canonical_json({"share_of_real_faces": self._variety}))
 
     def verdict(self) -> RunVerdict:

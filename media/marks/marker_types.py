@@ -65,6 +65,11 @@ class MarkedImageData:
     is_composite: bool = False
     """Whether the new manifest declares the image only partly AI-generated."""
 
+    @property
+    def phash(self) -> bytes:
+        """The perceptual hash. It is the same as `look`, under its usual name."""
+        return self.look
+
     @classmethod
     def of(cls, data: bytes, notes: tuple[str, ...], pixels: Pixels, registration: dict[str, str]) -> Self:
         """Bundle a marked file with its pixels and hashes.
@@ -73,6 +78,6 @@ class MarkedImageData:
         wrote into the file's C2PA manifest.
         """
         stated = registration.get(PERCEPTUAL_HASH_KEY)
-        look = perceptual_hash(pixels) if stated is None else bytes.fromhex(stated)
+        phash = perceptual_hash(pixels) if stated is None else bytes.fromhex(stated)
         digest = bytes.fromhex(registration["pixel_hash"])
-        return cls(data=data, notes=notes, pixels=pixels, pixel_hash=digest, look=look)
+        return cls(data=data, notes=notes, pixels=pixels, pixel_hash=digest, look=phash)

@@ -87,7 +87,9 @@ def find_cutouts(image: Pixels) -> dict[QueryHash, Cutout]:
     if min(rgb.shape[:2]) < SIDE_MIN:
         return {}
     hashed = ((_estimated_hash(item), item) for item in islice(_cutouts(rgb), CUTOUTS_MAX))
-    return {QueryHash(change=item.change, look=look): item for look, item in hashed if is_distinctive(look)}
+    return {
+        QueryHash(change=item.change, look=phash): item for phash, item in hashed if is_distinctive(phash)
+    }
 
 
 def _cutouts(rgb: Array) -> Iterator[Cutout]:

@@ -16,6 +16,7 @@ import math
 from functools import cache, lru_cache
 from typing import TYPE_CHECKING, Any
 
+from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.payloads import PERCEPTUAL_BYTES
 
 if TYPE_CHECKING:
@@ -82,7 +83,7 @@ def perceptual_hashes(images: NDArray[np.uint8]) -> list[bytes]:
     """Return the 32-byte perceptual hash of each image in a uint8 array of shape (n, height, width, 3)."""
     count = max(1, IMAGES_AT_ONCE * GRID**2 // max(GRID**2, images.shape[1] * images.shape[2]))
     groups = (images[start : start + count] for start in range(0, len(images), count))
-    return [look for group in groups for look in _hash_group(group)]
+    return [phash for group in groups for phash in _hash_group(group)]
 
 
 def _hash_group(images: NDArray[np.uint8]) -> list[bytes]:
@@ -96,13 +97,14 @@ def _hash_group(images: NDArray[np.uint8]) -> list[bytes]:
     return [row.tobytes() for row in np.packbits(2 * low > middle[:, None], axis=1)]
 
 
-def is_distinctive(look: bytes) -> bool:
+@old_keywords(look="phash")
+def is_distinctive(phash: bytes) -> bool:
     """Return whether a perceptual hash has enough information to search by.
 
     A normal hash has half of its 256 bits set. The hash of a flat or striped image has almost none set, and
     would match any other such image.
     """
-    return int.from_bytes(look, "big").bit_count() > MATCH_DISTANCE
+    return int.from_bytes(phash, "big").bit_count() > MATCH_DISTANCE
 
 
 def hamming(left: bytes, right: bytes) -> int:

@@ -29,8 +29,8 @@ def hash_plain_images(files: Sequence[bytes]) -> Iterator[tuple[int, Pixels, byt
             by_size.setdefault((pixels.height, pixels.width), {})[start + position] = pixels
         for size, images in by_size.items():
             samples = np.frombuffer(b"".join(image.rgb for image in images.values()), np.uint8)
-            looks = perceptual_hashes(samples.reshape(-1, *size, 3))
-            yield from zip(images, images.values(), looks, strict=True)
+            phashes = perceptual_hashes(samples.reshape(-1, *size, 3))
+            yield from zip(images, images.values(), phashes, strict=True)
 
 
 def pixel_hashes(files: Sequence[bytes]) -> dict[int, bytes]:

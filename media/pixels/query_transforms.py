@@ -90,6 +90,11 @@ class QueryHash:
     look: bytes
 
     @property
+    def phash(self) -> bytes:
+        """The perceptual hash. It is the same as `look`, under its usual name."""
+        return self.look
+
+    @property
     def match_distance(self) -> int:
         """The greatest Hamming distance at which this hash matches a registered image."""
         return _DISTANCES.get(self.change, TRANSFORM_DISTANCE)
@@ -107,12 +112,12 @@ def query_hashes(pixels: Pixels, *, shown: bytes | None = None) -> tuple[QueryHa
     changes, spectra = zip(*_transformed_spectra(pixels.to_array()), strict=True)
     hashes = (perceptual_hash(pixels), *_hashes(np.stack(spectra)))
     found = [
-        QueryHash(change=change, look=look)
-        for change, look in zip((QueryTransform.NONE, *changes), hashes, strict=True)
+        QueryHash(change=change, look=phash)
+        for change, phash in zip((QueryTransform.NONE, *changes), hashes, strict=True)
     ]
     if shown is not None and shown != hashes[0]:
         found.insert(1, QueryHash(change=QueryTransform.NONE, look=shown))
-    return tuple(item for item in found if is_distinctive(item.look))
+    return tuple(item for item in found if is_distinctive(item.phash))
 
 
 def displayed_perceptual_hash(data: bytes) -> bytes | None:

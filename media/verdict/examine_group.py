@@ -24,7 +24,7 @@ def examine_plain(files: Sequence[tuple[str, bytes]]) -> Iterator[tuple[int, Aud
 
     Each item of `files` is a pair of a file's name and its bytes.
     """
-    for position, pixels, look in hash_plain_images([data for _, data in files]):
+    for position, pixels, phash in hash_plain_images([data for _, data in files]):
         (name, data), is_png = files[position], pixels.media_type == PNG.media_type
         # The decoder of plain PNG files has accounted for every byte.
         may_hold_more = not is_png and max(pixels.width, pixels.height) <= EXAMINED_SIDE_PIXELS_MAX
@@ -32,7 +32,7 @@ def examine_plain(files: Sequence[tuple[str, bytes]]) -> Iterator[tuple[int, Aud
             path=name,
             file_hash=file_hash(data),
             pixel_hash=pixel_hash(pixels),
-            look=look,
+            look=phash,
             note=None,
             is_lossy=not is_png,
             pixels=pixels,

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
+from facechain.consensus.base.renamed import old_keywords
+
 if TYPE_CHECKING:
     from facechain.consensus.audit.evidence_verification import Subject
     from facechain.media.pixels.pixel_hashing import Pixels
@@ -48,6 +50,11 @@ class AuditedImage:
     """Whether the file is a PNG with nothing but pixels, as `fetch` writes one. Only the audit of a data set checks it."""
 
     @property
+    def phash(self) -> bytes:
+        """The perceptual hash. It is the same as `look`, under its usual name."""
+        return self.look
+
+    @property
     def digest(self) -> bytes:
         """The hash to look up first: the pixel hash if there is one, else the file hash."""
         return self.pixel_hash or self.file_hash
@@ -71,7 +78,7 @@ class AuditedImage:
 
         if self.pixels is not None:
             return query_hashes(self.pixels, shown=self.shown)
-        return (QueryHash(change=QueryTransform.NONE, look=self.look),) if is_distinctive(self.look) else ()
+        return (QueryHash(change=QueryTransform.NONE, look=self.phash),) if is_distinctive(self.phash) else ()
 
     def read_watermark(self, trustmarks: TrustMarkReader | None = None) -> Watermark | None:
         """Return the watermark in the image's pixels, or None if none is found. This is slow, so call it in a thread.
@@ -136,14 +143,15 @@ def examine_image(data: bytes, name: str) -> AuditedImage:
         if found is None:
             raise
         pixels, note = found, error.got
-    image = hash_image(data, name, pixels, look=perceptual_hash(pixels), note=note)
+    image = hash_image(data, name, pixels, phash=perceptual_hash(pixels), note=note)
     if max(pixels.width, pixels.height) > EXAMINED_SIDE_PIXELS_MAX:
         return image
     return replace(image, further_data=find_further_data(data))
 
 
-def hash_image(data: bytes, name: str, pixels: Pixels, *, look: bytes, note: str | None) -> AuditedImage:
-    """Build an `AuditedImage` from a file, its decoded pixels and its perceptual hash `look`.
+@old_keywords(look="phash")
+def hash_image(data: bytes, name: str, pixels: Pixels, *, phash: bytes, note: str | None) -> AuditedImage:
+    """Build an `AuditedImage` from a file, its decoded pixels and its perceptual hash `phash`.
 
     `note` says why the image cannot be registered. If it is given, no pixel hash is computed.
     """
@@ -154,7 +162,7 @@ def hash_image(data: bytes, name: str, pixels: Pixels, *, look: bytes, note: str
         path=name,
         file_hash=file_hash(data),
         pixel_hash=None if note else pixel_hash(pixels),
-        look=look,
+        look=phash,
         note=note,
         is_lossy=note is None and is_known_by_file(data),
         pixels=pixels,

@@ -236,7 +236,7 @@ class ActiveChain(ChainReading):
 
         None if there is no such block, or if its branch forks off too far back for this node to follow.
         """
-        call = self._switch.look(self.votes.final, self.lowest_fork)
+        call = self._switch.find_pending(self.votes.final, self.lowest_fork)
         return None if call is None or call.is_refused else call
 
     def take_votes(self, votes: Iterable[Statement]) -> None:

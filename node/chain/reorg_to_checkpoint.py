@@ -9,12 +9,14 @@ work. It refuses, and alerts the operator, if the switch would undo an earlier c
 from __future__ import annotations
 
 from facechain.consensus.base.errors import RuleViolation
+from facechain.consensus.base.renamed import old_methods
 from facechain.consensus.chain import BlockTree, HeaderNode
 from facechain.node.sync.limits_and_peer_state import PendingCheckpoint
 
 from .checkpoint_votes import BlockPlace
 
 
+@old_methods(look="find_pending")
 class CheckpointSwitch:
     """Decides whether the node must switch branch to reach the block that administrators declared final.
 
@@ -27,7 +29,7 @@ class CheckpointSwitch:
         self._max_reorg = max_reorg
         self._last: tuple[object, PendingCheckpoint | None] = (None, None)
 
-    def look(self, final: BlockPlace | None, lowest_fork: int) -> PendingCheckpoint | None:
+    def find_pending(self, final: BlockPlace | None, lowest_fork: int) -> PendingCheckpoint | None:
         """Return the branch switch that would bring the node to a checkpoint, or None if none is needed.
 
         `final` is the height and hash of the checkpoint's block. The switch is marked as refused if its
@@ -64,7 +66,7 @@ class CheckpointSwitch:
         The node refuses if the block's branch forks below the height `lowest_fork`, or if switching would
         undo more blocks than the operator allows.
         """
-        call = self.look(final, lowest_fork)
+        call = self.find_pending(final, lowest_fork)
         return () if call is None or call.node is None or not call.is_refused else (call.node,)
 
     def held(self, final: BlockPlace | None) -> int:

@@ -18,6 +18,7 @@ from dataclasses import dataclass, replace
 from itertools import takewhile
 from typing import Final
 
+from facechain.consensus.base.renamed import old_methods
 from facechain.consensus.chain import HeaderNode
 from facechain.node.mempool import Drop
 
@@ -66,6 +67,7 @@ class ReorgCounts:
     """Number of branches that would have won, but that this node refused because they forked off too far back."""
 
 
+@old_methods(look="check_refused_branches")
 class ReorgWatch:
     """Counts a chain's reorganisations and raises alarms. Use it only on the event loop's thread."""
 
@@ -116,7 +118,7 @@ class ReorgWatch:
                 right=self._chain.tree.tip.hash,
             )
 
-    def look(self) -> None:
+    def check_refused_branches(self) -> None:
         """Raise an alarm for each new, better branch that this node refuses to follow."""
         present = {self._first_above_fork(node): node for node in self._chain.refused_candidates()}
         fresh = [(first, node) for first, node in present.items() if first.hash not in self._forks]

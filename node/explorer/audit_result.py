@@ -58,7 +58,7 @@ def audit_view(snapshot: ChainSnapshot, upload: Upload, lookup: Lookup | None) -
         "height": snapshot.height,
         "threshold": LOOK_MATCH_DISTANCE,
         "change": "",
-        "look_bits": LOOK_BITS,
+        "phash_bits": LOOK_BITS,
         "pairs_measured": LOOK_PAIRS_MEASURED,
         "upload": upload,
         "verdict": Verdict("unreadable"),
@@ -70,7 +70,7 @@ def audit_view(snapshot: ChainSnapshot, upload: Upload, lookup: Lookup | None) -
         "claims": [],
         "nearest": [],
     }
-    if lookup is None or upload.look is None:
+    if lookup is None or upload.phash is None:
         return view
     judgement, match = lookup.judgement, lookup.match
     view |= {"verdict": Verdict(judgement.result.value), "judgement": judgement, "match": match}
@@ -84,7 +84,7 @@ def audit_view(snapshot: ChainSnapshot, upload: Upload, lookup: Lookup | None) -
     if claims:
         is_by_pixels = upload.pixel_hash is not None and claims[0]["pixel_hash"] == upload.pixel_hash.hex()
         return view | {"matched": "pixels" if is_by_pixels else "file", "claims": claims}
-    nearest = search_perceptual_hash(snapshot, upload.look, max_distance=LOOK_BITS, limit=NEAREST_SHOWN)[0]
+    nearest = search_perceptual_hash(snapshot, upload.phash, max_distance=LOOK_BITS, limit=NEAREST_SHOWN)[0]
     return view | {"nearest": [{"distance": bits, "claim": claim_view(snapshot, at)} for bits, at in nearest]}
 
 
@@ -110,7 +110,7 @@ def audit(snapshot: ChainSnapshot, upload: Upload, asked: Search | None = None) 
     judgement = judge_hashes(
         snapshot, Subject(pixel_hash=upload.pixel_hash, file_hash=upload.file_hash), asked
     )
-    wanted = [HashQuery(look=item.look, max_distance=item.match_distance) for item in upload.readings]
+    wanted = [HashQuery(look=item.phash, max_distance=item.match_distance) for item in upload.readings]
     nearest = [] if judgement.claims or not wanted else search_perceptual_hashes(snapshot, wanted, limit=1)[0]
     if not nearest or (claim := load_claim(snapshot, nearest[0].place)) is None:
         return audit_view(snapshot, upload, Lookup(judgement=judgement))

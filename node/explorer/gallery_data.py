@@ -17,7 +17,7 @@ from facechain.consensus.enums_and_permissions import Role, StageType
 from facechain.consensus.image_records import NO_CLUSTER, RECORD_BYTES
 from facechain.consensus.payloads import Stage
 from facechain.media.dataset.built_in_models import facts_of
-from facechain.media.pixels.perceptual_hashing import HASH_BYTES as LOOK_BYTES
+from facechain.media.pixels.perceptual_hashing import HASH_BYTES as PHASH_BYTES
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.views.accounts import role_entries
@@ -122,9 +122,9 @@ class Gallery:
         import numpy as np
 
         column = self._snapshot.chain.reader.get(Table.LOOKS, place.encode())
-        looks = None if column is None else np.frombuffer(column, np.uint8).reshape(-1, LOOK_BYTES)
+        phashes = None if column is None else np.frombuffer(column, np.uint8).reshape(-1, PHASH_BYTES)
         found = []
-        for name, numbers, spread in rank_by_typicality(clusters_of(opened), looks):
+        for name, numbers, spread in rank_by_typicality(clusters_of(opened), phashes):
             middle = next(verified_indexes(map(int, numbers[:TRIED_MAX]), opened, self._faces), None)
             found.append(
                 {
@@ -186,25 +186,26 @@ def clusters_of(opened: CachedBatch) -> NDArray[np.uint16]:
     return records[:, -2:].copy().view(">u2")[:, 0].astype(np.uint16)
 
 
+@old_keywords(looks="phashes")
 def rank_by_typicality(
-    clusters: NDArray[np.uint16], looks: NDArray[np.uint8] | None
+    clusters: NDArray[np.uint16], phashes: NDArray[np.uint8] | None
 ) -> Iterator[tuple[int, NDArray[np.intp], float | None]]:
     """Rank the images in each cluster (group of similar images) from most to least typical.
 
-    `clusters` has each image's cluster number, and `looks` has each image's perceptual hash. A cluster's
+    `clusters` has each image's cluster number, and `phashes` has each image's perceptual hash. A cluster's
     centre is the bitwise majority of its hashes. An image is more typical the fewer bits its hash differs
     from the centre.
 
     Yields (cluster number, the images' positions in the batch in ranked order, their mean distance from the
-    centre in bits). If `looks` is None, the images keep their order and the distance is None.
+    centre in bits). If `phashes` is None, the images keep their order and the distance is None.
     """
     import numpy as np
 
     order = np.argsort(clusters, kind="stable")
     names, starts, sizes = np.unique(clusters[order], return_index=True, return_counts=True)
     spreads: list[float | None] = [None] * len(names)
-    if looks is not None:
-        own = looks[order]
+    if phashes is not None:
+        own = phashes[order]
         bits = np.split(np.unpackbits(own, axis=1), starts[1:])
         ones = np.stack([each.sum(axis=0, dtype=np.uint32) for each in bits])
         middles = np.packbits(2 * ones >= sizes[:, np.newaxis], axis=1)

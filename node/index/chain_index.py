@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 from typing import Protocol, TypeVar, cast
 
 from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.renamed import old_methods
 from facechain.consensus.block import Body, SealedHeader
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.image_records import Records
@@ -229,6 +230,7 @@ def pick_statement(statements: Sequence[Statement | None], place: Place) -> Stat
     return statements[place.index]
 
 
+@old_methods(looks="phashes")
 class ChainReader:
     """Answers queries about the active chain from one snapshot of the store."""
 
@@ -435,7 +437,7 @@ class ChainReader:
         found = find(self.reader, table, digest, limit=limit, runs=runs)
         return tuple(RecordPlace.decode(place) for place in found)
 
-    def looks(self, first_height: int = 0) -> Iterator[tuple[Place, bytes]]:
+    def phashes(self, first_height: int = 0) -> Iterator[tuple[Place, bytes]]:
         """Yield each batch's position and its images' concatenated perceptual hashes, from `first_height` up.
 
         Batches without perceptual hashes are skipped.

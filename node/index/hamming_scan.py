@@ -34,6 +34,11 @@ class HashQuery:
     look: bytes
     max_distance: int
 
+    @property
+    def phash(self) -> bytes:
+        """The perceptual hash. It is the same as `look`, under its usual name."""
+        return self.look
+
 
 @dataclass(frozen=True, slots=True, order=True)
 class HashMatch:
@@ -140,7 +145,7 @@ def _compare(
     least = np.full(len(hashes), 8 * HASH_BYTES + 1, dtype=np.uint16)
     nearest = np.full(len(hashes), -1, dtype=np.int16)
     for number, item in enumerate(wanted):
-        apart = np.bitwise_count(words ^ np.frombuffer(item.look, dtype=np.uint64)[:, None])
+        apart = np.bitwise_count(words ^ np.frombuffer(item.phash, dtype=np.uint64)[:, None])
         # A count of up to 128 bits fits into a byte, but 256 does not.
         distances = np.add(apart[0] + apart[1], apart[2] + apart[3], dtype=np.uint16)
         near = np.flatnonzero(distances <= item.max_distance)

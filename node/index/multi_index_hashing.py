@@ -17,6 +17,8 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
+from facechain.consensus.base.renamed import old_keywords
+
 Hashes = NDArray[np.uint64]
 """256-bit perceptual hashes, as an array of shape (n, 4)."""
 
@@ -74,15 +76,16 @@ class MultiIndex:
         keys &= np.uint64((1 << self._bits) - 1)
         return keys.view(np.int64)
 
-    def within(self, look: bytes, max_distance: int) -> tuple[NDArray[np.uint32], NDArray[np.uint32]] | None:
-        """Find the hashes that differ from the perceptual hash `look` in at most `max_distance` bits.
+    @old_keywords(look="phash")
+    def within(self, phash: bytes, max_distance: int) -> tuple[NDArray[np.uint32], NDArray[np.uint32]] | None:
+        """Find the hashes that differ from the perceptual hash `phash` in at most `max_distance` bits.
 
         Returns their row numbers, which may repeat, and their distances. Returns None instead if comparing
         every hash would be faster than using the tables.
         """
         if max_distance // TABLES > KEY_RADIUS_MAX:
             return None
-        wanted = np.frombuffer(look, np.uint64).reshape(1, 4)
+        wanted = np.frombuffer(phash, np.uint64).reshape(1, 4)
         buckets = []
         for table in range(TABLES):
             # If every key differed in more than its radius, the sum would exceed the distance.

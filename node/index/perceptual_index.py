@@ -67,7 +67,9 @@ class HashIndex:
             finally:
                 self._updating.release()
         segments = self._segments_on(chain)
-        found, scanned, _ = find_near(chain.looks(_next_height(segments)), wanted, limit=limit, oldest=oldest)
+        found, scanned, _ = find_near(
+            chain.phashes(_next_height(segments)), wanted, limit=limit, oldest=oldest
+        )
         found += (near for segment in segments for near in segment.nearest(wanted, limit, oldest=oldest))
         nearest: dict[RecordPlace, HashMatch] = {}
         for near in sorted(found, key=match_order(oldest=oldest)):
@@ -113,7 +115,7 @@ def _new_blocks(chain: ChainReader, first_height: int, hashes_max: int) -> tuple
     Returns the height of the last block that fits, and the number of perceptual hashes up to it.
     """
     last_height, count = first_height, 0
-    for height, batches in groupby(chain.looks(first_height), key=lambda batch: batch[0].height):
+    for height, batches in groupby(chain.phashes(first_height), key=lambda batch: batch[0].height):
         more = sum(len(column) for _, column in batches) // HASH_BYTES
         if count + more > hashes_max:
             break

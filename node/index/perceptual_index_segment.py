@@ -48,7 +48,7 @@ class Segment:
         """Load and index the perceptual hashes of a range of blocks. `count` is the number of hashes in them."""
         octets = np.empty(count * HASH_BYTES, np.uint8)
         heights, statements, first_rows, filled = array("q"), array("I"), array("I"), 0
-        for place, column in chain.looks(first_height):
+        for place, column in chain.phashes(first_height):
             if place.height > last_height:
                 break
             heights.append(place.height)
@@ -96,7 +96,7 @@ class Segment:
         found: list[tuple[int, int, int]] = []
         scanned: list[int] = []
         for number, item in enumerate(wanted):
-            near = None if self.tables is None else self.tables.within(item.look, item.max_distance)
+            near = None if self.tables is None else self.tables.within(item.phash, item.max_distance)
             if near is None:
                 scanned.append(number)
                 continue

@@ -54,7 +54,9 @@ class Faces:
         self.images = [face for faces in sets for face in faces]
         self.registered = [describe(encoded(Image.fromarray(face), compress_level=0)) for face in self.images]
         self.files = {item.file_hash: item.data for item in self.registered}
-        self.hashes = np.frombuffer(b"".join(item.look for item in self.registered), np.uint64).reshape(-1, 4)
+        self.hashes = np.frombuffer(b"".join(item.phash for item in self.registered), np.uint64).reshape(
+            -1, 4
+        )
 
     def portraits(self, name, variety, count, scene=0):
         path = self.options.cache / f"{name}-{variety}-{scene}-{count}.npy"
@@ -75,7 +77,7 @@ class Faces:
             yield variety, map(Image.fromarray, self.portraits("unregistered", variety, STRANGERS))
 
     async def search_looks(self, asked, *, limit):
-        wanted = [HashQuery(look=look, max_distance=distance) for look, distance in asked]
+        wanted = [HashQuery(look=phash, max_distance=distance) for phash, distance in asked]
         matches = (
             PerceptualMatch(
                 distance=distance,

@@ -53,7 +53,7 @@ def cpu_seconds(pid):
 def tiny_picture(name: str) -> Picture:
     image = Image.frombytes("RGB", (5, 2), seed(name)[:30])
     data, pixels = encoded(image), pixel_hash(Pixels.from_pillow(image))
-    return Picture(data=data, pixel_hash=pixels, file_hash=file_hash(data), look=pixels)
+    return Picture(data=data, pixel_hash=pixels, file_hash=file_hash(data), phash=pixels)
 
 
 def build(folder: Path, sizes: list[int]) -> dict[int, tuple[bytes, list[Picture]]]:

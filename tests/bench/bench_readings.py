@@ -118,8 +118,8 @@ def changed_copies(images: Images, change: Change) -> Iterator[Image.Image]:
 
 def _apart(readings: tuple[QueryHash, ...], registered: NDArray[np.float32]) -> NDArray[np.float32]:
     """Return the distance of each reading from each registered look."""
-    looks = np.frombuffer(b"".join(item.look for item in readings), np.uint8).reshape(-1, 32)
-    own = np.unpackbits(looks, axis=1).astype(np.float32)
+    phashes = np.frombuffer(b"".join(item.phash for item in readings), np.uint8).reshape(-1, 32)
+    own = np.unpackbits(phashes, axis=1).astype(np.float32)
     found: NDArray[np.float32] = own.sum(axis=1)[:, None] + registered.sum(axis=1) - 2 * own @ registered.T
     return found
 
@@ -129,10 +129,10 @@ def find_copies(images: Images, change: Change) -> dict[str, float]:
 
     `same`, `changed` and `different` are what the comparison makes of those that are found.
     """
-    looks = bits(images).astype(np.float32)
+    phashes = bits(images).astype(np.float32)
     found: Counter[str] = Counter()
     for number, copy in enumerate(map(pixels_of, changed_copies(images, change))):
-        apart = _apart(query_hashes(copy), looks[number : number + 1])[:, 0]
+        apart = _apart(query_hashes(copy), phashes[number : number + 1])[:, 0]
         others = apart[1:].min()
         if apart[0] <= MATCH_DISTANCE or others <= TRANSFORM_DISTANCE:
             found[compare(copy, pixels_of(Image.fromarray(images[number]))).outcome.value] += 1
@@ -149,10 +149,10 @@ def match_strangers(
 
     Each query names its person. Pictures of one person are left out: some are the same photograph.
     """
-    looks = bits(registered).astype(np.float32)
+    phashes = bits(registered).astype(np.float32)
     found: Counter[str] = Counter(pairs=0, **{"as it is": 0})
     for person, readings in queries:
-        apart = _apart(readings, looks[(people != person) | (people == "")])
+        apart = _apart(readings, phashes[(people != person) | (people == "")])
         alone, others = apart[0] <= MATCH_DISTANCE, apart[1:].min(axis=0)
         found["pairs"] += apart.shape[1]
         found["as it is"] += int(alone.sum())

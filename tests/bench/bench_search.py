@@ -77,7 +77,8 @@ def like_faces(faces: Images, count: int, random: np.random.Generator) -> Hashes
 
 def wanted_for(image: Image.Image) -> list[HashQuery]:
     return [
-        HashQuery(look=item.look, max_distance=item.match_distance) for item in query_hashes(pixels_of(image))
+        HashQuery(look=item.phash, max_distance=item.match_distance)
+        for item in query_hashes(pixels_of(image))
     ]
 
 
@@ -133,7 +134,7 @@ def search_peer(hashes: Hashes, queries: Sequence[list[HashQuery]]) -> tuple[lis
     index.add(hashes)
     answers, seconds = [], []
     for wanted in queries:
-        asked = np.frombuffer(b"".join(item.look for item in wanted), np.uint8).reshape(-1, HASH_BYTES)
+        asked = np.frombuffer(b"".join(item.phash for item in wanted), np.uint8).reshape(-1, HASH_BYTES)
         start = time.thread_time()
         distances, rows = index.search(asked, NOMINATED_MAX)
         seconds.append(time.thread_time() - start)
@@ -180,7 +181,7 @@ def nominated_pairs(faces: Images) -> Iterator[tuple[int, int]]:
     index.add(hashes_of(faces))
     for number, face in enumerate(faces):
         wanted = wanted_for(Image.fromarray(face))
-        asked = np.frombuffer(b"".join(item.look for item in wanted), np.uint8).reshape(-1, HASH_BYTES)
+        asked = np.frombuffer(b"".join(item.phash for item in wanted), np.uint8).reshape(-1, HASH_BYTES)
         limits = np.array([item.max_distance for item in wanted])
         starts, distances, rows = index.range_search(asked, int(limits.max()) + 1)
         near = distances <= np.repeat(limits, np.diff(starts).astype(int))

@@ -196,7 +196,7 @@ def _batch_files() -> dict[str, bytes]:
                 name="",
                 pixel_hash=picture.pixel_hash,
                 file_hash=picture.file_hash,
-                look=picture.look,
+                look=picture.phash,
                 width=8,
                 height=8,
                 size_bytes=len(picture.data),
@@ -225,7 +225,7 @@ def _batch_files() -> dict[str, bytes]:
         "batch.json": json.dumps(facts).encode(),
         "manifest.json": manifest,
         "records.bin": Records.of([record]).packed,
-        "perceptual.bin": picture.look,
+        "perceptual.bin": picture.phash,
         "images/00000000.png": picture.data,
     }
 

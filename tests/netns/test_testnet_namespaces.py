@@ -75,7 +75,7 @@ def test_hosts_are_divided_by_packets_and_come_together_again(root: Path, tmp_pa
 
     network = TrialNetwork.open(root)
     network.wait(are_apart, seconds=30, what="two branches")
-    wait_until(lambda: len(branches_of(network.look())) == 2, seconds=30, what="a block on each side")
+    wait_until(lambda: len(branches_of(network.poll_nodes())) == 2, seconds=30, what="a block on each side")
     for node in network.nodes:
         assert node.process is not None
         assert "eth0" in Path(f"/proc/{node.process.pid}/net/dev").read_text()

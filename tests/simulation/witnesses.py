@@ -75,7 +75,7 @@ class OldWitness:
         self._file = VoteFile.of(data_dir, author.key.public, author.network_id)
         self._signer = CheckpointSigner(author.key, author.network_id, self._file)
 
-    async def look(self):
+    async def cast_due_votes(self):
         with self._file.held() as log:
             votes = list(log.newest_first())
         status = await self._client.checkpoints(vote.height for vote in votes)
@@ -102,7 +102,7 @@ async def run_witness(node, key, folder, *, depth, is_old, on_vote):
         await moved.wait()
         moved.clear()
         try:
-            await witness.look()
+            await witness.cast_due_votes()
         except ClientError:
             await asyncio.sleep(RETRY_SECONDS)
             moved.set()

@@ -296,7 +296,7 @@ def judge(soak: Soak, *, one_tip_seconds: float, minutes: float) -> dict[str, An
         "ok": not (lost or faults or soak.strange) and growth <= GROWTH_MAX and files <= OPEN_FILES_MAX,
         "minutes": minutes,
         "nodes": NODES,
-        "height": soak.network.look()[0].tip,
+        "height": soak.network.poll_nodes()[0].tip,
         "acknowledged": len(soak.acknowledged),
         "lost": lost,
         "one_tip_seconds": round(one_tip_seconds, 1),

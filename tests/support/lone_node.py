@@ -84,7 +84,7 @@ class LoneNode:
             self.chain, deep_blocks=self.deep_blocks, now_ms=self.now_ms, tell=self.events.publish
         )
         self.chain_writer.moved.subscribe(self.reorgs.on_update)
-        self.chain_writer.blocks_taken.subscribe(self.reorgs.look)
+        self.chain_writer.blocks_taken.subscribe(self.reorgs.check_refused_branches)
         self.equivocations = Equivocations()
         self.watch = EquivocationWatch(
             chain=self.chain, pool=self.pool, found=self.equivocations, now_ms=self.now_ms

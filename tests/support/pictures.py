@@ -26,7 +26,7 @@ class Picture:
     data: bytes
     pixel_hash: bytes
     file_hash: bytes
-    look: bytes
+    phash: bytes
 
 
 def describe(data: bytes) -> Picture:
@@ -36,7 +36,7 @@ def describe(data: bytes) -> Picture:
         data=data,
         pixel_hash=pixel_hash(pixels),
         file_hash=file_hash(data),
-        look=perceptual_hash(pixels),
+        phash=perceptual_hash(pixels),
     )
 
 
@@ -90,7 +90,7 @@ def picture_batch(
             )
             for number, item in enumerate(pictures)
         ),
-        perceptual=b"".join(item.look for item in pictures) if public else None,
+        perceptual=b"".join(item.phash for item in pictures) if public else None,
         seed=made.seed if public else None,
     )
     fields = {

@@ -74,7 +74,7 @@ def register(
     node, folder, count=3, *, first=0, instead=None, keep_pixel_hash=False, parts=1, key=SUBMITTER, **claims
 ):
     """Register portraits and write their folder. `instead` has other files, by index."""
-    files, records, looks = [], [], []
+    files, records, phashes = [], [], []
     (folder / "images").mkdir(parents=True)
     for index in range(first, first + count):
         data = (instead or {}).get(index) or portrait(index)
@@ -84,12 +84,12 @@ def register(
         records.append(
             Record(pixel_hash=pixel_hash(pixels), file_hash=file_hash(data), generator_index=index, cluster=0)
         )
-        looks.append(perceptual_hash(pixels))
+        phashes.append(perceptual_hash(pixels))
     size = count // parts
     payloads = [
         ImageBatch(
             records=Records.of(records[at : at + size]),
-            perceptual=b"".join(looks[at : at + size]),
+            perceptual=b"".join(phashes[at : at + size]),
             seed=RECIPE.seed,
         )
         for at in range(0, count, size)

@@ -55,9 +55,9 @@ def make_image_batch(
         )
         for number, (data, pixels) in enumerate(zip(files, decoded, strict=True))
     )
-    looks = b"".join(perceptual_hash(pixels) for pixels in decoded)
+    phashes = b"".join(perceptual_hash(pixels) for pixels in decoded)
     payload = ImageBatch(
-        records=records, perceptual=looks if public else None, seed=seed("batch") if public else None
+        records=records, perceptual=phashes if public else None, seed=seed("batch") if public else None
     )
     root = records.root()
     fields: dict[str, Any] = {

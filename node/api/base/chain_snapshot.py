@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar, cast
 
 from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.renamed import old_methods
 from facechain.consensus.block import SealedHeader
 from facechain.consensus.params import Genesis
 from facechain.consensus.state import StateView
@@ -211,6 +212,7 @@ class ChainSnapshot:
         return sealed
 
 
+@old_methods(look="quick_view")
 class SnapshotReader:
     """Runs the API's chain reads and other blocking work in thread pools. Each `Lane` has its own."""
 
@@ -241,7 +243,7 @@ class SnapshotReader:
             lane: ThreadPoolExecutor(TRANSFER_THREADS, thread_name_prefix=f"api-transfer-{lane}")
             for lane in Lane
         }
-        self._quick = ThreadPoolExecutor(1, thread_name_prefix="api-look")
+        self._quick = ThreadPoolExecutor(1, thread_name_prefix="api-quick")
         self._fast_reads = GroupedReads(self._quick, self._run_fast_batch)
         self._tip = chain.tree.tip
         self._tip_header: SealedHeader | None = None
@@ -267,7 +269,7 @@ class SnapshotReader:
                     raise try_again(error.code, str(error)) from error
             await asyncio.sleep(INDEX_RETRY_SECONDS)
 
-    async def look(self, compute: Callable[[ChainSnapshot], T]) -> T | None:
+    async def quick_view(self, compute: Callable[[ChainSnapshot], T]) -> T | None:
         """Run the query `compute` on a snapshot of the chain, expecting it to read only a few database rows.
 
         This is cheap, because concurrent queries share one snapshot and may skip the thread pool.

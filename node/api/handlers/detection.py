@@ -54,6 +54,11 @@ class Upload:
     is_lossy: bool = False
     """Whether another decoder may get other pixels from the file."""
 
+    @property
+    def phash(self) -> bytes | None:
+        """The perceptual hash. It is the same as `look`, under its usual name."""
+        return self.look
+
     @classmethod
     def of(cls, image: AuditedImage, preview: Callable[[Pixels], str] | None = None) -> Self:
         """Collect the hashes and size of an uploaded image, for display on the result page.
@@ -64,7 +69,7 @@ class Upload:
         return cls(
             file_hash=image.file_hash,
             pixel_hash=image.pixel_hash,
-            look=image.look,
+            look=image.phash,
             width=0 if pixels is None else pixels.width,
             height=0 if pixels is None else pixels.height,
             rejected=image.note or "",

@@ -286,7 +286,7 @@ async def _query_image(context: ApiContext, compute: Callable[[ChainSnapshot, Se
     If that gives no result, `compute` is run again in a thread. It then gets a `Search`, which says how up to
     date this node is, because an answer of "not found" must include that.
     """
-    result = await context.reader.look(lambda snapshot: compute(snapshot, None))
+    result = await context.reader.quick_view(lambda snapshot: compute(snapshot, None))
     if result is not None:
         return result
     search = search_of(context.node)
@@ -305,7 +305,7 @@ async def get_image(request: web.Request) -> web.Response:
 
 async def get_looks(request: web.Request) -> web.Response:
     """Handle `GET /v1/looks/{look}`: return the registered images nearest to a perceptual hash."""
-    look = path_hash(request, "look")
+    phash = path_hash(request, "look")
     distance = query_uint(request, "max_distance", LOOK_MATCH_DISTANCE, maximum=LOOK_BITS)
     limit = query_uint(request, "limit", LOOKS_FOUND_DEFAULT, maximum=LOOKS_FOUND_MAX, minimum=1)
     names = [name for name in request.query.get("also", "").split(",") if name]
@@ -315,7 +315,7 @@ async def get_looks(request: web.Request) -> web.Response:
     also = [HashQuery(look=read_hash(name, "also"), max_distance=nearer) for name in names]
     return await json_view(
         request,
-        lambda snapshot: visual_matches_view(snapshot, look, max_distance=distance, limit=limit, also=also),
+        lambda snapshot: visual_matches_view(snapshot, phash, max_distance=distance, limit=limit, also=also),
     )
 
 

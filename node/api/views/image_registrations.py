@@ -8,6 +8,7 @@ from typing import Final
 
 from facechain.consensus.audit.counting_statements import disputed_since
 from facechain.consensus.audit.not_found_reliability import Search
+from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.enums_and_permissions import PERMISSIONS, Kind
 from facechain.consensus.image_records import NO_CLUSTER, Record
 from facechain.consensus.payloads import ImageBatch, Retract, Stage
@@ -246,30 +247,31 @@ def _revocation_fields(
     }
 
 
+@old_keywords(look="phash")
 def visual_matches_view(
-    snapshot: ChainSnapshot, look: bytes, *, max_distance: int, limit: int, also: Sequence[HashQuery] = ()
+    snapshot: ChainSnapshot, phash: bytes, *, max_distance: int, limit: int, also: Sequence[HashQuery] = ()
 ) -> JsonObject:
-    """Return the JSON for the registered images that are most similar to the perceptual hash `look`.
+    """Return the JSON for the registered images that are most similar to the perceptual hash `phash`.
 
     A match differs in at most `max_distance` bits. `also` lists further perceptual hashes to search for.
     """
-    wanted = (HashQuery(look=look, max_distance=max_distance), *also)
+    wanted = (HashQuery(look=phash, max_distance=max_distance), *also)
     nearest, scanned, complete = search_perceptual_hashes(snapshot, wanted, limit=limit)
 
     def views(matches: Sequence[HashMatch]) -> list[JsonObject]:
         return [
             {
                 "distance": near.distance,
-                "look": wanted[near.wanted].look.hex(),
+                "look": wanted[near.wanted].phash.hex(),
                 "claim": claim_view(snapshot, near.place),
             }
             for near in matches
         ]
 
     return {
-        "look": look.hex(),
+        "look": phash.hex(),
         "max_distance": max_distance,
-        "also": [item.look.hex() for item in also],
+        "also": [item.phash.hex() for item in also],
         "match_distance": LOOK_MATCH_DISTANCE,
         "false_match_bound": LOOK_FALSE_MATCH_BOUND,
         "scanned": scanned,
@@ -305,14 +307,15 @@ def search_perceptual_hashes(
     return (*snapshot.hashes.search(snapshot.chain, wanted, limit=limit), True)
 
 
+@old_keywords(look="phash")
 def search_perceptual_hash(
-    snapshot: ChainSnapshot, look: bytes, *, max_distance: int, limit: int
+    snapshot: ChainSnapshot, phash: bytes, *, max_distance: int, limit: int
 ) -> tuple[list[tuple[int, RecordPlace]], int, bool]:
-    """Find up to `limit` registered images within `max_distance` differing bits of the perceptual hash `look`.
+    """Find up to `limit` registered images within `max_distance` differing bits of the perceptual hash `phash`.
 
     The result is (matches, number of registered hashes searched, True). Each match is (differing bits,
     position on the chain). The True says that no hash was skipped.
     """
-    wanted = (HashQuery(look=look, max_distance=max_distance),)
+    wanted = (HashQuery(look=phash, max_distance=max_distance),)
     nearest, scanned, complete = search_perceptual_hashes(snapshot, wanted, limit=limit)
     return [(near.distance, near.place) for near in nearest], scanned, complete

@@ -24,6 +24,11 @@ class PerceptualMatch:
     height: int = 0
     """The height of the block that contains the registration."""
 
+    @property
+    def phash(self) -> bytes | None:
+        """The perceptual hash. It is the same as `look`, under its usual name."""
+        return self.look
+
     @classmethod
     def of(cls, fields: Fields) -> Self:
         claim = Fields.of("look: claim", fields.content.get("claim"))
@@ -60,7 +65,7 @@ class PerceptualSearch:
             if not Fields.of("claim", item.content.get("claim")).flag("pruned")
         )
         return cls(
-            matches=tuple(replace(match, look=match.look or look) for match in matches),
+            matches=tuple(replace(match, look=match.phash or look) for match in matches),
             scanned=fields.number("scanned"),
             is_complete=fields.flag("complete"),
         )

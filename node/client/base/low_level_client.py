@@ -408,7 +408,7 @@ class NodeApi(NodeSession):
         query = {"max_distance": str(distance), "limit": str(limit)}
         if others:
             query |= {
-                "also": ",".join(look.hex() for look, _ in others),
+                "also": ",".join(phash.hex() for phash, _ in others),
                 "also_distance": str(others[0][1]),
             }
         answer = Fields.of("looks", await self.get(f"/v1/looks/{first.hex()}", query))

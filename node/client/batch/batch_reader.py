@@ -145,6 +145,11 @@ class BatchFolder:
     crop_folders: tuple[str, ...] = ()
     """The folders from `facechain crop` that the batch has files of."""
 
+    @property
+    def phashes(self) -> tuple[bytes, ...]:
+        """The perceptual hashes. They are the same as `looks`, under their usual name."""
+        return self.looks
+
     def describe(self, name: str) -> str:
         """Return how messages name one of the batch's images."""
         if self.source is not None:
@@ -267,7 +272,7 @@ def read_plain_images(
         width=images[0].width,
         height=images[0].height,
         records=_records_of(images, indices),
-        looks=tuple(image.look for image in images),
+        looks=tuple(image.phash for image in images),
         public=True,
         seed=runs[0][1],
         seed_commitment=None,
@@ -418,7 +423,7 @@ def _read_produced(path: Path, source: Source, on_progress: Progress) -> BatchFo
         width=images[0].width,
         height=images[0].height,
         records=records,
-        looks=tuple(image.look for image in images),
+        looks=tuple(image.phash for image in images),
         public=public,
         seed=facts.optional_hash("seed"),
         seed_commitment=_commitment(stages),
@@ -501,17 +506,17 @@ def _compare(source: Source, facts: BatchFields, records: Records, images: Seque
             expected=f"the manifest of these images, SHA-256 {sha256(manifest).hex()}",
             got=sha256(stored).hex(),
         )
-    _check_perceptual_hashes(source, b"".join(image.look for image in images), public=facts.flag("public"))
+    _check_perceptual_hashes(source, b"".join(image.phash for image in images), public=facts.flag("public"))
 
 
-def _check_perceptual_hashes(source: Source, looks: bytes, *, public: bool) -> None:
-    """Raise BatchRejected if the perceptual hashes stored in perceptual.bin differ from `looks`, the computed ones.
+def _check_perceptual_hashes(source: Source, phashes: bytes, *, public: bool) -> None:
+    """Raise BatchRejected if the perceptual hashes stored in perceptual.bin differ from `phashes`, the computed ones.
 
     A public batch must have that file; a private one need not.
     """
     is_there = PERCEPTUAL_FILE in source.names
     column = source.read(PERCEPTUAL_FILE, max_bytes=HASH_BYTES * IMAGES_MAX) if is_there else b""
-    if is_there and column != looks:
+    if is_there and column != phashes:
         raise BatchRejected(
             f"{source.describe(PERCEPTUAL_FILE)} does not match the images",
             advice="it was written by another version of facechain; produce the batch again",
@@ -520,7 +525,9 @@ def _check_perceptual_hashes(source: Source, looks: bytes, *, public: bool) -> N
         raise BatchRejected(
             f"{source.describe(PERCEPTUAL_FILE)} is missing, and a public batch needs it",
             advice="copy the folder again, or submit its images/ folder as plain files",
-        ).with_values(expected=f"the perceptual hashes of a public batch, {len(looks)} bytes", got="nothing")
+        ).with_values(
+            expected=f"the perceptual hashes of a public batch, {len(phashes)} bytes", got="nothing"
+        )
 
 
 def _commitment(stages: Sequence[StageDraft]) -> bytes | None:

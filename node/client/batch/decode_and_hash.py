@@ -62,6 +62,11 @@ class ImageFacts:
     has_covered_faces: bool = False
     """Whether the image is a photograph whose faces `facechain anonymize` only covered."""
 
+    @property
+    def phash(self) -> bytes:
+        """The perceptual hash. It is the same as `look`, under its usual name."""
+        return self.look
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _File:
@@ -102,8 +107,8 @@ def _read(source: Source, name: str) -> _File:
 def _examine_group(files: Sequence[_File]) -> list[ImageFacts | BatchRejected]:
     """Hash a group of files: small ones without metadata in bulk, and the others one by one. The order is kept."""
     found: dict[int, ImageFacts | BatchRejected] = {}
-    for position, pixels, look in hash_plain_images([file.data for file in files]):
-        found[position] = _facts(files[position], pixels, look)
+    for position, pixels, phash in hash_plain_images([file.data for file in files]):
+        found[position] = _facts(files[position], pixels, phash)
     return [found[position] if position in found else _examine(file) for position, file in enumerate(files)]
 
 
@@ -120,12 +125,12 @@ def _examine(file: _File) -> ImageFacts | BatchRejected:
         return BatchRejected(file.what).because(error)
 
 
-def _facts(file: _File, pixels: Pixels, look: bytes) -> ImageFacts:
+def _facts(file: _File, pixels: Pixels, phash: bytes) -> ImageFacts:
     return ImageFacts(
         name=file.name,
         pixel_hash=pixel_hash(pixels),
         file_hash=file_hash(file.data),
-        look=look,
+        look=phash,
         width=pixels.width,
         height=pixels.height,
         size_bytes=len(file.data),

@@ -91,7 +91,7 @@ def _packed(found: ImageFacts | BatchRejected) -> bytes:
     if isinstance(found, BatchRejected) or has_metadata_facts(found):
         return REFUSED
     return FACTS.pack(
-        *(found.pixel_hash, found.file_hash, found.look),
+        *(found.pixel_hash, found.file_hash, found.phash),
         *(found.width, found.height, found.size_bytes),
         found.media_type.encode(),
     )

@@ -71,7 +71,7 @@ class AdvanceSigner:
         stages: dict[bytes, tuple[bytes, Statement | None]] = {}
         rows = []
         for batch, last, images in unsent:
-            draft, records, looks = draft_of(batch, images, self._key.public)
+            draft, records, phashes = draft_of(batch, images, self._key.public)
             if batch.kind not in self.withdrawn:
                 self.withdrawn[batch.kind] = await self._refusal(draft)
             if self.withdrawn[batch.kind] is not None:
@@ -81,7 +81,7 @@ class AdvanceSigner:
                 stages[stage.encode()] = await self._stage(stage, sequences)
             model, statement = stages[stage.encode()]
             signed = {} if statement is None else {"stage-0000": statement}
-            parts = await in_thread(split, draft, records, looks, self._genesis.params)
+            parts = await in_thread(split, draft, records, phashes, self._genesis.params)
             for part in parts:
                 header = part_header(draft, parts, part, {MODEL_LABEL: model})
                 signed[f"part-{part.index:04d}"] = await self._sign(part.payload, next(sequences), header)
@@ -111,16 +111,16 @@ class AdvanceSigner:
         )
         groups: dict[tuple[object, ...], list[tuple[int, Record, bytes]]] = {}
         batches = {}
-        for *same, image, pixels, file, number, look in rows:
+        for *same, image, pixels, file, number, phash in rows:
             if tuple(same) not in batches:
                 _, kind, seed, _, width, height = same
                 batches[tuple(same)] = PendingBatch(
                     id=image, kind=BatchKey.decode(kind), seed=seed, size=(width, height), statements=()
                 )
             record = Record(pixel_hash=pixels, file_hash=file, generator_index=number, cluster=NO_CLUSTER)
-            groups.setdefault(tuple(same), []).append((image, record, look))
+            groups.setdefault(tuple(same), []).append((image, record, phash))
         return [
-            (batches[same], images[-1][0], [(record, look) for _, record, look in images])
+            (batches[same], images[-1][0], [(record, phash) for _, record, phash in images])
             for same, images in groups.items()
         ]
 

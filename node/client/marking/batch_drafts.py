@@ -34,7 +34,7 @@ def draft_of(
         width=batch.size[0],
         height=batch.size[1],
         records=records,
-        looks=tuple(look for _, look in images),
+        looks=tuple(phash for _, phash in images),
         public=kind.publication is not Publication.PRIVATE,
         seed=batch.seed,
         seed_commitment=None,
@@ -50,7 +50,7 @@ def draft_of(
     request = SubmitRequest(
         author=author, unpublished=kind.publication is Publication.UNPUBLISHED, upload=False
     )
-    return replace(planning.draft_of(folder, request), path=""), records, folder.looks
+    return replace(planning.draft_of(folder, request), path=""), records, folder.phashes
 
 
 def keep_in_outbox(queue: ImageQueue, batch: PendingBatch, author: bytes) -> OutboxBatch:

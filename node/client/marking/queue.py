@@ -102,6 +102,11 @@ class QueuedImage:
     Such a file may be registered already, which is checked before it is sent to a node.
     """
 
+    @property
+    def phash(self) -> bytes:
+        """The perceptual hash. It is the same as `look`, under its usual name."""
+        return self.look
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PendingBatch:
@@ -243,7 +248,7 @@ class ImageQueue:
         row = (entry.kind.encode(), entry.seed, record.generator_index, *entry.size)
         image = db.execute(
             "INSERT INTO images VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, NULL, NULL, NULL)",
-            (*row, record.pixel_hash, record.file_hash, entry.look, now_ms),
+            (*row, record.pixel_hash, record.file_hash, entry.phash, now_ms),
         ).lastrowid
         if entry.is_resent:
             db.execute("UPDATE images SET batch = -id WHERE id = ?", (image,))
@@ -329,8 +334,8 @@ class ImageQueue:
         """Return the record and the perceptual hash of each image of a batch, in order."""
         query = "SELECT pixel_hash, file_hash, number, look FROM images WHERE batch = ? ORDER BY id"
         return [
-            (Record(pixel_hash=pixels, file_hash=file, generator_index=number, cluster=NO_CLUSTER), look)
-            for pixels, file, number, look in self.rows(query, (batch.id,))
+            (Record(pixel_hash=pixels, file_hash=file, generator_index=number, cluster=NO_CLUSTER), phash)
+            for pixels, file, number, phash in self.rows(query, (batch.id,))
         ]
 
     def keep_places(self, batch: PendingBatch, places: Sequence[tuple[bytes | None, int]]) -> None:

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING, Final
 
+from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.image_records import RECORD_BYTES, Records
 from facechain.consensus.payloads import MAX_BATCH_RECORDS, ImageBatch
 from facechain.consensus.statement import ABSENT, BatchHeader, group_id, seed_commitment
@@ -58,7 +59,8 @@ def records_per_part(params: Params, *, public: bool) -> int:
     return min((limit - STATEMENT_OVERHEAD_BYTES) // each, MAX_BATCH_RECORDS)
 
 
-def split(draft: Draft, records: Records, looks: Sequence[bytes], params: Params) -> tuple[Part, ...]:
+@old_keywords(looks="phashes")
+def split(draft: Draft, records: Records, phashes: Sequence[bytes], params: Params) -> tuple[Part, ...]:
     """Split a batch's images into as few statements as the network's size limits allow, keeping their order.
 
     The images in one statement must share their width, their height, the seed of their watermarks and their
@@ -72,7 +74,7 @@ def split(draft: Draft, records: Records, looks: Sequence[bytes], params: Params
             piece = Records(records.packed[start * RECORD_BYTES : end * RECORD_BYTES])
             payload = ImageBatch(
                 records=piece,
-                perceptual=b"".join(looks[start:end]) if draft.public else None,
+                perceptual=b"".join(phashes[start:end]) if draft.public else None,
                 seed=seed if draft.public else None,
             )
             parts.append(

@@ -218,7 +218,7 @@ async def plan_batch(
     folder, draft = draft_batch(folder, request)
     await check_planned_batch(client, outbox, draft, folder.records)
     genesis = await find_genesis()
-    parts = await in_thread(split, draft, folder.records, folder.looks, genesis.params)
+    parts = await in_thread(split, draft, folder.records, folder.phashes, genesis.params)
     delays = await quota_warnings(client, (request.author,), draft, parts, genesis.params)
     return BatchPlan(
         network_id=genesis.network_id,

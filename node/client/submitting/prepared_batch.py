@@ -69,7 +69,7 @@ def _load(outbox: Outbox, saved: OutboxBatch, lineage: Sequence[bytes], genesis:
         draft=draft,
         genesis=genesis,
         keys=draft.keys_in(lineage),
-        parts=split(draft, saved.records(), saved.looks(), genesis.params),
+        parts=split(draft, saved.records(), saved.phashes(), genesis.params),
         was_signed=saved.statement("part-0000") is not None,  # a run that was killed leaves no receipt
         was_complete=bool(receipt and receipt["complete"]),
         given_link=saved.given_link(),

@@ -112,7 +112,7 @@ async def keys_back_to_author(client: NodeApi, folder: BatchFolder, draft: Draft
         if len(keys) == 1:
             return ()
         params = (await client.genesis()).params
-        root = (await in_thread(split, draft, folder.records, folder.looks, params))[0].records_root
+        root = (await in_thread(split, draft, folder.records, folder.phashes, params))[0].records_root
         while len(keys) > 1:
             for part in await client.batches_by_root(keys[-1], root):
                 if await _can_continue(client, keys[-1], part, draft):

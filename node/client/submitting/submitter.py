@@ -151,7 +151,7 @@ class Submitter:
     async def _save(self, folder: BatchFolder, draft: Draft, request: SubmitRequest) -> OutboxBatch:
         """Save a draft, or find its earlier entry. Refuse what the request would change about a signed one."""
         records = await self._encrypted_records(folder) if draft.is_encrypted else folder.records
-        keep = partial(self.outbox.keep, draft, records, folder.looks, folder.file_list)
+        keep = partial(self.outbox.keep, draft, records, folder.phashes, folder.file_list)
         batch = await in_thread(keep)
         if request.terms and batch.draft().terms != draft.terms:
             if batch.is_signed:

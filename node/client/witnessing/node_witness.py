@@ -104,13 +104,13 @@ class _NamingWitness(Witness):
         super().__init__(client, **options)
         self._naming = naming
 
-    async def look(self) -> None:
+    async def cast_due_votes(self) -> None:
         if self._naming is not None:
             status = await self._client.status()
             if not status.syncing and not status.content.get("mining_waits"):
                 await _propose_name(self._client, self._author, *self._naming)
                 self._naming = None
-        await super().look()
+        await super().cast_due_votes()
 
 
 async def _propose_name(client: NodeApi, admin: Author, key: bytes, name: str) -> None:

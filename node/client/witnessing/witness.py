@@ -13,6 +13,7 @@ from contextlib import AsyncExitStack, aclosing
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
+from facechain.consensus.base.renamed import old_methods
 from facechain.media.system.role_advice import cautious_grant_advice
 from facechain.node.client.base.errors import ClientError
 
@@ -63,6 +64,7 @@ class WitnessReport:
         return {"state": self.state, "text": self.text, "height": self.height, "hash": self.hash}
 
 
+@old_methods(look="cast_due_votes")
 class Witness:
     """Follows a node's chain, and signs an administrator's votes to confirm blocks as checkpoints."""
 
@@ -102,14 +104,14 @@ class Witness:
                         self._client = await stack.enter_async_context(new_client())
                     async for name, _ in await stack.enter_async_context(aclosing(self._client.events())):
                         if name == "tip":
-                            await self.look()
+                            await self.cast_due_votes()
                         if self._is_node_syncing:
                             break  # syncing can end without a new tip, so look again after the pause
             except ClientError as error:
                 self._report("waiting", error.diagnostics())
             await asyncio.sleep(RETRY_SECONDS)
 
-    async def look(self) -> None:
+    async def cast_due_votes(self) -> None:
         """Sign and submit a checkpoint vote for each scheduled block that is now deep enough, and report the status."""
         status, key = await self._author.greet(self._client), self._author.key.public
         checkpoint_status = await self._client.checkpoints()

@@ -174,14 +174,14 @@ class OnDemandFetcher:
         loop = asyncio.get_running_loop()
         timer: asyncio.TimerHandle
 
-        def look() -> None:
+        def extend_deadline() -> None:
             nonlocal timer
             if self._is_arriving(digest) and not limit.expired():
                 limit.reschedule(loop.time() + SEARCH_SECONDS)
-            timer = loop.call_later(SEARCH_SECONDS / 4, look)
+            timer = loop.call_later(SEARCH_SECONDS / 4, extend_deadline)
 
         async with asyncio.timeout(SEARCH_SECONDS) as limit:
-            timer = loop.call_later(SEARCH_SECONDS / 4, look)
+            timer = loop.call_later(SEARCH_SECONDS / 4, extend_deadline)
             try:
                 yield
             finally:

@@ -127,11 +127,11 @@ async def test_looks_find_an_altered_copy_and_its_distance() -> None:
         told = await register(served.node)
         copy = altered(told.pictures[3])
         assert copy.pixel_hash != told.pictures[3].pixel_hash
-        answer = await served.get(f"/v1/looks/{copy.look.hex()}?max_distance=20")
+        answer = await served.get(f"/v1/looks/{copy.phash.hex()}?max_distance=20")
         (match,) = answer["matches"]
         assert match["claim"]["pixel_hash"] == told.pictures[3].pixel_hash.hex()
-        assert match["distance"] == hamming(copy.look, told.pictures[3].look)
-        everything = await served.get(f"/v1/looks/{copy.look.hex()}?max_distance=256&limit=4")
+        assert match["distance"] == hamming(copy.phash, told.pictures[3].phash)
+        everything = await served.get(f"/v1/looks/{copy.phash.hex()}?max_distance=256&limit=4")
         distances = [item["distance"] for item in everything["matches"]]
         assert distances == sorted(distances)
         assert (len(distances), everything["scanned"], everything["complete"]) == (4, 5, True)

@@ -126,7 +126,7 @@ async def showing(served: Served, batch: Published, *others: Statement, text: st
         "hash": [picture.pixel_hash.hex(), picture.file_hash.hex()],
         "key": {item.author.hex() for item in (part, *others)},
         "block": [str(height + 1) for height in range(served.node.chain.tree.tip.height)],
-        "look": [picture.look.hex()],
+        "look": [picture.phash.hex()],
         "code": ["00" * 8],
         "author": [part.author.hex()],
         "root": [part.header.batch.records_root.hex()],

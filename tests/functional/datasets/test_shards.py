@@ -208,7 +208,7 @@ def test_many_shards_give_the_records_of_loose_files_in_worker_processes(monkeyp
     monkeypatch.setattr(parallel_hashing, "PROCESSES_FROM", 1)
     packers = [*PACKERS.items(), ("d.tar.gz", lambda some: tarred(samples(some), "w:gz"))] * 12
     packed = read({f"{at:02}/{name}": pack([faces[at]]) for at, (name, pack) in enumerate(packers)})
-    assert (packed.records, packed.looks) == (loose.records, loose.looks)
+    assert (packed.records, packed.phashes) == (loose.records, loose.phashes)
     assert FileList.of(packed.file_list).summary().shards == len(faces)
 
 

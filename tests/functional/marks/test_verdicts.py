@@ -158,8 +158,8 @@ def test_the_oldest_registration_decides_among_more_renditions_than_a_search_lis
     image_node._call(image_node.node.put(PRODUCER, *picture_batch(later)))
     write_objects(tmp_path / "objects", later)
     cut.save(tmp_path / "copy.jpg", quality=90)
-    look = describe((tmp_path / "copy.jpg").read_bytes()).look.hex()
-    search = json.loads(request(f"{image_node.url}/v1/looks/{look}?limit={NOMINATED_MAX}"))
+    phash = describe((tmp_path / "copy.jpg").read_bytes()).phash.hex()
+    search = json.loads(request(f"{image_node.url}/v1/looks/{phash}?limit={NOMINATED_MAX}"))
     assert batch not in {item["claim"]["batch"] for item in search["matches"]}
     found = verdict(image_node, capsys, tmp_path / "copy.jpg")
     assert (found["confirmed"], found["registration"]["batch"]) == (True, batch)

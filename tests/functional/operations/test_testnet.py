@@ -60,7 +60,7 @@ def test_up_status_down(root: Path) -> None:
     assert up.returncode == 0, up.stderr
     made: dict[str, Any] = json.loads(up.stdout)
     assert [node["mines"] for node in made["nodes"]] == [True, False, False]
-    wait_until(lambda: have_one_tip(TrialNetwork.open(root).look()), seconds=60, what="one tip")
+    wait_until(lambda: have_one_tip(TrialNetwork.open(root).poll_nodes()), seconds=60, what="one tip")
     assert all(node["running"] and node["peers"] >= 1 for node in made["nodes"])
     assert len({node["pid"] for node in made["nodes"]} & set(processes_of(root))) == 3
     for node in made["nodes"]:

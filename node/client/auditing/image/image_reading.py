@@ -63,9 +63,9 @@ def read_small(files: Sequence[tuple[str, bytes]]) -> list[AuditedImage | UsageE
     from facechain.media.pixels.png_batch_hashing import hash_png_batch
 
     found: dict[int, AuditedImage | UsageError] = {}
-    for position, pixels, look in hash_png_batch([data for _, data in files]):
+    for position, pixels, phash in hash_png_batch([data for _, data in files]):
         name, data = files[position]
-        found[position] = hash_image(data, name, pixels, look=look, note=None)
+        found[position] = hash_image(data, name, pixels, phash=phash, note=None)
     for position, (name, data) in enumerate(files):
         if position not in found:
             try:

@@ -50,10 +50,10 @@ async def search_near_duplicates(client: NodeApi, image: AuditedImage) -> Visual
 
     The node suggests images with a similar perceptual hash. Their files are downloaded and compared locally.
     """
-    readings = {reading.look: reading for reading in reversed(await in_thread(image.readings))}
+    readings = {reading.phash: reading for reading in reversed(await in_thread(image.readings))}
     if not readings:
         return VisualSearch()
-    asked = [(reading.look, reading.match_distance) for reading in reversed(readings.values())]
+    asked = [(reading.phash, reading.match_distance) for reading in reversed(readings.values())]
     # A request has one distance for all hashes but the first, so the hash of the displayed orientation needs
     # its own.
     alone = [item for item in asked[1:] if item[0] == image.shown]
@@ -81,8 +81,8 @@ async def _with_cutouts(client: NodeApi, pixels: Pixels, whole: VisualSearch) ->
     files: dict[bytes, bytes] = {}
 
     async def nominate(hashes: Sequence[QueryHash], limit: int) -> dict[Candidate, QueryHash]:
-        found = await client.search_looks([(item.look, item.match_distance) for item in hashes], limit=limit)
-        nominated = _nominated(found, {item.look: item for item in hashes})
+        found = await client.search_looks([(item.phash, item.match_distance) for item in hashes], limit=limit)
+        nominated = _nominated(found, {item.phash: item for item in hashes})
         # Without a match all of the nearest are compared, and a request costs more than a comparison.
         if whole.best is None and len(nearest := [item.file_hash for item in nominated][:limit]) > 1:
             files.update(zip(nearest, await client.image_objects(nearest), strict=False))
@@ -114,7 +114,7 @@ def _nominated(found: PerceptualSearch, asked: Mapping[bytes, QueryHash]) -> dic
     return {
         _candidate(match, query): query
         for match in found.matches
-        if match.look and (query := asked.get(match.look)) and match.distance <= query.match_distance
+        if match.phash and (query := asked.get(match.phash)) and match.distance <= query.match_distance
     }
 
 
@@ -152,7 +152,7 @@ async def _examine(
         reference = regenerated if data is None else open_reference(data, **hashes)
         if (
             reference is None
-            or (distance := hamming(reading.look, perceptual_hash(reference))) > reading.match_distance
+            or (distance := hamming(reading.phash, perceptual_hash(reference))) > reading.match_distance
         ):
             return None
         comparison = None if compare_with is None else compare_with(reference)

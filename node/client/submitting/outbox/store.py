@@ -371,12 +371,13 @@ class Outbox:
         """
         return batch.exists and not is_temporary(str(self.root)) and self.root == shared_outbox(self.root)
 
+    @old_keywords(looks="phashes")
     def keep(
-        self, draft: Draft, records: Records, looks: tuple[bytes, ...], file_list: bytes | None = None
+        self, draft: Draft, records: Records, phashes: tuple[bytes, ...], file_list: bytes | None = None
     ) -> OutboxBatch:
         """Save a batch to disk before it is sent, and return its folder. A batch that is already saved is reused.
 
-        `draft` describes the batch. `records` are its images' exact hashes, and `looks` their perceptual
+        `draft` describes the batch. `records` are its images' exact hashes, and `phashes` their perceptual
         hashes.
         """
         batch = OutboxBatch(self.root / "groups" / _name(draft, records))
@@ -400,7 +401,7 @@ class Outbox:
         with temporary_folder(batch.path.parent) as scratch:
             write_durably(scratch / "records.bin", records.packed)
             if draft.public:
-                write_durably(scratch / "looks.bin", b"".join(looks))
+                write_durably(scratch / "looks.bin", b"".join(phashes))
             if file_list is not None:
                 write_durably(scratch / "file-list", file_list)
             write_durably(scratch / "batch.json", _encode(draft.to_json()))
@@ -410,7 +411,7 @@ class Outbox:
                 if not OutboxBatch(batch.path).exists:
                     raise
                 # Another submission has saved the same images meanwhile.
-                return self.keep(draft, records, looks, file_list)
+                return self.keep(draft, records, phashes, file_list)
         sync_folder(batch.path.parent)
         return batch
 
@@ -504,6 +505,7 @@ def _name(draft: Draft, records: Records, seeds: bytes = b"") -> str:
     return sha256(parts + draft.version_key.encode() + seeds)[:NAME_BYTES].hex()
 
 
+@old_methods(looks="phashes")
 class OutboxBatch:
     """The folder in which one submitted batch is saved: its description, image hashes, statements and receipt."""
 
@@ -557,7 +559,7 @@ class OutboxBatch:
     def records(self) -> Records:
         return Records((self.path / "records.bin").read_bytes())
 
-    def looks(self) -> tuple[bytes, ...]:
+    def phashes(self) -> tuple[bytes, ...]:
         """Return the perceptual hash of each image in the batch. The result is empty for a private batch."""
         from facechain.media.pixels.perceptual_hashing import HASH_BYTES
 

@@ -126,8 +126,10 @@ def test_noise_is_new_each_time_and_looks_like_no_face(batch: Path, tmp_path: Pa
     first, second = (decode_image(path.read_bytes()) for path in paths)
     assert (first.width, first.height) == (32, 32)
     assert first.rgb != second.rgb
-    looks = [perceptual_hash(decode_image(path.read_bytes())) for path in files_by_pixel_hash(batch).values()]
-    assert min(hamming(perceptual_hash(first), look) for look in looks) > MATCH_DISTANCE
+    phashes = [
+        perceptual_hash(decode_image(path.read_bytes())) for path in files_by_pixel_hash(batch).values()
+    ]
+    assert min(hamming(perceptual_hash(first), phash) for phash in phashes) > MATCH_DISTANCE
 
 
 def test_the_sheet_shows_one_face_of_each_cluster(batch: Path, tmp_path: Path) -> None:

@@ -17,14 +17,14 @@ def test_variety_is_the_mean_deviation_between_images() -> None:
 
 def test_the_same_face_at_two_checkpoints_in_a_row_ends_the_run() -> None:
     watch = CollapseWatch(variety(REAL), grace_images=100)
-    assert watch.look(ONE_FACE, images_seen=100) == 0
-    assert watch.look(ONE_FACE, images_seen=101) == 0
+    assert watch.check_samples(ONE_FACE, images_seen=100) == 0
+    assert watch.check_samples(ONE_FACE, images_seen=101) == 0
     with pytest.raises(TrainingDivergedError, match="collapsed after 102 images"):
-        watch.look(ONE_FACE, images_seen=102)
+        watch.check_samples(ONE_FACE, images_seen=102)
 
 
 def test_one_checkpoint_that_recovers_is_forgiven() -> None:
     watch = CollapseWatch(variety(REAL), grace_images=0)
-    watch.look(ONE_FACE, images_seen=1)
-    assert 0.5 < watch.look(REAL[::2], images_seen=2) < 1.5
-    watch.look(ONE_FACE, images_seen=3)
+    watch.check_samples(ONE_FACE, images_seen=1)
+    assert 0.5 < watch.check_samples(REAL[::2], images_seen=2) < 1.5
+    watch.check_samples(ONE_FACE, images_seen=3)

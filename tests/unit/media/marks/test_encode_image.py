@@ -30,7 +30,7 @@ def test_the_colour_profile_stays_and_other_metadata_does_not(form):
     with marker() as own:
         marked = own.mark_image(plain_image(image), Encoding.of(form), CODE)
     pixels = decode_image(marked.data)
-    assert (marked.pixels, marked.pixel_hash, marked.look) == (
+    assert (marked.pixels, marked.pixel_hash, marked.phash) == (
         pixels,
         pixel_hash(pixels),
         perceptual_hash(pixels),

@@ -35,7 +35,7 @@ def match(image):
     near = (
         cutout
         for query, cutout in find_cutouts(image).items()
-        if hamming(query.look, perceptual_hash(original)) <= query.match_distance
+        if hamming(query.phash, perceptual_hash(original)) <= query.match_distance
     )
     return next(filter(None, (compare_cutout(image, cutout, original) for cutout in near)), None)
 

@@ -104,7 +104,7 @@ def test_larger_images_are_decoded_together_only_if_there_are_many(side, count, 
         png(b"".join(bytes([row % 5]) + draw.randbytes(3 * side) for row in range(side)), side, side)
         for _ in range(count)
     ]
-    found = [(pixels.rgb, look) for _, pixels, look in hash_png_batch(files)]
+    found = [(pixels.rgb, phash) for _, pixels, phash in hash_png_batch(files)]
     assert found == [(pixels.rgb, perceptual_hash(pixels)) for pixels in map(decode_image, files) if is_bulk]
 
 

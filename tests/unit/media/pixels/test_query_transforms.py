@@ -65,21 +65,21 @@ def test_the_reading_that_undoes_a_change_is_the_nearest(
     for number in range(2):
         registered = perceptual_hash(pixels(enlarged(number)))
         found = query_hashes(pixels(change(enlarged(number))))
-        nearest = min(found, key=lambda reading: hamming(reading.look, registered))
+        nearest = min(found, key=lambda reading: hamming(reading.phash, registered))
         assert nearest.change is expected
-        assert hamming(nearest.look, registered) <= nearest.match_distance
+        assert hamming(nearest.phash, registered) <= nearest.match_distance
 
 
 @pytest.mark.slow
 def test_no_reading_of_another_picture_is_near() -> None:
-    strangers = [make_picture(number).look for number in range(20, 60)]
+    strangers = [make_picture(number).phash for number in range(20, 60)]
     for reading in query_hashes(pixels(on_a_page(enlarged(1)))):
-        assert min(hamming(reading.look, look) for look in strangers) > reading.match_distance
+        assert min(hamming(reading.phash, phash) for phash in strangers) > reading.match_distance
 
 
 def test_the_first_reading_is_the_look() -> None:
     picture = pixels(enlarged(2))
-    assert query_hashes(picture)[0].look == perceptual_hash(picture)
+    assert query_hashes(picture)[0].phash == perceptual_hash(picture)
 
 
 @pytest.mark.parametrize("size", [(1, 1), (1, 400), (3_000, 2), (40, 40)])
@@ -90,7 +90,7 @@ def test_pictures_without_structure_have_no_readings(size: tuple[int, int]) -> N
 @pytest.mark.slow
 def test_a_page_without_a_picture_has_no_framed_reading_that_counts() -> None:
     page = on_a_page(Image.new("RGB", (SIDE, SIDE), "white"))
-    assert all(is_distinctive(reading.look) for reading in query_hashes(pixels(page)))
+    assert all(is_distinctive(reading.phash) for reading in query_hashes(pixels(page)))
 
 
 @pytest.mark.slow

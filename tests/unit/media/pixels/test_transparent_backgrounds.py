@@ -39,7 +39,7 @@ def flattened(colour: str) -> Image.Image:
 def test_a_flattened_jpeg_is_found_by_its_perceptual_hash(colour: str) -> None:
     registered = perceptual_hash(decoded(cut_out()))
     readings = query_hashes(decoded(flattened(colour), "JPEG"))
-    assert any(hamming(item.look, registered) <= item.match_distance for item in readings)
+    assert any(hamming(item.phash, registered) <= item.match_distance for item in readings)
 
 
 @pytest.mark.slow

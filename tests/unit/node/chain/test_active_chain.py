@@ -81,7 +81,7 @@ def test_connects_blocks_and_answers_from_the_indexes(store: Store, builder: Cha
         assert reader.claims_of_pixels(record.pixel_hash, limit=10) == claims
         assert reader.claims_of_file(record.file_hash, limit=1) == claims[:1]
         assert reader.batches_of(SUBMITTER.public, first.header.batch.records_root) == (first.id,)  # type: ignore[union-attr]
-        assert [place for place, _ in reader.looks()] == [Place(1, 0), Place(2, 0)]
+        assert [place for place, _ in reader.phashes()] == [Place(1, 0), Place(2, 0)]
 
 
 def test_references_lead_to_the_statements_that_name_one(store: Store, builder: ChainBuilder) -> None:

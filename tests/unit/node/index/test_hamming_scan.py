@@ -19,8 +19,8 @@ def one_by_one(held: list[tuple[Place, bytes]], wanted: list[HashQuery]) -> list
     found = []
     for place, column in held:
         for record in range(len(column) // 32):
-            look = column[32 * record : 32 * record + 32]
-            near = [(hamming(look, item.look), number) for number, item in enumerate(wanted)]
+            phash = column[32 * record : 32 * record + 32]
+            near = [(hamming(phash, item.phash), number) for number, item in enumerate(wanted)]
             near = [
                 (distance, number) for distance, number in near if distance <= wanted[number].max_distance
             ]

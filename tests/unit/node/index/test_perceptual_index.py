@@ -21,8 +21,8 @@ NOW_MS = 2 * make_genesis().time_ms
 BATCH = 5
 
 
-def flipped(look: bytes, bits) -> bytes:
-    return (int.from_bytes(look, "little") ^ sum(1 << int(bit) for bit in bits)).to_bytes(32, "little")
+def flipped(phash: bytes, bits) -> bytes:
+    return (int.from_bytes(phash, "little") ^ sum(1 << int(bit) for bit in bits)).to_bytes(32, "little")
 
 
 @pytest.fixture(scope="module")
@@ -45,10 +45,10 @@ def test_the_tables_miss_nothing_however_the_differing_bits_are_spread(many, dis
         *(random.permutation(256)[:distance] for _ in range(20)),
     ):
         row = int(random.integers(len(hashes)))
-        look = flipped(hashes[row].tobytes(), bits)
-        assert set(zip(*tables.within(look, distance), strict=True)) == {(row, distance)}
+        phash = flipped(hashes[row].tobytes(), bits)
+        assert set(zip(*tables.within(phash, distance), strict=True)) == {(row, distance)}
         if distance:
-            assert len(tables.within(look, distance - 1)[0]) == 0
+            assert len(tables.within(phash, distance - 1)[0]) == 0
 
 
 def test_a_wide_search_and_a_crowded_bucket_are_left_to_a_scan(many) -> None:
@@ -79,17 +79,17 @@ class Chain:
 
     def check_on(self, reader: ChainReader) -> int:
         """Ask for every hash that any branch has had, and return how many images were searched."""
-        self.seen |= {column[-32:] for _, column in reader.looks()}
-        near = [HashQuery(look=flipped(look, range(7)), max_distance=20) for look in sorted(self.seen)]
+        self.seen |= {column[-32:] for _, column in reader.phashes()}
+        near = [HashQuery(look=flipped(phash, range(7)), max_distance=20) for phash in sorted(self.seen)]
         for wanted, limit in (
             (near, 999),
             (near, 3),
             ([*near[:2], HashQuery(look=bytes(32), max_distance=256)], 9),
         ):
-            expected, scanned, _ = find_near(reader.looks(), wanted, limit=limit)
+            expected, scanned, _ = find_near(reader.phashes(), wanted, limit=limit)
             assert expected
             assert self.index.search(reader, wanted, limit=limit) == (expected, scanned)
-            oldest = sorted(find_near(reader.looks(), wanted, limit=999)[0], key=lambda near: near.place)
+            oldest = sorted(find_near(reader.phashes(), wanted, limit=999)[0], key=lambda near: near.place)
             assert self.index.search(reader, wanted, limit=limit, oldest=True)[0] == oldest[:limit]
         return scanned
 

@@ -26,8 +26,8 @@ async def test_the_first_look_after_a_block_does_not_hold_up_the_loop(
         return snapshot.height, threading.current_thread() is threading.main_thread()
 
     try:
-        assert [await reader.look(where) for _ in range(3)] == [(0, False), (0, True), (0, True)]
+        assert [await reader.quick_view(where) for _ in range(3)] == [(0, False), (0, True), (0, True)]
         chain.accept_block(builder.mine(), now_ms=2 * builder.genesis.time_ms)
-        assert [await reader.look(where) for _ in range(2)] == [(1, False), (1, True)]
+        assert [await reader.quick_view(where) for _ in range(2)] == [(1, False), (1, True)]
     finally:
         reader.close()

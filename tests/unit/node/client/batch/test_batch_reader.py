@@ -85,7 +85,7 @@ def test_a_produced_batch_is_read_as_it_was_written(tmp_path: Path) -> None:
     batch = read_batch(path, on_progress=lambda done, total: seen.append((done, total)))
     assert [record.generator_index for record in batch.records] == [10, 12, 14, 16, 18]
     assert [record.cluster for record in batch.records] == [0, 1, 2, 0, 1]
-    assert b"".join(batch.looks) == (path / "perceptual.bin").read_bytes()
+    assert b"".join(batch.phashes) == (path / "perceptual.bin").read_bytes()
     assert (batch.width, batch.height, batch.public, batch.seed) == (32, 32, True, SEED)
     assert (batch.model, batch.clustering, batch.filter) == ("training", "clusters", None)
     assert [stage.label for stage in batch.stages] == ["training", "generation", "clusters"]

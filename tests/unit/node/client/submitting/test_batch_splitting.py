@@ -39,7 +39,7 @@ def test_images_of_several_sizes_are_parts_of_one_group(tmp_path: Path) -> None:
         (tmp_path / f"{number}.png").write_bytes(make_png(number, size=size))
     batch = read_batch(tmp_path)
     draft = draft_of(batch)
-    parts = split(draft, batch.records, batch.looks, easy_params(max_statement_bytes=4_096))
+    parts = split(draft, batch.records, batch.phashes, easy_params(max_statement_bytes=4_096))
     headers = [part_header(draft, parts, part, {}) for part in parts]
     assert [(item.width, item.height, item.record_count) for item in headers] == [(32, 32, 3), (64, 64, 1)]
     assert len({item.group for item in headers}) == 1
@@ -55,9 +55,9 @@ def test_parts_are_as_large_as_the_limits_allow_and_valid(
     batch = replace(folder(tmp_path), seed=seed("batch"))
     each = records_per_part(params, public=public)
     records = make_records(2 * each + 1)
-    looks = tuple(seed(f"look {number}") for number in range(len(records)))
+    phashes = tuple(seed(f"look {number}") for number in range(len(records)))
     draft = draft_of(batch, private=not public)
-    parts = split(draft, records, looks, params)
+    parts = split(draft, records, phashes, params)
     assert [len(part.payload.records) for part in parts] == [each, each, 1]
     assert b"".join(part.payload.records.packed for part in parts) == records.packed
     for part in parts:
@@ -90,7 +90,7 @@ def test_the_tightest_of_three_limits_counts() -> None:
 def test_a_plain_folder_states_nothing_that_it_does_not_know(tmp_path: Path) -> None:
     batch = folder(tmp_path)
     draft = draft_of(batch)
-    (part,) = split(draft, batch.records, batch.looks, Params())
+    (part,) = split(draft, batch.records, batch.phashes, Params())
     header = part_header(draft, (part,), part, {})
     assert {header.model, header.clustering, header.filter, header.seed_commitment} == {ABSENT}
     assert part.payload.seed is None
@@ -100,7 +100,7 @@ def test_a_plain_folder_states_nothing_that_it_does_not_know(tmp_path: Path) -> 
 def test_a_private_batch_shows_neither_look_nor_seed(tmp_path: Path) -> None:
     batch = replace(folder(tmp_path), seed=seed("batch"), public=True)
     for draft in (draft_of(batch, private=True), draft_of(replace(batch, public=False))):
-        (part,) = split(draft, batch.records, batch.looks, Params())
+        (part,) = split(draft, batch.records, batch.phashes, Params())
         header = part_header(draft, (part,), part, {})
         assert (part.payload.perceptual, part.payload.seed) == (None, None)
         assert (header.public, header.perceptual_root) == (False, ABSENT)
@@ -110,12 +110,12 @@ def test_a_private_batch_shows_neither_look_nor_seed(tmp_path: Path) -> None:
 def test_references_become_statement_ids(tmp_path: Path) -> None:
     batch = replace(folder(tmp_path), model="training", clustering="ab" * 32)
     draft = draft_of(batch)
-    (part,) = split(draft, batch.records, batch.looks, Params())
+    (part,) = split(draft, batch.records, batch.phashes, Params())
     header = part_header(draft, (part,), part, {"training": seed("id")})
     assert (header.model, header.clustering) == (seed("id"), bytes.fromhex("ab" * 32))
 
 
 def test_records_are_not_copied_when_there_is_one_part(tmp_path: Path) -> None:
     batch = folder(tmp_path)
-    (part,) = split(draft_of(batch), batch.records, batch.looks, Params())
+    (part,) = split(draft_of(batch), batch.records, batch.phashes, Params())
     assert part.payload.records == Records(batch.records.packed)

@@ -41,9 +41,9 @@ def draft_of(images: Path, *, private: bool = False, network: bytes | None = NET
 
 def test_a_batch_is_read_back_as_it_was_kept(outbox: Outbox, images: Path) -> None:
     batch, draft = read_batch(images), draft_of(images)
-    saved = outbox.keep(draft, batch.records, batch.looks)
-    assert (saved.draft(), saved.records(), saved.looks()) == (draft, batch.records, batch.looks)
-    assert outbox.keep(draft, batch.records, batch.looks).path == saved.path
+    saved = outbox.keep(draft, batch.records, batch.phashes)
+    assert (saved.draft(), saved.records(), saved.phashes()) == (draft, batch.records, batch.phashes)
+    assert outbox.keep(draft, batch.records, batch.phashes).path == saved.path
     assert [found.path for found in outbox.batches()] == [saved.path]
     assert {path.stat().st_mode & 0o077 for path in saved.path.iterdir()} == {0}
 
@@ -51,7 +51,7 @@ def test_a_batch_is_read_back_as_it_was_kept(outbox: Outbox, images: Path) -> No
 def test_sizes_are_kept_and_batches_of_release_0_1_0_have_one(outbox: Outbox, images: Path) -> None:
     (images / "large.png").write_bytes(make_png(9, size=64))
     batch, draft = read_batch(images), draft_of(images)
-    saved = outbox.keep(draft, batch.records, batch.looks)
+    saved = outbox.keep(draft, batch.records, batch.phashes)
     assert saved.draft().sizes == ((3, 32, 32), (1, 64, 64))
     path = saved.path / "batch.json"
     content = json.loads(path.read_text())
@@ -65,24 +65,24 @@ def test_sizes_are_kept_and_batches_of_release_0_1_0_have_one(outbox: Outbox, im
 
 def test_private_and_public_and_other_networks_are_batches_of_their_own(outbox: Outbox, images: Path) -> None:
     batch = read_batch(images)
-    public = outbox.keep(draft_of(images), batch.records, batch.looks)
-    private = outbox.keep(draft_of(images, private=True), batch.records, batch.looks)
-    elsewhere = outbox.keep(draft_of(images, network=bytes(32)), batch.records, batch.looks)
+    public = outbox.keep(draft_of(images), batch.records, batch.phashes)
+    private = outbox.keep(draft_of(images, private=True), batch.records, batch.phashes)
+    elsewhere = outbox.keep(draft_of(images, network=bytes(32)), batch.records, batch.phashes)
     assert len({public.path, private.path, elsewhere.path}) == 3
-    assert private.looks() == ()
+    assert private.phashes() == ()
     assert len(outbox.batches()) == 3
 
 
 def test_the_network_is_noted_once_it_is_known(outbox: Outbox, images: Path) -> None:
     batch = read_batch(images)
-    saved = outbox.keep(draft_of(images, network=None), batch.records, batch.looks)
+    saved = outbox.keep(draft_of(images, network=None), batch.records, batch.phashes)
     saved.set_network(NETWORK)
     assert saved.draft() == replace(draft_of(images), network=NETWORK)
 
 
 def test_statements_receipts_and_stages_are_kept(outbox: Outbox, images: Path) -> None:
     batch = read_batch(images)
-    saved = outbox.keep(draft_of(images), batch.records, batch.looks)
+    saved = outbox.keep(draft_of(images), batch.records, batch.phashes)
     assert saved.statement("part-0000") is None
     assert saved.receipt() is None
     statement = ChainBuilder().batch()
@@ -98,16 +98,16 @@ def test_statements_receipts_and_stages_are_kept(outbox: Outbox, images: Path) -
 
 def test_a_batch_that_was_cut_off_while_it_was_written_is_not_there(outbox: Outbox, images: Path) -> None:
     batch = read_batch(images)
-    saved = outbox.keep(draft_of(images), batch.records, batch.looks)
+    saved = outbox.keep(draft_of(images), batch.records, batch.phashes)
     saved.path.rename(saved.path.with_name(f".{saved.path.name}.cut"))
     assert outbox.batches() == ()
-    assert outbox.keep(draft_of(images), batch.records, batch.looks).draft() == draft_of(images)
+    assert outbox.keep(draft_of(images), batch.records, batch.phashes).draft() == draft_of(images)
 
 
 @pytest.mark.parametrize("damage", ["{", "[]", '{"format": "facechain-outbox-1"}', '{"format": "x"}'])
 def test_damage_is_named(outbox: Outbox, images: Path, damage: str) -> None:
     batch = read_batch(images)
-    saved = outbox.keep(draft_of(images), batch.records, batch.looks)
+    saved = outbox.keep(draft_of(images), batch.records, batch.phashes)
     (saved.path / "batch.json").write_text(damage)
     with pytest.raises(CheckFailedError, match=r"batch\.json"):
         saved.draft()
@@ -115,7 +115,7 @@ def test_damage_is_named(outbox: Outbox, images: Path, damage: str) -> None:
 
 def test_only_one_command_works_on_a_batch(outbox: Outbox, images: Path) -> None:
     batch = read_batch(images)
-    saved = outbox.keep(draft_of(images), batch.records, batch.looks)
+    saved = outbox.keep(draft_of(images), batch.records, batch.phashes)
     with saved.locked(), pytest.raises(RefusedError, match="another process is working"), saved.locked():
         pass
     with saved.locked():
@@ -138,7 +138,7 @@ def test_a_failed_write_leaves_what_was_there(tmp_path: Path, monkeypatch: pytes
 
 def test_the_file_is_json_that_people_can_read(outbox: Outbox, images: Path) -> None:
     batch = read_batch(images)
-    saved = outbox.keep(draft_of(images), batch.records, batch.looks)
+    saved = outbox.keep(draft_of(images), batch.records, batch.phashes)
     content = json.loads((saved.path / "batch.json").read_text())
     assert content["network"] == NETWORK.hex()
     assert content["path"] == str(images)

@@ -301,7 +301,7 @@ def test_a_picture_of_one_colour_is_no_copy_of_another(node: ApiThread, tmp_path
     )
     payload, header = picture_batch([red])
     node._call(node.node.put(SUBMITTER, payload, header))
-    assert red.look == blue.look
+    assert red.phash == blue.phash
     assert by_hash(node, red.pixel_hash).result is Result.VERIFIED
     assert by_image(node, image(tmp_path / "blue.png", blue.data)).result is Result.NOT_FOUND
 
@@ -383,7 +383,7 @@ def test_files_that_cannot_be_registered_still_have_a_look(tmp_path: Path) -> No
     found = open_image(tmp_path / "floats.tiff")
     assert found.pixel_hash is None
     assert found.note
-    assert len(found.look) == 32
+    assert len(found.phash) == 32
 
 
 @pytest.mark.parametrize("data", [b"", b"hello", PICTURES[0].data[:70], b"\xff\xd8\xff\xe0 no jpeg"])
@@ -416,11 +416,11 @@ def test_the_look_in_viewers_has_the_whole_distance_and_other_readings_theirs(
     asked: list[int] = []
 
     class Listening(NodeApi):
-        async def search_looks(self, looks: Sequence[tuple[bytes, int]], *, limit: int) -> PerceptualSearch:
-            asked.extend(distance for _, distance in looks)
-            return await super().search_looks(looks, limit=limit)
+        async def search_looks(self, phashes: Sequence[tuple[bytes, int]], *, limit: int) -> PerceptualSearch:
+            asked.extend(distance for _, distance in phashes)
+            return await super().search_looks(phashes, limit=limit)
 
-    registered = int.from_bytes(image(tmp_path / "a.png", PICTURES[0].data).look)
+    registered = int.from_bytes(image(tmp_path / "a.png", PICTURES[0].data).phash)
     shown = (registered ^ (2**44 - 1)).to_bytes(32)
     found = by_image(node, replace(image(tmp_path / "b.png", make_picture(9).data), shown=shown), Listening)
     assert found.likeness is not None
