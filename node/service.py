@@ -172,7 +172,7 @@ class Node:
         self._rate = BlockRate(RATE_WINDOW_SECONDS, time.monotonic())
         self.version_watch = VersionWatch(chain)
         self.reorgs = ReorgWatch(
-            chain, deep_blocks=config.deep_reorg, now_ms=clock_ms, tell=self.events.publish
+            chain, deep_blocks=config.deep_reorg, now_ms=clock_ms, notify=self.events.publish
         )
         self._listening = config.listen
         self._started = time.monotonic()
@@ -181,9 +181,9 @@ class Node:
         self.chain_writer.blocks_taken.subscribe(self.reorgs.check_refused_branches)
         chain.checkpoint_located.subscribe(self.reorgs.check_refused_branches)
         self.chain_writer.blocks_taken.subscribe(self.version_watch.on_blocks)
-        self.chain_writer.trouble_changed.subscribe(self._on_trouble)
+        self.chain_writer.store_error_changed.subscribe(self._on_store_error)
         self.reorgs.check_refused_branches()
-        self.hub.work.equivocations.tell = self.events.publish
+        self.hub.work.equivocations.notify = self.events.publish
         if self.miner is not None:
             self.hub.work.on_admitted = self.miner.on_statements
         if self.hub.images.upkeep is not None:
@@ -453,10 +453,10 @@ class Node:
         if self.miner is not None:
             self.miner.on_new_tip(tip.hash)
 
-    def _on_trouble(self) -> None:
-        trouble = self.store_trouble()
-        reason = None if trouble is None else trouble.reason
-        self.events.publish(StoreChanged(ok=trouble is None, reason=reason))
+    def _on_store_error(self) -> None:
+        store_error = self.store_trouble()
+        reason = None if store_error is None else store_error.reason
+        self.events.publish(StoreChanged(ok=store_error is None, reason=reason))
 
     # The interface that the HTTP API and the miner use.
 
@@ -602,10 +602,10 @@ class Node:
 
     def store_trouble(self) -> StoreTrouble | None:
         """Return why the store cannot be written; None if it works."""
-        trouble = self.chain_writer.trouble
-        if trouble is None:
+        store_error = self.chain_writer.store_error
+        if store_error is None:
             return None
-        return StoreTrouble(reason=trouble.diagnostics(), since_ms=self.chain_writer.trouble_since_ms)
+        return StoreTrouble(reason=store_error.diagnostics(), since_ms=self.chain_writer.store_error_since_ms)
 
     def clock_trouble(self) -> ClockTrouble | None:
         """Return the current problem with this machine's clock, or None. Log it when it changes."""

@@ -143,7 +143,7 @@ def witness(
             f"--every must be a power of two, not {every}, so that all witnesses sign the same blocks"
         )
 
-    def tell(report: WitnessReport) -> None:
+    def notify(report: WitnessReport) -> None:
         if as_json:
             click.echo(json.dumps(report.to_json()))
         else:
@@ -151,7 +151,7 @@ def witness(
 
     opened = open_key(data_dir, key, Passphrases(file=passphrase_file))
     author = Author(key=opened, network_id=known_network(data_dir))
-    asyncio.run(_witness(api, author, data_dir, every=every, depth=depth, tell=tell))
+    asyncio.run(_witness(api, author, data_dir, every=every, depth=depth, notify=notify))
 
 
 async def _witness(api: str, author: Author, data_dir: DataDir, **how: Any) -> None:

@@ -21,6 +21,7 @@ from types import MappingProxyType
 
 from facechain.consensus.base.errors import ConsensusError, RuleViolation, Temporary
 from facechain.consensus.base.exit_codes import ExitCode
+from facechain.consensus.base.renamed import old_methods
 from facechain.consensus.block import Block, SealedHeader
 from facechain.consensus.chain import UNLIMITED_REORG, BlockTree, HeaderNode, ReorgPlan
 from facechain.consensus.params import Genesis, Params
@@ -101,6 +102,7 @@ class ChainPolicy:
     minimum_chainwork: int = 0
 
 
+@old_methods(call="pending_checkpoint")
 class ActiveChain(ChainReading):
     """The chain of one node: its headers, its store and its tip. Opened with :meth:`open`."""
 
@@ -231,13 +233,13 @@ class ActiveChain(ChainReading):
     # Votes of administrators.
 
     @property
-    def call(self) -> PendingCheckpoint | None:
+    def pending_checkpoint(self) -> PendingCheckpoint | None:
         """The block that this node must still switch to, because administrators have voted it final (a checkpoint).
 
         None if there is no such block, or if its branch forks off too far back for this node to follow.
         """
-        call = self._switch.find_pending(self.votes.final, self.lowest_fork)
-        return None if call is None or call.is_refused else call
+        pending = self._switch.find_pending(self.votes.final, self.lowest_fork)
+        return None if pending is None or pending.is_refused else pending
 
     def take_votes(self, votes: Iterable[Statement]) -> None:
         """Count administrators' votes to make a block final. The caller has verified their signatures.
@@ -290,7 +292,7 @@ class ActiveChain(ChainReading):
         if len(self.waiting.headers) > self.headers_limit:
             self._forget_headers(node)
         if self.votes.final == (node.height, node.hash):
-            self.checkpoint_located.tell()
+            self.checkpoint_located.notify()
         return node
 
     def _check_origin(self, sealed: SealedHeader, *, seal_checked: bool) -> None:
@@ -407,8 +409,10 @@ class ActiveChain(ChainReading):
         with less work, unless it is too large for one transaction (see `reorg_execution`).
         """
         limits = {"checkpoint_height": self.lowest_fork, "max_reorg": self.policy.max_reorg}
-        called = None if self.call is None else best_tip_through(self.call.node)
-        target = called or self.tree.best_candidate(**limits)
+        checkpoint_tip = (
+            None if self.pending_checkpoint is None else best_tip_through(self.pending_checkpoint.node)
+        )
+        target = checkpoint_tip or self.tree.best_candidate(**limits)
         if target is None:
             return None
         plan = self.tree.plan(target)

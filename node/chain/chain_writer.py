@@ -23,6 +23,7 @@ from functools import partial, wraps
 from typing import Any, Concatenate, Final, ParamSpec, Self, TypeVar
 
 from facechain.consensus.base.errors import ConsensusError, RuleViolation
+from facechain.consensus.base.renamed import old_attributes, old_keywords, old_methods
 from facechain.consensus.block import Block, SealedHeader
 from facechain.consensus.state import FixedView
 from facechain.consensus.statement import Statement
@@ -82,10 +83,11 @@ class StorePaused(StoreError):
 
     code = "store-unavailable"
 
-    def __init__(self, trouble: StoreError) -> None:
+    @old_keywords(trouble="store_error")
+    def __init__(self, store_error: StoreError) -> None:
         super().__init__(
             "the node cannot accept new data until the store recovers, and will keep retrying: "
-            f"{trouble.diagnostics()}"
+            f"{store_error.diagnostics()}"
         )
 
 
@@ -101,10 +103,14 @@ def _to_completion(
     return shielded
 
 
+@old_attributes(
+    trouble="store_error", trouble_changed="store_error_changed", trouble_since_ms="store_error_since_ms"
+)
+@old_methods(note_trouble="note_store_error")
 class ChainWriter:
     """The only writer of a chain and its mempool. Create it with :meth:`open` and use it with `async with`."""
 
-    on_trouble: ListenerSlot[[]] = ListenerSlot("trouble_changed")
+    on_trouble: ListenerSlot[[]] = ListenerSlot("store_error_changed")
     on_relayed: ListenerSlot[[Sequence[Relayed]]] = ListenerSlot("relayed")
     on_blocks: ListenerSlot[[]] = ListenerSlot("blocks_taken")
 
@@ -113,11 +119,11 @@ class ChainWriter:
         self.mempool = mempool
         self.intake = StatementIntake(chain, mempool)
         self._ahead = SpeculativeTemplates(chain, mempool)
-        self.trouble: StoreError | None = None
+        self.store_error: StoreError | None = None
         """The error that currently prevents writes to the store, or None if the store works."""
-        self.trouble_since_ms = 0
+        self.store_error_since_ms = 0
         """When the current store failure began, in Unix milliseconds."""
-        self.trouble_changed: Listeners[[]] = Listeners("reporting the store's status")
+        self.store_error_changed: Listeners[[]] = Listeners("reporting the store's status")
         """Notified when the store fails and when it recovers."""
         self.moved: Listeners[[ChainUpdate, Sequence[Drop]]] = Listeners("following a new tip")
         """Notified after each change of the tip, once it is durable and the mempool is updated."""
@@ -181,24 +187,24 @@ class ChainWriter:
         try:
             return await change
         except StoreError as error:
-            self.note_trouble(error)
+            self.note_store_error(error)
             raise
 
-    def note_trouble(self, error: StoreError) -> None:
+    def note_store_error(self, error: StoreError) -> None:
         """Record a store failure and notify listeners. New data is refused until the store recovers."""
-        is_new, self.trouble = self.trouble is None, error
+        is_new, self.store_error = self.store_error is None, error
         if is_new:
             self._works.clear()
-            self.trouble_since_ms = self._clock_ms()
+            self.store_error_since_ms = self._clock_ms()
             _log.critical(
                 "the store has failed, and the node cannot accept new data until it recovers: %s", error
             )
-            self.trouble_changed.tell()
+            self.store_error_changed.notify()
 
     def check_works(self) -> None:
         """Raise `StorePaused` if the store has failed and not yet recovered."""
-        if self.trouble is not None:
-            raise StorePaused(self.trouble)
+        if self.store_error is not None:
+            raise StorePaused(self.store_error)
 
     async def until_it_works(self) -> None:
         """Wait until the store works. Returns at once if it has not failed."""
@@ -216,11 +222,11 @@ class ChainWriter:
         async with self._turns.of_blocks():
             await self._move()
             await self._run(self._probe)
-            if self.trouble is not None:
+            if self.store_error is not None:
                 _log.warning("the store works again")
-                self.trouble = None
+                self.store_error = None
                 self._works.set()
-                self.trouble_changed.tell()
+                self.store_error_changed.notify()
 
     def _probe(self) -> None:
         """Test whether the store accepts writes again, by writing and deleting a row. Raises StoreError if not.
@@ -295,7 +301,7 @@ class ChainWriter:
         finally:
             self._report_tolerated_error()
             await self._update_mempool()
-            self.blocks_taken.tell()
+            self.blocks_taken.notify()
 
     def _report_tolerated_error(self) -> None:
         """Mark the database as failing if `ActiveChain` has caught a database error and carried on despite it.
@@ -304,7 +310,7 @@ class ChainWriter:
         """
         error, self.chain.tolerated_error = self.chain.tolerated_error, None
         if error is not None:
-            self.note_trouble(error)
+            self.note_store_error(error)
 
     def _note_moved(self, done: ExecutedPlan) -> None:
         for sums in (self._unapplied, self._unreported):
@@ -326,7 +332,7 @@ class ChainWriter:
         finally:
             news, self._unreported = self._unreported, UpdateAccumulator(self.chain.stored)
             if news:
-                self.moved.tell(news.update(), drops)
+                self.moved.notify(news.update(), drops)
         await self._try_orphans(item for block in update.connected for item in block.body.statements)
 
     # Statements.
@@ -374,11 +380,11 @@ class ChainWriter:
         """Count checkpoint votes from peers and store them, so that the checkpoint still applies after a restart."""
         votes = votes_among(admitted)
         self._count_votes(votes)
-        if votes and self.trouble is None:
+        if votes and self.store_error is None:
             try:
                 await self._run(lambda: self.mempool.keep(item.leaf for item in votes))
             except StoreError as error:
-                self.note_trouble(error)
+                self.note_store_error(error)
 
     async def take_votes(self, statements: Sequence[Statement]) -> list[Statement]:
         """Count administrators' votes to make a block final (a checkpoint), when that block is on another branch.
@@ -396,11 +402,11 @@ class ChainWriter:
             if fresh:
                 before = self.chain.votes.final
                 self.chain.take_votes(fresh)
-                call = self.chain.call
-                if call is not None and call.is_away and self.chain.votes.final != before:
+                pending = self.chain.pending_checkpoint
+                if pending is not None and pending.is_away and self.chain.votes.final != before:
                     _log.warning(
                         "administrators have signed a checkpoint for block %s, which is on another chain",
-                        call.block_hash.hex(),
+                        pending.block_hash.hex(),
                     )
                 await self._move()
         return fresh
@@ -412,7 +418,7 @@ class ChainWriter:
         results = await self._run(lambda: self._relay_after(arrived))
         if results:
             await self._keep_votes(statement for statement, error in results if error is None)
-            self.relayed.tell(results)
+            self.relayed.notify(results)
 
     def _relay_after(self, arrived: Iterable[Statement]) -> list[Relayed]:
         freed = [item for statement in arrived for item in self.intake.orphans.take_after(statement)]

@@ -10,11 +10,14 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Generic, ParamSpec
 
+from facechain.consensus.base.renamed import old_keywords, old_methods
+
 P = ParamSpec("P")
 
 _log = logging.getLogger(__name__)
 
 
+@old_methods(tell="notify")
 class Listeners(Generic[P]):
     """The callbacks for one kind of event. They are called on the event loop, in order of subscription."""
 
@@ -29,7 +32,7 @@ class Listeners(Generic[P]):
         """Call `listener` at every event from now on."""
         self._subscribed.append(listener)
 
-    def tell(self, *event: P.args, **more: P.kwargs) -> None:
+    def notify(self, *event: P.args, **more: P.kwargs) -> None:
         """Call every listener with the event's arguments."""
         for listener in (*self._subscribed, *filter(None, (self.slot,))):
             call_logging_errors(partial(listener, *event, **more), self._what)
@@ -55,9 +58,10 @@ class ListenerSlot(Generic[P]):
         getattr(owner, self._listeners).slot = listener
 
 
-def call_logging_errors(tell: Callable[[], None], what: str) -> None:
-    """Call the callback `tell`. If it raises an exception, log that `what` failed, and carry on."""
+@old_keywords(tell="callback")
+def call_logging_errors(callback: Callable[[], None], what: str) -> None:
+    """Call the callback `callback`. If it raises an exception, log that `what` failed, and carry on."""
     try:
-        tell()
+        callback()
     except Exception:  # noqa: BLE001 - a failing listener must not fail the change
         _log.exception("%s failed", what)

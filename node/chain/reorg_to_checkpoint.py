@@ -66,8 +66,8 @@ class CheckpointSwitch:
         The node refuses if the block's branch forks below the height `lowest_fork`, or if switching would
         undo more blocks than the operator allows.
         """
-        call = self.find_pending(final, lowest_fork)
-        return () if call is None or call.node is None or not call.is_refused else (call.node,)
+        pending = self.find_pending(final, lowest_fork)
+        return () if pending is None or pending.node is None or not pending.is_refused else (pending.node,)
 
     def held(self, final: BlockPlace | None) -> int:
         """Return the height of the checkpoint block `final` if it is on the active chain, otherwise 0.

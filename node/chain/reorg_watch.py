@@ -18,7 +18,7 @@ from dataclasses import dataclass, replace
 from itertools import takewhile
 from typing import Final
 
-from facechain.consensus.base.renamed import old_methods
+from facechain.consensus.base.renamed import old_keywords, old_methods
 from facechain.consensus.chain import HeaderNode
 from facechain.node.mempool import Drop
 
@@ -71,22 +71,23 @@ class ReorgCounts:
 class ReorgWatch:
     """Counts a chain's reorganisations and raises alarms. Use it only on the event loop's thread."""
 
+    @old_keywords(tell="notify")
     def __init__(
         self,
         chain: ActiveChain,
         *,
         deep_blocks: int,
         now_ms: Callable[[], int],
-        tell: Callable[[ReorgAlarm], None],
+        notify: Callable[[ReorgAlarm], None],
     ) -> None:
-        """Watch `chain`, and call `tell` with each alarm.
+        """Watch `chain`, and call `notify` with each alarm.
 
         A reorganisation raises an alarm if it disconnects `deep_blocks` or more blocks.
         """
         self._chain = chain
         self._deep_blocks = deep_blocks
         self._now_ms = now_ms
-        self._on_alarm = tell
+        self._on_alarm = notify
         self._forks: set[bytes] = set()
         """The branches that this node has refused to switch to, remembered so that none is reported twice.
 

@@ -309,7 +309,7 @@ class ChainBridge:
         """After a store failure, periodically retry the chain's interrupted work until it succeeds."""
         while True:
             await asyncio.sleep(STORE_RETRY_SECONDS)
-            if self._chain_writer.trouble is None:
+            if self._chain_writer.store_error is None:
                 continue
             try:
                 await self._chain_writer.retry()

@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from facechain.consensus.base.errors import RuleViolation
+from facechain.consensus.base.renamed import old_attributes
 from facechain.consensus.block import Block
 from facechain.consensus.statement import Statement
 from facechain.node.chain.active_chain import ActiveChain
@@ -28,6 +29,7 @@ TAKEN: Final = frozenset({"bad-sequence", "sequence-taken"})
 _log = logging.getLogger(__name__)
 
 
+@old_attributes(tell="notify")
 class EquivocationWatch:
     """Watches the chain and mempool for keys that sign conflicting blocks or statements, and logs them."""
 
@@ -45,7 +47,7 @@ class EquivocationWatch:
         it too.
         """
         self.found = found
-        self.tell: Callable[[Equivocation], None] = lambda _found: None
+        self.notify: Callable[[Equivocation], None] = lambda _found: None
         """Callback that is called once for each new case of a key signing two conflicting blocks or statements."""
         self._chain = chain
         self._pool = pool
@@ -142,4 +144,4 @@ class EquivocationWatch:
             evidence.first.hex(),
             evidence.second.hex(),
         )
-        self.tell(evidence)
+        self.notify(evidence)

@@ -76,8 +76,8 @@ class NetworkingService:
         memory = load_stored_peers(
             store, random=random, new_secret=partial(secrets.token_bytes, SECRET_BYTES)
         )
-        if memory.trouble is not None:
-            chain_writer.note_trouble(memory.trouble)
+        if memory.store_error is not None:
+            chain_writer.note_store_error(memory.store_error)
         self.book, self.bans = memory.book, memory.bans
         self.door = PeerAdmission(
             book=self.book,

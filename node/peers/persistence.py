@@ -55,6 +55,11 @@ class StoredPeers:
     That list is deleted so that it applies to only one start of the node.
     """
 
+    @property
+    def store_error(self) -> StoreError | None:
+        """The same as `trouble`, under its usual name."""
+        return self.trouble
+
 
 def load_stored_peers(store: Store, *, random: RandomSource, new_secret: Callable[[], bytes]) -> StoredPeers:
     """Load the saved address book, the bans, and the list of peers to reconnect to.
@@ -66,13 +71,13 @@ def load_stored_peers(store: Store, *, random: RandomSource, new_secret: Callabl
         rows = dict(reader.scan(Table.PEERS))
         ban_rows = dict(reader.scan(Table.BANS))
     anchors = _anchors(rows.pop(ANCHORS_KEY, None))
-    trouble = None
+    store_error = None
     if anchors:
         try:
             store.transact(lambda writer: writer.delete(Table.PEERS, ANCHORS_KEY))
         except StoreError as error:
             _log.warning("could not delete the anchor peers from the store: %s", error)
-            trouble = error
+            store_error = error
     secret = rows.pop(SECRET_KEY, b"")
     book = AddressBook(secret=secret if len(secret) == SECRET_BYTES else new_secret(), random=random)
     book.restore(_entries(rows.values()))
@@ -80,7 +85,7 @@ def load_stored_peers(store: Store, *, random: RandomSource, new_secret: Callabl
     for key, value in ban_rows.items():
         with suppress(DecodeError, ValueError):
             bans.restore(PeerPattern.parse(key.decode()), Ban.decode(value))
-    return StoredPeers(book=book, bans=bans, anchors=anchors, trouble=trouble)
+    return StoredPeers(book=book, bans=bans, anchors=anchors, trouble=store_error)
 
 
 def _entries(values: Iterable[bytes]) -> list[AddressEntry]:

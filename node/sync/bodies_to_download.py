@@ -11,7 +11,7 @@ from itertools import islice
 
 from facechain.consensus.chain import HeaderNode
 
-from .limits_and_peer_state import ChainPort, SyncLimits, SyncPeer
+from .limits_and_peer_state import ChainPort, SyncLimits, SyncPeer, pending_checkpoint_of
 
 
 class ChainPath:
@@ -74,9 +74,14 @@ class BodiesToDownload:
         chain needs only the configured minimum of work.
         """
         chain = self._chain
-        called = None if chain.call is None else chain.call.node
+        pending = pending_checkpoint_of(chain)
+        pending_node = None if pending is None else pending.node
         least, candidates = chain.tree.tip.chainwork + 1, (state.best, state.shown)
-        if called is not None and state.shown is not None and chain.tree.is_ancestor(called, state.shown):
+        if (
+            pending_node is not None
+            and state.shown is not None
+            and chain.tree.is_ancestor(pending_node, state.shown)
+        ):
             least, candidates = 0, (None, state.shown)
         for node in candidates:
             if node is None or node.chainwork < least or node.chainwork < self._limits.minimum_chainwork:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from facechain.consensus.base.errors import ConsensusError, RuleViolation
+from facechain.consensus.base.renamed import old_methods
 from facechain.consensus.block import Block, SealedHeader
 from facechain.consensus.chain import BlockTree, HeaderNode
 from facechain.node.bounded_dict import put_bounded
@@ -38,6 +39,7 @@ class PendingCheckpoint:
     """
 
 
+@old_methods(call="pending_checkpoint")
 class ChainPort(Protocol):
     """The interface through which the synchroniser reads the chain and adds headers to it."""
 
@@ -59,8 +61,8 @@ class ChainPort(Protocol):
         """
 
     @property
-    def call(self) -> PendingCheckpoint | None:
-        """The block that this node is called on to switch to, because administrators have signed it as final.
+    def pending_checkpoint(self) -> PendingCheckpoint | None:
+        """The block that this node must switch to, because administrators have signed it as final.
 
         None if no such block is missing from this node's chain. The node downloads that block's branch even
         if it has less work than its own.
@@ -329,6 +331,15 @@ class SyncPeer:
     def note_known(self, block_hash: bytes, limit: int) -> None:
         """Record that the peer knows a block, keeping only the latest `limit` hashes."""
         put_bounded(self.known, block_hash, None, limit, refresh=True)
+
+
+def pending_checkpoint_of(chain: ChainPort) -> PendingCheckpoint | None:
+    """Return `chain.pending_checkpoint`. A `ChainPort` that was written for an earlier release calls it `call`."""
+    try:
+        return chain.pending_checkpoint
+    except AttributeError:
+        pending: PendingCheckpoint | None = chain.call  # type: ignore[attr-defined]
+        return pending
 
 
 def penalty_for(peer: PeerId, error: ConsensusError) -> Action:

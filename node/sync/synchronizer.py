@@ -50,7 +50,14 @@ from .body_sync import BodySync
 from .equivocation import Equivocations
 from .header_sync import HeaderSync, ScreenedHeaders
 from .high_bandwidth_peers import HighBandwidthPeers
-from .limits_and_peer_state import DEFAULT_LIMITS, ChainPort, SyncLimits, SyncPeer, penalty_for
+from .limits_and_peer_state import (
+    DEFAULT_LIMITS,
+    ChainPort,
+    SyncLimits,
+    SyncPeer,
+    penalty_for,
+    pending_checkpoint_of,
+)
 from .low_work_header_check import HeaderRules
 from .relay_counts import RelayCounts, announcement_bytes
 from .request_timeouts import ReplyClock
@@ -400,13 +407,13 @@ class Synchronizer:
         All peers are asked for headers at intervals, until one of them reports a chain that contains the
         block.
         """
-        call = self._chain.call
-        if call is None or not call.is_away:
+        pending = pending_checkpoint_of(self._chain)
+        if pending is None or not pending.is_away:
             self._seek_at = 0.0
             return []
         shown = [state.shown for state in self._peers.values() if state.shown is not None]
         if now < self._seek_at or (
-            call.node and any(self._chain.tree.is_ancestor(call.node, item) for item in shown)
+            pending.node and any(self._chain.tree.is_ancestor(pending.node, item) for item in shown)
         ):
             return []
         self._seek_at = now + self._limits.seek_again

@@ -214,7 +214,7 @@ class Faults:
             return
         self._world.events.note("room", node.name, node.refused_since)
         if node.up and not node.frozen:
-            node.check_trouble()
+            node.check_store_error()
         node.disk_is_full = False
         self._world.events.after(
             RECOVERY_SECONDS, partial(self._judge_recovery, node, node.life, self._world.events.now)

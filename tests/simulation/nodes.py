@@ -276,7 +276,7 @@ class SimNode(Host):
         for loop in self._loops:
             loop.bury()
 
-    def check_trouble(self) -> None:
+    def check_store_error(self) -> None:
         """What the disk refused is told, and what was committed is still read."""
         told, since = self.node.store_trouble(), self.refused_since
         is_late = since is not None and self.events.now - since > TELL_SECONDS

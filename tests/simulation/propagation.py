@@ -66,7 +66,7 @@ class Port:
         self.tree = BlockTree(ROOT.sealed, GENESIS.params)
         self.pruned_below = self.lowest_fork = 0
         self.refused_by_operator = frozenset()
-        self.call = None
+        self.pending_checkpoint = None
         self._sealed: dict[bytes, SealedHeader] = {}
         self.blocks: dict[bytes, Block] = {}
 

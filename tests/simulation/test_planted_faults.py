@@ -201,7 +201,7 @@ PLANTED: Final = (
     Planted(
         name="a-full-disk-is-kept-secret",
         where=ChainWriter,
-        what="note_trouble",
+        what="note_store_error",
         by=nothing,
         told="got None told of it",
         fault="fill_disk",

@@ -70,7 +70,7 @@ class SimClient:
 class OldWitness:
     """Votes only for every 64th block, and leaves a stale one only for votes at the same height or a checkpoint."""
 
-    def __init__(self, client, author, data_dir, *, every, depth, tell):
+    def __init__(self, client, author, data_dir, *, every, depth, notify):
         self._client, self._key, self._every, self._depth = client, author.key, every, depth
         self._file = VoteFile.of(data_dir, author.key.public, author.network_id)
         self._signer = CheckpointSigner(author.key, author.network_id, self._file)
@@ -94,7 +94,7 @@ async def run_witness(node, key, folder, *, depth, is_old, on_vote):
         DataDir(root=folder),
         every=BLOCKS_BETWEEN,
         depth=depth,
-        tell=lambda _: None,
+        notify=lambda _: None,
     )
     moved = asyncio.Event()
     node.node.chain_writer.moved.subscribe(lambda *_: moved.set())

@@ -81,7 +81,7 @@ class LoneNode:
         self.chain_writer = await self._stack.enter_async_context(chain_writer)
         self.chain_writer.moved.subscribe(self._on_update)
         self.reorgs = ReorgWatch(
-            self.chain, deep_blocks=self.deep_blocks, now_ms=self.now_ms, tell=self.events.publish
+            self.chain, deep_blocks=self.deep_blocks, now_ms=self.now_ms, notify=self.events.publish
         )
         self.chain_writer.moved.subscribe(self.reorgs.on_update)
         self.chain_writer.blocks_taken.subscribe(self.reorgs.check_refused_branches)
@@ -89,7 +89,7 @@ class LoneNode:
         self.watch = EquivocationWatch(
             chain=self.chain, pool=self.pool, found=self.equivocations, now_ms=self.now_ms
         )
-        self.watch.tell = self.events.publish
+        self.watch.notify = self.events.publish
         self.chain_writer.moved.subscribe(self.watch.on_update)
         return self
 
@@ -123,10 +123,10 @@ class LoneNode:
         return self.clock_is_wrong
 
     def store_trouble(self) -> StoreTrouble | None:
-        trouble = self.chain_writer.trouble
-        if trouble is None:
+        store_error = self.chain_writer.store_error
+        if store_error is None:
             return None
-        return StoreTrouble(reason=trouble.diagnostics(), since_ms=self.chain_writer.trouble_since_ms)
+        return StoreTrouble(reason=store_error.diagnostics(), since_ms=self.chain_writer.store_error_since_ms)
 
     def peers(self) -> Sequence[PeerInfo]:
         return self.connected

@@ -75,7 +75,7 @@ class ShownChain:
         self.pruned_below = self.lowest_fork = 0
         self.refused_by_operator = frozenset()
         self.votes = CheckpointVotes(genesis.params.quorum, genesis.network_id)
-        self.call = None
+        self.pending_checkpoint = None
         self._sealed = {block.hash: block.sealed for block in blocks}
         self._blocks = {block.hash: block for block in blocks}
         for block in blocks:

@@ -439,12 +439,12 @@ async def get_health(request: web.Request) -> web.Response:
     """Handle `GET /healthz`: return 200 if the store is readable and writable and the clock seems right."""
     context = context_of(request)
     height = await context.reader.view(lambda snapshot: snapshot.height)
-    trouble = context.node.store_trouble()
-    if trouble is not None:
+    store_error = context.node.store_trouble()
+    if store_error is not None:
         raise try_again(
             "store-unavailable",
             f"the chain can be read to height {height}, but the node cannot write to its store: "
-            f"{trouble.reason}",
+            f"{store_error.reason}",
         )
     clock = context.node.clock_trouble()
     if clock is not None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from dataclasses import asdict
 
+from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.params import Genesis
 from facechain.media.system.role_advice import mining_role_advice
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
@@ -144,11 +145,12 @@ def sync_view(status: RuntimeStatus) -> JsonObject:
     }
 
 
-def store_view(trouble: StoreTrouble | None) -> JsonObject:
+@old_keywords(trouble="store_error")
+def store_view(store_error: StoreTrouble | None) -> JsonObject:
     """Return the JSON for the store's health: `ok`, or `failing` with the reason and start time."""
-    if trouble is None:
+    if store_error is None:
         return {"state": "ok", "reason": None, "since_ms": None}
-    return {"state": "failing", "reason": trouble.reason, "since_ms": trouble.since_ms}
+    return {"state": "failing", "reason": store_error.reason, "since_ms": store_error.since_ms}
 
 
 def clock_view(trouble: ClockTrouble | None) -> JsonObject:

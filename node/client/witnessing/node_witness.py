@@ -54,7 +54,7 @@ class NodeWitness:
             data_dir=data_dir,
             every=BLOCKS_BETWEEN,
             depth=depth,
-            tell=self._on_report,
+            notify=self._on_report,
             naming=(publisher, publisher_name) if publisher and publisher_name else None,
         )
         self.status = {"state": "waiting", "text": "the node is starting"}

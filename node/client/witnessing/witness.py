@@ -13,7 +13,7 @@ from contextlib import AsyncExitStack, aclosing
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from facechain.consensus.base.renamed import old_methods
+from facechain.consensus.base.renamed import old_keywords, old_methods
 from facechain.media.system.role_advice import cautious_grant_advice
 from facechain.node.client.base.errors import ClientError
 
@@ -68,6 +68,7 @@ class WitnessReport:
 class Witness:
     """Follows a node's chain, and signs an administrator's votes to confirm blocks as checkpoints."""
 
+    @old_keywords(tell="notify")
     def __init__(
         self,
         client: NodeApi,
@@ -76,18 +77,18 @@ class Witness:
         *,
         every: int,
         depth: int,
-        tell: Callable[[WitnessReport], None],
+        notify: Callable[[WitnessReport], None],
     ) -> None:
         """Set up automatic checkpoint votes for every `every`-th block and for blocks with registrations or removals.
 
-        Each is cast once `depth` blocks follow it. `tell` is called with a report whenever the status changes.
+        Each is cast once `depth` blocks follow it. `notify` is called with a report whenever the status changes.
         """
         self._client = client
         self._author = author
         self._data_dir = data_dir
         self._every = every
         self._depth = depth
-        self._on_report = tell
+        self._on_report = notify
         self._last_report: WitnessReport | None = None
         self._is_node_syncing = False
         self._signers: dict[bytes, CheckpointSigner] = {}

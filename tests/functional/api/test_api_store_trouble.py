@@ -14,7 +14,7 @@ async def test_a_failing_store_is_shown_by_status_health_metrics_and_pages() -> 
         assert (await api.get("/v1/status"))["store"] == {"state": "ok", "reason": None, "since_ms": None}
         assert (await api.get("/healthz"))["status"] == "ok"
         assert "has accepted no new data" not in await api.page("/")
-        chain_writer.note_trouble(StoreFull("no space left on device"))
+        chain_writer.note_store_error(StoreFull("no space left on device"))
         assert (await api.get("/v1/status"))["store"] == {
             "state": "failing",
             "reason": "store-full: no space left on device",

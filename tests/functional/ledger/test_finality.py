@@ -42,7 +42,7 @@ def witnessing(net, key, *, depth):
         author = Author(key=key, network_id=None)
         with suppress(asyncio.CancelledError):
             await witness.Witness(
-                new_client(), author, data_dir, every=64, depth=depth, tell=reports.append
+                new_client(), author, data_dir, every=64, depth=depth, notify=reports.append
             ).run(new_client)
         await loop.shutdown_asyncgens()
 

@@ -173,7 +173,7 @@ async def serving(lab):
         lab.monkeypatch.setenv("FACECHAIN_API_TOKEN", TOKEN)
         new_client, server_reports = partial(NodeApi, api, token=TOKEN), []
         author = Author(key=ADMIN, network_id=None)
-        witness = Witness(new_client(), author, lab.layout, every=4, depth=1, tell=server_reports.append)
+        witness = Witness(new_client(), author, lab.layout, every=4, depth=1, notify=server_reports.append)
         task = asyncio.create_task(witness.run(new_client))
         try:
             yield server, server_reports

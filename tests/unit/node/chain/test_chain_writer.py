@@ -74,7 +74,7 @@ def nobody(_block: Block) -> None:
 
 
 def works(chain_writer: ChainWriter) -> bool:
-    return chain_writer.trouble is None
+    return chain_writer.store_error is None
 
 
 def notes(builder: ChainBuilder, count: int) -> list[Statement]:
@@ -335,17 +335,17 @@ async def test_a_vote_is_heeded_and_passed_on_though_the_disk_is_full(
     assert not works(chain_writer)
 
 
-async def test_trouble_is_told_once_and_new_work_waits_for_its_end(
+async def test_a_store_error_is_reported_once_and_new_work_waits_for_its_end(
     builder: ChainBuilder, chain_writer: ChainWriter, disk: FaultyDisk
 ) -> None:
     told: list[bool] = []
-    chain_writer.trouble_changed.subscribe(lambda: told.append(works(chain_writer)))
+    chain_writer.store_error_changed.subscribe(lambda: told.append(works(chain_writer)))
     chain_writer.check_works()
     disk.full = True
     for statement in notes(builder, 2):
         with pytest.raises(StoreFull):
             await chain_writer.submit([statement])
-    assert chain_writer.trouble_since_ms == NOW_MS
+    assert chain_writer.store_error_since_ms == NOW_MS
     with pytest.raises(StorePaused, match="store-full: no space left on device"):
         chain_writer.check_works()
     waiting = asyncio.create_task(chain_writer.until_it_works())
@@ -366,10 +366,10 @@ async def test_a_full_disk_is_told_although_all_that_it_kept_back_was_a_refusal(
     disk.full = True
     _, refused = await chain_writer.add_blocks([bad], nobody)
     assert [block_hash for block_hash, _ in refused] == [bad.hash]
-    assert isinstance(chain_writer.trouble, StoreFull)
+    assert isinstance(chain_writer.store_error, StoreFull)
     disk.full = False
     await chain_writer.retry()
-    assert chain_writer.trouble is None
+    assert chain_writer.store_error is None
 
 
 async def test_the_probe_leaves_nothing(

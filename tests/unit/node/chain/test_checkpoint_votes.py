@@ -45,7 +45,7 @@ def take(chain: ActiveChain, votes: Iterable[Statement]) -> list[Statement]:
 
 
 def called_to(chain: ActiveChain) -> bytes | None:
-    return None if chain.call is None else chain.call.block_hash
+    return None if chain.pending_checkpoint is None else chain.pending_checkpoint.block_hash
 
 
 def part(signers: Sequence[LedgerKey], *, sealed: bool = True) -> Parted:
@@ -265,8 +265,8 @@ def test_a_block_further_up_is_waited_for() -> None:
     parted = part(ADMINISTRATORS[:2])
     chain = chain_with(parted.trunk[:1])
     take(chain, parted.votes)
-    assert chain.call is None
+    assert chain.pending_checkpoint is None
     for block in (*parted.trunk[1:], *parted.light):
         chain.accept_header(block.sealed, now_ms=NOW_MS)
-    assert chain.call is not None
-    assert not chain.call.is_away
+    assert chain.pending_checkpoint is not None
+    assert not chain.pending_checkpoint.is_away

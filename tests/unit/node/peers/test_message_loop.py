@@ -251,7 +251,7 @@ async def test_a_store_that_fails_keeps_the_node_up_and_blocks_are_taken_when_it
     async with peer_of(node, genesis) as peer:
         for block in blocks:
             await peer.send(announcement(block))
-        await node.until(lambda: node.node.chain_writer.trouble is not None)
+        await node.until(lambda: node.node.chain_writer.store_error is not None)
         await is_well(node, genesis)
         assert node.height == 0
         full = False

@@ -96,7 +96,7 @@ def test_peers_load_from_a_full_store(
     monkeypatch.setattr(store, "transact", full)
     memory = load(store)
     assert memory.anchors == ANCHORS
-    assert isinstance(memory.trouble, StoreFull)  # the node tells its operator
+    assert isinstance(memory.store_error, StoreFull)  # the node tells its operator
 
 
 def test_save_deletes_forgotten_addresses_and_ended_bans() -> None:
