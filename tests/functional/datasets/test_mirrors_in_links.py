@@ -258,7 +258,7 @@ def test_set_without_one_file_gets_no_zip(lab, monkeypatch, name):
     with pytest.raises(urllib.error.HTTPError) as refused:
         download_zip(lab.link.batch.hex())
     with refused.value as answer:
-        assert b"lacks 1 of the batch's" in answer.read()
+        assert b"missing 1 of the batch's" in answer.read()
 
 
 def test_set_without_its_list_gets_no_zip_and_does_not_verify_as_whole(lab, capsys, reader, monkeypatch):
