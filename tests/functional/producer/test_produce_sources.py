@@ -223,7 +223,7 @@ def test_options_that_do_not_fit_the_source_are_explained(capsys):
     write_generator(Path("g.onnx"))
     folder = ("--images", "theirs", "--model", "m")
     for options, words in (
-        (folder, "small.png has 8x8 pixels, but seed0000.JPG has 40x24"),
+        (folder, "small.png is 8x8 pixels, but seed0000.JPG is 40x24"),
         (folder[:2], "add --model NAME"),
         (("--images", "empty", "--model", "m"), "contains no images"),
         ((*folder, "--generator", "g.onnx"), "only one source"),

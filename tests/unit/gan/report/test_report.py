@@ -133,7 +133,7 @@ def test_what_was_not_measured_is_named_with_its_command(everything: dict[str, P
         assert any(command in line for line in missing)
     page = Page(out.read_text())
     assert "not measured" in page.text
-    assert "nothing may be claimed" in page.text
+    assert "no privacy claims" in page.text
     assert "not anchored" in page.text
 
 
