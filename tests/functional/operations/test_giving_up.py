@@ -246,7 +246,7 @@ def test_a_witness_in_its_own_directory_is_healthy_and_is_released_by_asking_the
         kept = node.status().height
         lost = node.wait_for(lambda status: status.height > kept + 1, seconds=60, what="more blocks").height
         witness.run(f"checkpoint create {lost} --key admin --wait 1")
-        assert (witness.findings(), f"http://{lab.api} answers" in witness.run("doctor")) == ({}, True)
+        assert (witness.findings(), f"http://{lab.api} is responding" in witness.run("doctor")) == ({}, True)
         assert witness.run(f"{GIVE_UP} --yes").startswith("UNCHANGED: ")
     lab.run(f"db rollback --to {kept} --refuse --force")
     before = witness.records()
