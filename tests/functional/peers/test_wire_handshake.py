@@ -312,7 +312,7 @@ async def test_a_connection_above_the_inbound_limit_is_told_so(tmp_path: Path) -
         first = await connect("127.0.0.1", listener.port, local=local_node(2), timeouts=QUICK)
         await eventually(lambda: listener.connections, seconds=SECONDS, what="the first connection")
         second = await connect("127.0.0.1", listener.port, local=local_node(3), timeouts=QUICK)
-        with pytest.raises(ConnectionClosed, match="too-many-connections: .* 1 connection"):
+        with pytest.raises(ConnectionClosed, match=r"too-many-connections: .* 1 connection"):
             await second.receive()
         await first.close()
         await eventually(lambda: not listener.connections, seconds=SECONDS, what="a free place")
