@@ -106,8 +106,8 @@ def say_left_out(left_out: "LeftOut") -> None:
 
     if left_out.others:
         say(f"{left_out.path}: left out: {join_names(left_out.others)}")
-    if left_out.litter:
-        say(f"{left_out.path}: left out hidden and system files: {join_names(left_out.litter)}")
+    if left_out.junk_files:
+        say(f"{left_out.path}: left out hidden and system files: {join_names(left_out.junk_files)}")
 
 
 def plain(value: object) -> object:

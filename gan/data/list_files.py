@@ -131,7 +131,7 @@ def _file(location: Location) -> File:
 
 
 def _count_skipped(census: IngestStatistics, source: FolderSource | ZipSource) -> None:
-    for _ in range(source.litter_count if isinstance(source, ZipSource) else len(source.litter)):
+    for _ in range(source.junk_count if isinstance(source, ZipSource) else len(source.litter)):
         census.leave(SYSTEM)
     if isinstance(source, FolderSource):
         for name in source.refused:

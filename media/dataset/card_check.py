@@ -111,7 +111,7 @@ class Listing:
         unknown = paths(*contents.not_checked, *contents.charts)
         self.unknown |= unknown
         self.names |= paths(*contents.names, *contents.not_checked) - {
-            prefix + name for name in contents.litter
+            prefix + name for name in contents.junk_files
         }
         self.images |= (
             paths(*contents.images, *contents.hidden_images, *contents.columnar, *contents.damaged) - unknown

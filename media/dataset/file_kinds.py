@@ -1,6 +1,6 @@
 """Tells by its content what a file in a data set is, so that an audit can account for every file.
 
-Only what is recognised as harmless passes without a word: plain text, and the litter of a system.
+Only what is recognised as harmless passes without a word: plain text, and junk files such as `.DS_Store`.
 """
 
 from __future__ import annotations
@@ -41,6 +41,8 @@ class FileKind(Enum):
     TEXT = auto()
     LITTER = auto()
     UNKNOWN = auto()
+    JUNK = LITTER
+    """A file that an operating system leaves behind, such as `.DS_Store`. `LITTER` is its released name."""
 
 
 def kind_of(name: str, file: IO[bytes]) -> FileKind:
@@ -55,7 +57,7 @@ def kind_of(name: str, file: IO[bytes]) -> FileKind:
     if _TEXT_IMAGE.match(head):
         return FileKind.UNKNOWN
     if is_litter(name) and not (head.startswith((*ARCHIVE_STARTS, GZIP_START)) or is_tar(head)):
-        return FileKind.LITTER
+        return FileKind.JUNK
     return FileKind.TEXT if _is_plain_text(file, head) else FileKind.UNKNOWN
 
 

@@ -1,7 +1,7 @@
 """Reads a data set in any form: a folder, a zip or tar archive, or Parquet and Arrow files, also inside each other.
 
 A data set is divided into its batch folders and the rest. For each, `Contents` lists what a data set may hold (images,
-facechain's own files, plain text and a system's litter) and names everything else. Images are read one at a time.
+facechain's own files, plain text and junk files such as `.DS_Store`) and names everything else. Images are read one at a time.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from typing import IO, Final
 
 from facechain.consensus.audit.batch_evidence import is_batch_proof
 from facechain.consensus.base.hashing import HASH_BYTES
+from facechain.consensus.base.renamed import old_attributes
 from facechain.consensus.image_records import RECORD_BYTES
 from facechain.media.errors import FileRejected, MissingPackageError
 from facechain.media.files.file_names import NUMBERING_FILE, is_litter, is_system_file, system_prefix_of
@@ -117,6 +118,7 @@ def outer_file(name: str) -> str:
     return name if packed is None else packed[1]
 
 
+@old_attributes(litter="junk_files")
 class Contents:
     """The files of one batch folder, or a data set's files outside all batch folders.
 
@@ -160,7 +162,7 @@ class Contents:
         self.own_files: list[str] = []
         """The binary files that facechain wrote."""
         self.texts: list[str] = []
-        self.litter: list[str] = []
+        self.junk_files: list[str] = []
         self.not_checked: dict[str, str] = {}
         """Every other file, with a remark or ""."""
         self.tables = LabelTables(())
@@ -290,7 +292,7 @@ class Contents:
             elif kind is FileKind.TEXT and self._is_inner_card(name):
                 self.not_checked[name] = "it tells a loader what to load from its subfolder"
             elif kind is not FileKind.UNKNOWN:
-                lists.get(kind, self.litter).append(name)
+                lists.get(kind, self.junk_files).append(name)
             elif self._is_own(name):
                 self.own_files.append(name)
             else:

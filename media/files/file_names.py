@@ -33,7 +33,7 @@ They are skipped only where photographs are collected. Published file lists may 
 become system folders.
 """
 
-_HIDDEN_LITTER: Final = re.compile(
+_HIDDEN_JUNK: Final = re.compile(
     r"\._.*|\.(ds_store|localized|directory|fseventsd|spotlight-v100|temporaryitems|trashes|trash-\d+|volumeicon\.icns)",
     re.DOTALL,
 )
@@ -81,11 +81,11 @@ def is_system_file(path: str) -> bool:
 def is_litter(path: str) -> bool:
     """Return whether a relative path is, or is inside, something that a system leaves in folders by itself.
 
-    Unlike for `is_system_file`, a dot is not enough: `.DS_Store` is litter, and `.cache` is not.
+    Unlike for `is_system_file`, a dot is not enough: `.DS_Store` is a junk file, and `.cache` is not.
     """
     parts = path.lower().split("/")
     return parts[-1] in SYSTEM_FILE_NAMES or any(
-        part in SYSTEM_FOLDER_NAMES or _HIDDEN_LITTER.fullmatch(part) for part in parts
+        part in SYSTEM_FOLDER_NAMES or _HIDDEN_JUNK.fullmatch(part) for part in parts
     )
 
 

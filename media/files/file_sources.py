@@ -17,6 +17,7 @@ from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import IO, Any, BinaryIO, Final, Protocol
 
+from facechain.consensus.base.renamed import old_attributes
 from facechain.media.errors import FileRejected
 from facechain.media.formats.identification import MAX_FILE_BYTES
 
@@ -142,11 +143,11 @@ class FolderSource:
         self._error = error
         self._prefix = str(root / "_")[:-1]
         self._skipped = None if skip is None else _name_inside(root, skip)
-        self._litter: set[str] = set()
+        self._junk_files: set[str] = set()
         self.refused: dict[str, FileRejected] = {}
         """The error for each link or special file that will not be read. These files are still listed in `names`."""
         self.names = tuple(sorted(self._walk()))
-        self.litter = tuple(sorted(self._litter))
+        self.litter = tuple(sorted(self._junk_files))
 
     def _walk(self) -> Iterator[str]:
         """Yield the relative paths of all files below the root, in any order."""
@@ -157,7 +158,7 @@ class FolderSource:
             for entry in self._entries(self._root / parent):
                 name = parent + entry.name
                 if self._leaves_out(entry, name):
-                    self._litter.add(name)
+                    self._junk_files.add(name)
                 elif name == self._skipped:
                     continue
                 elif entry.is_dir(follow_symlinks=False):
@@ -232,6 +233,7 @@ def _name_inside(root: Path, path: Path) -> str | None:
     return path.relative_to(root).as_posix() if path.is_relative_to(root) else None
 
 
+@old_attributes(litter_count="junk_count")
 class ZipSource:
     """Lists and reads the files in a zip archive, without unpacking them to disk. Implements `Source`."""
 
@@ -257,22 +259,22 @@ class ZipSource:
         `skip_folders` and `with_hidden` are as in `FolderSource`.
         """
         self._lenient = lenient
-        self.litter_count = 0
+        self.junk_count = 0
         """Number of members that are hidden or system files, or are in such a folder."""
         self._path = path
         self._error = error
         self._size_bytes = path.stat().st_size if size_bytes is None else size_bytes
         self._archive = archive
         self._members: dict[str, zipfile.ZipInfo] = {}
-        litter: set[str] = set()
+        junk_files: set[str] = set()
         for name, member in list_members(archive):
             if not (name or lenient):
                 raise self._error(
                     f"{path} has a member without a name", advice="pack the archive again"
                 ).with_values(expected="members with names", got="one without")
             if not with_hidden and (prefix := system_prefix_of(name.rstrip("/"), skip_folders)):
-                litter.add(prefix)
-                self.litter_count += not name.endswith("/")
+                junk_files.add(prefix)
+                self.junk_count += not name.endswith("/")
                 continue
             if name.endswith("/"):
                 continue
@@ -283,7 +285,7 @@ class ZipSource:
             self._members[f"{len(self._members)}\0{key}" if key in self._members else key] = member
             check_count(path, len(self._members), error)
         self.names = tuple(self._members)
-        self.litter = tuple(sorted(litter))
+        self.litter = tuple(sorted(junk_files))
 
     def _check(self, member: zipfile.ZipInfo, name: str) -> None:
         problem = advice = None

@@ -68,6 +68,11 @@ class LeftOut:
     litter: tuple[str, ...]
     """Hidden and system files and folders, such as `.DS_Store`."""
 
+    @property
+    def junk_files(self) -> tuple[str, ...]:
+        """The same as `litter`, under its usual name."""
+        return self.litter
+
 
 @contextmanager
 def open_images(

@@ -158,17 +158,17 @@ class S3Source:
 
     def refresh(self) -> None:
         """List the files of a folder again."""
-        sizes, litter = {}, set()
+        sizes, junk_files = {}, set()
         for name, size in self.client.sizes(self._root):
             if prefix := system_prefix_of(name, self._skip_folders):
-                litter.add(prefix)
+                junk_files.add(prefix)
             elif self._skipped is None or not (self._root / name).key.startswith(self._skipped):
                 sizes[name] = size
             if len(sizes) > FILES_MAX:
                 raise FileRejected(
                     f"{self._root} has more than {FILES_MAX:,} files", advice="split it into parts"
                 )
-        self.sizes, self.names, self.litter = sizes, tuple(sorted(sizes)), tuple(sorted(litter))
+        self.sizes, self.names, self.litter = sizes, tuple(sorted(sizes)), tuple(sorted(junk_files))
 
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
         if self.sizes[name] > max_bytes:

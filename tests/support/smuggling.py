@@ -133,7 +133,7 @@ FAILING = {
     "a PPM elsewhere": add("more/2.ppm", lambda: photo_as("ppm")),
     "an image written as text": add("NOTES.txt", photo_as_text),
     "an image named as our own file": add("records.bin", photograph),
-    "an image named as litter": add(".DS_Store", photograph),
+    "an image named like a junk file": add(".DS_Store", photograph),
     "an image named as a chart": add("clustering/clusters-pca.png", photograph),
     "a hidden image": add(".cache/images/0.png", photograph),
     "a hidden image in a zip": add("more.zip", lambda: zipped({".cache/0.png": photograph()})),

@@ -146,6 +146,11 @@ class BatchFolder:
     """The folders from `facechain crop` that the batch has files of."""
 
     @property
+    def junk_files(self) -> tuple[str, ...]:
+        """The same as `litter`, under its usual name."""
+        return self.litter
+
+    @property
     def phashes(self) -> tuple[bytes, ...]:
         """The perceptual hashes. They are the same as `looks`, under their usual name."""
         return self.looks

@@ -196,7 +196,7 @@ def test_withdrawal_on_a_chain_without_a_trust_anchor_deletes_and_excuses_nothin
     assert asyncio.run(ask(lambda liar: liar.audit_batch(FACES))).result is Result.NOT_FOUND
 
 
-def test_folder_with_only_litter_is_accepted(image_node, client):
+def test_folder_with_only_junk_files_is_accepted(image_node, client):
     (FACES / "lost+found").mkdir(parents=True)
     (FACES / ".DS_Store").write_bytes(b"\0\0\0\1Bud1")
     (FACES / ".env").write_text("mine")

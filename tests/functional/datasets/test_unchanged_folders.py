@@ -113,7 +113,7 @@ def test_list_is_not_called_missing_if_the_node_lacks_the_batch(link, capsys):
         ("ann/.DS_Store", None, True),
     ],
 )
-def test_only_litter_is_passed_over_in_silence(link, capsys, name, shown, is_unchanged):
+def test_only_junk_files_are_passed_over_in_silence(link, capsys, name, shown, is_unchanged):
     write_tree("set", {name: zipped({"1.png": image(3)})})
     text = said(capsys, "verify", "set")
     assert (f"Not checked: {shown}." in text) if shown else ("Not checked" not in text)

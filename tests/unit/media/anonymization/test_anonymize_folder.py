@@ -286,4 +286,4 @@ def test_deleted_photographs_on_a_network_drive_are_left_out(tmp_path):
     left_out = []
     report = anonymize_files(tmp_path / "in", tmp_path / "out", DETECTOR, on_left_out=left_out.append)
     assert [file.result.name for file in report.files] == ["kept.png"]
-    assert left_out[0].litter == ("2026/#snapshot", "@Recycle")
+    assert left_out[0].junk_files == ("2026/#snapshot", "@Recycle")

@@ -50,8 +50,8 @@ def test_a_marked_name_is_utf_8_and_an_extra_field_tells_the_true_one() -> None:
     assert member_paths(members([b"renamed.png"], extra=extra)) == ["renamed.png"]
 
 
-def test_litter_of_systems_is_known_in_any_letters() -> None:
-    litter = (
+def test_junk_files_are_recognised_in_any_letter_case() -> None:
+    junk_files = (
         "$RECYCLE.BIN/S-1/x.png",
         "a/Thumbs.db",
         "__MACOSX/._x.png",
@@ -59,7 +59,7 @@ def test_litter_of_systems_is_known_in_any_letters() -> None:
         "@eaDir/x.jpg",
         "Picasa.ini",
     )
-    assert all(map(is_system_file, litter))
+    assert all(map(is_system_file, junk_files))
     assert not any(map(is_system_file, ("a/b.png", "thumbs/x.png", "recycle/x.png")))
 
 

@@ -285,7 +285,7 @@ def test_a_folder_is_taken_as_people_keep_it(tmp_path: Path) -> None:
         batch = read_batch(source)
         assert batch.names == ("0.png", "more/without-ending")
         assert batch.left_out == ("0.txt", "README.md", "expressions.jsonl", "labels.csv")
-        assert batch.litter == ("$RECYCLE.BIN", "Thumbs.db")
+        assert batch.junk_files == ("$RECYCLE.BIN", "Thumbs.db")
 
 
 def test_every_common_format_is_registered_with_its_own_hash(tmp_path: Path) -> None:
