@@ -17,6 +17,7 @@ import click
 from facechain.cli.errors import CheckFailedError, RefusedError, UsageError
 from facechain.consensus.audit.model_terms import generation_details
 from facechain.consensus.base.exit_codes import advice_of
+from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.base.steps import Command, Step
 from facechain.media.system.install_advice import install_advice
 from facechain.media.watermark.trustmark_reader import TrustMarkReader
@@ -94,10 +95,11 @@ def regenerate_choice(*, regenerate: bool, no_regenerate: bool) -> bool | None:
     return regenerate or (False if no_regenerate else None)
 
 
+@old_keywords(means="regeneration")
 def regenerate_registered(
     provenance: Provenance,
     image: AuditedImage | None,
-    means: RegenerationOptions,
+    regeneration: RegenerationOptions,
     *,
     api: str,
     data_dir: DataDir,
@@ -114,20 +116,21 @@ def regenerate_registered(
         check_generated(provenance)
     except CannotRegenerate as error:
         raise CheckFailedError(f"{error.message}; {CANNOT_REGENERATE}") from error
-    seed = _seed(provenance, means.seed, api=api, data_dir=data_dir)
-    return _Generators(means).regenerate(
+    seed = _seed(provenance, regeneration.seed, api=api, data_dir=data_dir)
+    return _Generators(regeneration).regenerate(
         provenance, seed, provenance.record, registered_pixels(image, provenance.record.pixel_hash)
     )
 
 
-def regeneration_policy(means: RegenerationOptions, *, regenerate: bool | None) -> RegenerationPolicy:
+@old_keywords(means="regeneration")
+def regeneration_policy(regeneration: RegenerationOptions, *, regenerate: bool | None) -> RegenerationPolicy:
     """Return what the client library needs to generate images again, also with the generators that only `gan` runs."""
     from facechain.node.client.auditing.image.regenerator import RegenerationPolicy
 
-    generators = _Generators(means)
+    generators = _Generators(regeneration)
     return RegenerationPolicy(
         regenerate=regenerate,
-        seed=_parsed_seed(means.seed),
+        seed=_parsed_seed(regeneration.seed),
         open_generator=lambda provenance, seed: partial(generators.compare, provenance, seed),
     )
 
@@ -135,17 +138,17 @@ def regeneration_policy(means: RegenerationOptions, *, regenerate: bool | None) 
 class _Generators:
     """Runs the generator that the options name, or the built-in one that a registration names."""
 
-    def __init__(self, means: RegenerationOptions) -> None:
-        self._means = means
+    def __init__(self, regeneration: RegenerationOptions) -> None:
+        self._regeneration = regeneration
 
     @cached_property
     def _regenerator(self) -> ImageRegenerator:
         from facechain.gan.faces.regenerate_image import ImageRegenerator
 
         return ImageRegenerator(
-            generator=named_generator(self._means.generator, self._means.checkpoint),
-            device=self._means.device,
-            trustmarks=TrustMarkReader(self._means.trustmark_models, say),
+            generator=named_generator(self._regeneration.generator, self._regeneration.checkpoint),
+            device=self._regeneration.device,
+            trustmarks=TrustMarkReader(self._regeneration.trustmark_models, say),
         )
 
     def regenerate(
@@ -169,7 +172,7 @@ class _Generators:
             ) from error
         except OtherModelError as error:
             cause = error.message
-            if self._means.generator is None and self._means.checkpoint is None:
+            if self._regeneration.generator is None and self._regeneration.checkpoint is None:
                 cause = "the registered model is not built in, and its file was not specified"
             raise UsageError(
                 f"{cause}; {CANNOT_REGENERATE}", advice=_how_to_get(provenance, registered.model)

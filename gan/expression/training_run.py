@@ -174,7 +174,7 @@ class ExpressionRun:
     def _checkpoint(self) -> dict[str, Any]:
         trainer = self.trainer
         seconds = time.monotonic() - self._since
-        moments = trainer.take_moments()
+        mean_losses = trainer.take_mean_losses()
         folder = checkpoint_folder(self.folder, trainer.images_seen)
         save_classifier(
             folder / EXPRESSION_FILE,
@@ -187,7 +187,7 @@ class ExpressionRun:
             "step": trainer.step,
             "images_seen": trainer.images_seen,
             "images_per_second": round((trainer.step - self._since_step) * self.config.batch / seconds, 1),
-            **moments,
+            **mean_losses,
             **self._select(folder / EXPRESSION_FILE),
         }
         with (self.folder / STATS_FILE).open("a") as file:

@@ -17,6 +17,7 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
+from facechain.consensus.base.renamed import old_methods
 from facechain.gan.device import Device
 from facechain.gan.errors import CheckpointError, DatasetError, TrainingDivergedError
 from facechain.gan.model.checkpoints import state_tensors
@@ -40,6 +41,7 @@ The average thus forgets the random initial weights quickly.
 """
 
 
+@old_methods(take_moments="take_mean_losses")
 class ExpressionTrainer:
     """Holds the expression classifier, its optimiser and its weight average, and runs training steps.
 
@@ -149,7 +151,7 @@ class ExpressionTrainer:
         images = augment(standardize(self._images[chosen].float()), self.config, draw, side=side)
         return images.contiguous(memory_format=torch.channels_last), self._labels[chosen]
 
-    def take_moments(self) -> dict[str, float]:
+    def take_mean_losses(self) -> dict[str, float]:
         """Return the mean loss and accuracy on augmented training images since the last call.
 
         Raises:

@@ -79,7 +79,7 @@ class _Meter:
         steps = trainer.step - self._step
         if steps == 0:
             return
-        values = trainer.take_moments()
+        values = trainer.take_mean_losses()
         trainer.device.synchronize()
         seconds = time.monotonic() - self._time
         self._on_tick(

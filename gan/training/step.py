@@ -16,6 +16,7 @@ from numpy.typing import NDArray
 from torch import Tensor
 from torch.nn import functional
 
+from facechain.consensus.base.renamed import old_methods
 from facechain.gan.data.datasets import HALF_RANGE, Pixels
 from facechain.gan.device import Device
 from facechain.gan.errors import CheckpointError, ConfigError, DatasetError, TrainingDivergedError
@@ -40,6 +41,7 @@ MOMENT_MAX = 1e4
 FLIPPED = 0.5
 
 
+@old_methods(take_moments="take_mean_losses")
 class Trainer:
     """Holds the generator and the discriminator with their optimisers, and runs training steps.
 
@@ -271,7 +273,7 @@ class Trainer:
             batch = torch.where(flips.to(where)[:, None, None, None], batch.flip(3), batch)
         return batch.contiguous(memory_format=torch.channels_last)
 
-    def take_moments(self) -> dict[str, float]:
+    def take_mean_losses(self) -> dict[str, float]:
         """Return the mean losses and scores since the last call, over all processes, and reset them.
 
         Raises:

@@ -50,4 +50,4 @@ def test_compiled_training_takes_the_steps_of_plain_training() -> None:
     for _ in range(5):
         plain.run_step()
         compiled.run_step()
-    assert compiled.take_moments() == pytest.approx(plain.take_moments(), rel=0.02, abs=1e-3)
+    assert compiled.take_mean_losses() == pytest.approx(plain.take_mean_losses(), rel=0.02, abs=1e-3)

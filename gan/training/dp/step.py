@@ -288,12 +288,12 @@ class PrivateTrainer(Trainer):
             self._fake_backward(fake, smoothing)
             self._d_adam.step()
 
-    def take_moments(self) -> dict[str, float]:
+    def take_mean_losses(self) -> dict[str, float]:
         """Return the generator's loss and the discriminator's score of generated images, averaged since the last call.
 
         Statistics that depend on real images are left out, because they could reveal private data.
         """
-        values = super().take_moments()
+        values = super().take_mean_losses()
         return {name: values[name] for name in PUBLIC_MOMENTS}
 
     def privacy_facts(self) -> dict[str, object]:

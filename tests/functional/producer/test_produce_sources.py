@@ -246,18 +246,18 @@ def test_rounding_of_one_level_passes_an_audit_of_the_file_but_no_attestation(ca
     pixels[0, ::3] ^= 1
     pixels[1, 0, 0] ^= 2
     output(capsys, *submit(batch_of(Path("batch"), pixels, model=loaded.digest)))
-    means, image = ("--generator", "g.onnx"), "batch/images/00000000.png"
-    found = output(capsys, "audit", image, "--regenerate", *means)
+    regeneration, image = ("--generator", "g.onnx"), "batch/images/00000000.png"
+    found = output(capsys, "audit", image, "--regenerate", *regeneration)
     assert (found["regenerated"], found["exact"]) == (True, False)
-    assert run(["audit", image, "--regenerate", *means]) == 0
+    assert run(["audit", image, "--regenerate", *regeneration]) == 0
     assert "no value differs by more than one level" in report(capsys)
-    assert run(["audit", found["hash"], "--regenerate", *means]) == 0
+    assert run(["audit", found["hash"], "--regenerate", *regeneration]) == 0
     assert "except for rounding" in report(capsys)
-    code, said = failure(capsys, "attest", image, "--key", "carol", *means)
+    code, said = failure(capsys, "attest", image, "--key", "carol", *regeneration)
     assert code == 2
     assert "except for rounding" in said
     assert "only an exact match" in said
-    found = output(capsys, "audit", "batch/images/00000001.png", "--regenerate", *means, code=2)
+    found = output(capsys, "audit", "batch/images/00000001.png", "--regenerate", *regeneration, code=2)
     assert (found["regenerated"], found["difference_levels"]) == (False, 2)
 
 

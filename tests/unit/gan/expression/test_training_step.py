@@ -137,7 +137,7 @@ def test_a_loss_that_is_no_number_stops_the_run(expression_faces: LabelledFaces,
         next(trainer.network.parameters()).fill_(float("nan"))
     trainer.run_step()
     with pytest.raises(TrainingDivergedError, match="diverged at image 32"):
-        trainer.take_moments()
+        trainer.take_mean_losses()
 
 
 def test_the_rate_rises_stays_and_falls_to_zero() -> None:

@@ -131,7 +131,7 @@ def test_real_images_reach_the_weights_through_the_private_gradient_alone(
         monkeypatch.setattr(trainer, "_private_gradient", lambda _, fixed=fixed: fixed)
         trainer.run_step()
     assert torch.equal(weights(seen), weights(blind))
-    assert seen.take_moments() == blind.take_moments()
+    assert seen.take_mean_losses() == blind.take_mean_losses()
 
 
 def test_sampling_and_noise_are_what_the_accountant_assumes() -> None:

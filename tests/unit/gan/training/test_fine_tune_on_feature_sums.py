@@ -45,7 +45,7 @@ def test_the_distance_falls_and_a_grey_generator_stays_grey(cpu):
     distances = []
     for steps in (1, 14, 1):
         trained(trainer, steps)
-        distances.append(trainer.take_moments()["g_loss"])
+        distances.append(trainer.take_mean_losses()["g_loss"])
     assert distances[-1] < 0.8 * distances[0]
     images = trainer.average.module(torch.randn(4, TINY.generator.latent_dimension))
     torch.testing.assert_close(images, images[:, :1].expand_as(images))

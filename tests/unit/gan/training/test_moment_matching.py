@@ -53,7 +53,7 @@ def test_the_distance_falls(cpu):
     distances = []
     for steps in (1, 14, 1):
         trained(trainer, steps)
-        distances.append(trainer.take_moments()["g_loss"])
+        distances.append(trainer.take_mean_losses()["g_loss"])
     assert distances[-1] < 0.8 * distances[0]
 
 

@@ -81,7 +81,7 @@ def test_paper_preset_runs_a_step(cpu: Device) -> None:
     faces = made_faces(people=16, per_person=2, side=32)
     trainer = Trainer(replace(PPSA_PAPER, batch=8), faces.images, cpu)
     trainer.run_step()
-    assert trainer.take_moments()["d_loss"] > 0
+    assert trainer.take_mean_losses()["d_loss"] > 0
     assert same(
         list(trainer.generator.state_dict().values()), list(trainer.average.module.state_dict().values())
     )
@@ -187,7 +187,7 @@ def test_a_residual_preset_runs_a_step(cpu: Device) -> None:
     before = weights(trainer)
     trainer.run_step()
     assert not same(before, weights(trainer))
-    assert trainer.take_moments()["penalty"] > 0
+    assert trainer.take_mean_losses()["penalty"] > 0
 
 
 def test_one_pass_gives_the_generator_the_gradient_of_its_own_loss(cpu: Device) -> None:
@@ -198,7 +198,7 @@ def test_one_pass_gives_the_generator_the_gradient_of_its_own_loss(cpu: Device) 
         trainer = Trainer(replace(TINY, optimizer=still, loss=loss), FACES.images, cpu)
         trainer.run_step()
         found.append([weight.grad for weight in trainer.generator.parameters()])
-        assert trainer.take_moments()["g_loss"] > 0
+        assert trainer.take_mean_losses()["g_loss"] > 0
     for twice, once in zip(*found, strict=True):
         torch.testing.assert_close(once, twice, rtol=1e-3, atol=1e-5 * float(twice.abs().max()) + 1e-9)
 

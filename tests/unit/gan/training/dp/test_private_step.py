@@ -144,9 +144,9 @@ def test_every_step_has_its_own_sample_and_noise_also_after_logging_and_resuming
     monkeypatch.setattr("facechain.gan.training.dp.step.CHUNK", 2)
     trainer = make(RECIPES[name])
     scores = [check_step(trainer, step) for step in (0, 1)]
-    moments = trainer.take_moments()
-    assert set(moments) == {"g_loss", "d_fake"}
-    assert moments["d_fake"] == pytest.approx(np.mean(scores), abs=1e-6)
+    mean_losses = trainer.take_mean_losses()
+    assert set(mean_losses) == {"g_loss", "d_fake"}
+    assert mean_losses["d_fake"] == pytest.approx(np.mean(scores), abs=1e-6)
     check_step(trainer, 2)
     check_step(make(RECIPES[name], state=trainer.state()), 3)
 

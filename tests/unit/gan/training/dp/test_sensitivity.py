@@ -181,4 +181,4 @@ def test_an_adaptation_depends_on_the_faces_only_through_the_released_sums(cpu: 
     for state in states:
         del state["config"], state["g_adam"]["param_groups"], state["d_adam"]["param_groups"]
     torch.testing.assert_close(*states, rtol=0, atol=0)
-    assert first.take_moments() == second.take_moments()
+    assert first.take_mean_losses() == second.take_mean_losses()
