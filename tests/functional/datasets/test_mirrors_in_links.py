@@ -338,6 +338,6 @@ def test_token_of_a_directory_with_a_node_goes_to_another_only_with_writes(
     (data_dir / "api-token").write_text(mirror.token)
     output(capsys, "submit", "--batch", "ours", "--upload-only", "--api", mirror.url)
     with ApiThread(lab.node.genesis, read_token=True) as closed:
-        assert "token in FACECHAIN_API_TOKEN" in said(capsys, "node", "status", "--api", closed.url, code=5)
+        assert "set FACECHAIN_API_TOKEN" in said(capsys, "node", "status", "--api", closed.url, code=5)
         monkeypatch.setenv("FACECHAIN_API_TOKEN", closed.token)
         said(capsys, "node", "status", "--api", closed.url)
