@@ -23,7 +23,7 @@ def old_checkpoints_advice(data_dir: Path | None, *, is_pruned: bool, is_running
     """Return how auditors get proofs with the old checkpoints. `data_dir` is None for another machine's node."""
     if is_pruned:
         return Step(
-            "a pruned store cannot be rebuilt, so send auditors to a node that has never been pruned",
+            "a pruned store cannot be rebuilt, so send auditors to another node that has never been pruned",
             kind=StepKind.CHANGES_NODE,
         )
     option = [] if data_dir is None else ["--data-dir", str(data_dir)]

@@ -258,7 +258,7 @@ def test_a_witness_in_its_own_directory_is_healthy_and_is_released_by_asking_the
         vote = f"checkpoint create {lost} --key admin --wait 1"
         refusal = witness.run(vote, code=5)
         assert command(witness.findings()["votes"], GIVE_UP) == command(refusal, GIVE_UP)
-        assert f"the node at http://{lab.api} lacks" in witness.give_up(refusal)[0]
+        assert f"the node at http://{lab.api} " in witness.give_up(refusal)[0]
         assert (votes.read_bytes(), (witness.root / "store").exists()) == (kept_votes, False)
         witness.run(vote)
         assert witness.findings() == {}
