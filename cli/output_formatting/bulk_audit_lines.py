@@ -150,7 +150,7 @@ def csv_line(item: Audited, *, columns: Iterable[str] = COLUMNS, delimiter: str 
         cells["pixel_hash"] = "" if audit.image.pixel_hash is None else audit.image.pixel_hash.hex()
     if audit is not None and audit.likeness is not None:
         cells["match_distance"] = audit.likeness.distance
-    provenance = None if audit is None or audit.primary is None else audit.primary.story
+    provenance = None if audit is None or audit.primary is None else audit.primary.provenance
     if provenance is not None:
         cells |= {
             "network": provenance.network_id.hex(),

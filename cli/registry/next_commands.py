@@ -47,7 +47,7 @@ class NextCommands:
         """Remember the batches whose registered files hold more than pixels."""
         image = None if item.audit is None else item.audit.image
         if item.audit is not None and image is not None and not image.is_bare_png:
-            provenances = (claim.story for claim in item.audit.claims if claim.story is not None)
+            provenances = (claim.provenance for claim in item.audit.claims if claim.provenance is not None)
             self._marked.update(
                 provenance.batch
                 for provenance in provenances

@@ -258,12 +258,12 @@ def verify_batch(evidence: BatchEvidence, own: TrustAnchors) -> RegisteredBatch:
 
 def _verify_part(part: PartEvidence, own: TrustAnchors) -> BatchPart:
     claim = judge_claim(part.evidence, Subject(), own)
-    if claim.story is None:
+    if claim.provenance is None:
         raise ProofError("evidence", expected="a valid proof", got=f"one in which {claim.reasons[0].text}")
-    _check_contents(part, claim.story)
-    _check_generation_shown(part.evidence, claim.story)
+    _check_contents(part, claim.provenance)
+    _check_generation_shown(part.evidence, claim.provenance)
     provenance = replace(
-        claim.story,
+        claim.provenance,
         record_retractions=(),
         record_reinstated_height=0,
         erasure_requests=(),
@@ -271,14 +271,15 @@ def _verify_part(part: PartEvidence, own: TrustAnchors) -> BatchPart:
         attested_by_own_author=False,
         attested_keys=None,
     )
-    of_image = set(reasons_of(claim.story)) - set(reasons_of(provenance))
+    of_image = set(reasons_of(claim.provenance)) - set(reasons_of(provenance))
     reasons = tuple(reason for reason in claim.reasons if reason not in of_image)
     return BatchPart(
         claim=claim.restated(provenance, reasons),
         provenance=provenance,
         records=part.records,
         seed=part.seed,
-        withdrawn=part.withdrawn | ({provenance.record_index} if claim.story.record_retractions else set()),
+        withdrawn=part.withdrawn
+        | ({provenance.record_index} if claim.provenance.record_retractions else set()),
         erased=part.erased,
     )
 

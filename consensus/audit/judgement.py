@@ -84,7 +84,11 @@ class JudgedClaim:
     @property
     def author(self) -> str:
         """The author's name or key, for use in a sentence. Empty if the registration's proof is invalid."""
-        return "" if self.story is None else author_label(self.story.author, self.story.author_name)
+        return (
+            ""
+            if self.provenance is None
+            else author_label(self.provenance.author, self.provenance.author_name)
+        )
 
     @property
     def is_of_the_file(self) -> bool:
@@ -168,7 +172,9 @@ def judge(
 
 def judgement_of(claims: tuple[JudgedClaim, ...], primary: JudgedClaim) -> Judgement:
     """Return the result for an image with these registrations, of which `primary` decides."""
-    reasons = primary.reasons if primary.story is None else combined_reasons(_best_claims(claims), primary)
+    reasons = (
+        primary.reasons if primary.provenance is None else combined_reasons(_best_claims(claims), primary)
+    )
     return Judgement(
         result=primary.result,
         severity=highest_severity(reasons),
@@ -206,7 +212,7 @@ def judge_copy(
         may_be_source: the registered image is only partly AI-generated, and may have been made from this one.
         is_part: only a part of the image matches, and the rest shows something else.
     """
-    provenance = None if original.primary is None else original.primary.story
+    provenance = None if original.primary is None else original.primary.provenance
     if provenance is None or original.result is Result.UNVOUCHED:
         return replace(original, search=search)
     relation = (
@@ -317,11 +323,11 @@ def _best_claims(claims: Sequence[JudgedClaim]) -> Sequence[JudgedClaim]:
     sound = [claim for claim in claims if claim.voucher is not None]
     found = sound or [claim for claim in claims if claim.result is Result.UNVOUCHED] or claims
     # Sort by the proven heights, because the order in which a node sent them cannot be trusted.
-    return sorted(found, key=lambda claim: 0 if claim.story is None else claim.story.height)
+    return sorted(found, key=lambda claim: 0 if claim.provenance is None else claim.provenance.height)
 
 
 def _headline(primary: JudgedClaim, reasons: Sequence[Reason]) -> str:
-    if primary.story is None:
+    if primary.provenance is None:
         return f"the evidence is not valid: {reasons[0].text}"
     if primary.result is Result.UNVOUCHED:
         against = objections([reason for reason in reasons if reason.cause is not Cause.NODE_BEHIND])
@@ -329,13 +335,13 @@ def _headline(primary: JudgedClaim, reasons: Sequence[Reason]) -> str:
         return (UNVOUCHED_TEXT if primary.seen is None else why) + (
             f"; according to the proof, {against}" if against else ""
         )
-    is_reproduced = bool(primary.story.attestations)
+    is_reproduced = bool(primary.provenance.attestations)
     return registration_headline(
         primary.result,
         reasons,
         is_reproduced=is_reproduced,
         is_recoded=primary.verdict.is_recoded,
-        has_replaced_faces=primary.story.has_replaced_faces,
-        is_composite=primary.story.is_composite,
-        has_covered_faces=primary.story.has_covered_faces,
+        has_replaced_faces=primary.provenance.has_replaced_faces,
+        is_composite=primary.provenance.is_composite,
+        has_covered_faces=primary.provenance.has_covered_faces,
     )

@@ -134,7 +134,7 @@ class StageLike(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DescribedStage:
-    """A `StageLike` that was read from JSON, as a stage file and a node's trail have it."""
+    """A `StageLike` that was read from JSON, either from a stage file or from the provenance that a node reports."""
 
     artifact: bytes
     details: Details

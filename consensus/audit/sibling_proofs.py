@@ -38,14 +38,17 @@ class SharedProof:
     @classmethod
     def of(cls, evidence: Evidence, claim: JudgedClaim) -> Self | None:
         """Keep a proof with its result `claim`. Return None if that result may not hold for other images."""
-        if claim.story is None or claim.result is not Result.VERIFIED or claim.reasons or evidence.later:
+        if claim.provenance is None or claim.result is not Result.VERIFIED or claim.reasons or evidence.later:
             return None
         if _has_counts(evidence.counts) or any(
             item.statement.kind not in _SHARED_KINDS for item in evidence.statements
         ):
             return None
         return cls(
-            evidence=evidence, claim=claim, provenance=claim.story, around_record=evidence.around_record()
+            evidence=evidence,
+            claim=claim,
+            provenance=claim.provenance,
+            around_record=evidence.around_record(),
         )
 
     def judge(self, proof: bytes, subject: Subject) -> JudgedClaim | None:

@@ -134,8 +134,8 @@ def make_verdict(file: FileFacts, lookup: Lookup | NoLookup, *, not_checked: Ite
     if (note := _file_note(lookup)) is not None:
         notes += (note,)
     registration = None
-    if primary is not None and primary.story is not None:
-        registration = VerdictRegistration.of(primary.story, primary.result)
+    if primary is not None and primary.provenance is not None:
+        registration = VerdictRegistration.of(primary.provenance, primary.result)
     return replace(
         found, notes=notes, not_checked=omitted, registration=registration, file=file, lookup=lookup
     )
@@ -168,7 +168,7 @@ def _file_note(lookup: Lookup) -> str | None:
     provenance = lookup.provenance
     if provenance is None:
         return None
-    if erased_by(provenance, (claim.story for claim in lookup.judgement.claims)) is not None:
+    if erased_by(provenance, (claim.provenance for claim in lookup.judgement.claims)) is not None:
         return "The registered file was erased from the nodes. That does not withdraw its registration."
     is_open = lookup.match is not None and lookup.match.comparison is None and not lookup.match.lacks_detail
     if is_open and provenance.publication is Publication.UNPUBLISHED:

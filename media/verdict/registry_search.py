@@ -174,7 +174,7 @@ class Lookup:
 
         If the image was registered several times, this is the registration that the verdict is based on.
         """
-        return None if self.judgement.primary is None else self.judgement.primary.story
+        return None if self.judgement.primary is None else self.judgement.primary.provenance
 
     @property
     def older(self) -> tuple[Candidate, ...]:
@@ -330,7 +330,9 @@ async def list_originals(registry: Registry, lookup: Lookup) -> list[Candidate]:
         original = await registry.judge_original(item)
         files.setdefault(item.file_hash, (item, original))
         # The same pixels may be registered in several files, each with its own manifest.
-        for digest in (claim.story.record.file_hash for claim in original.claims if claim.story is not None):
+        for digest in (
+            claim.provenance.record.file_hash for claim in original.claims if claim.provenance is not None
+        ):
             files.setdefault(digest, (replace(item, file_hash=digest, comparison=None), original))
     kept = []
     for item, original in list(files.values())[: 2 * COMPARED_MAX]:
@@ -348,7 +350,9 @@ async def _follow_watermarks(registry: Registry, found: Lookup) -> Lookup:
     """
     if found.watermark is None:
         return found
-    own = {claim.story.record.pixel_hash for claim in found.judgement.claims if claim.story is not None}
+    own = {
+        claim.provenance.record.pixel_hash for claim in found.judgement.claims if claim.provenance is not None
+    }
     # A photograph with covered faces gets no watermark, so one that is found in it belongs to a source.
     is_covered = found.provenance is not None and found.provenance.has_covered_faces
     images, is_single = [], not (found.watermark.others or is_covered)
@@ -365,7 +369,11 @@ async def _follow_watermarks(registry: Registry, found: Lookup) -> Lookup:
         original = (
             found.judgement if candidate.pixel_hash in own else await registry.judge_original(candidate)
         )
-        if original.primary and (provenance := original.primary.story) and _is_proven(candidate, original):
+        if (
+            original.primary
+            and (provenance := original.primary.provenance)
+            and _is_proven(candidate, original)
+        ):
             images.append(
                 WatermarkedImage(
                     watermark=watermark,
@@ -399,7 +407,7 @@ async def _with_source_type(registry: Registry, candidate: Candidate, original: 
     Return `candidate` with `may_be_source` set if it is only partly AI-generated, and the checked image has
     neither its watermark nor its C2PA manifest. `original` is the audit result for `candidate`.
     """
-    provenance = None if original.primary is None else original.primary.story
+    provenance = None if original.primary is None else original.primary.provenance
     if provenance is None or not provenance.is_composite or candidate.has_watermark:
         return candidate
     has_manifest = await registry.has_manifest_of(candidate)
@@ -475,7 +483,7 @@ def _is_proven(candidate: Candidate, original: Judgement) -> bool:
     `original` is the result of verifying that image's registrations. The verification must not have failed,
     and one registration must have the candidate's file hash.
     """
-    files = {claim.story.record.file_hash for claim in original.claims if claim.story is not None}
+    files = {claim.provenance.record.file_hash for claim in original.claims if claim.provenance is not None}
     return original.result is not Result.FAILED and candidate.file_hash in files
 
 

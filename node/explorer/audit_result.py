@@ -75,8 +75,8 @@ def audit_view(snapshot: ChainSnapshot, upload: Upload, lookup: Lookup | None) -
     judgement, match = lookup.judgement, lookup.match
     view |= {"verdict": Verdict(judgement.result.value), "judgement": judgement, "match": match}
     view |= {"reasons": reasons_view(judgement.reasons)}
-    if judgement.primary is not None and judgement.primary.story is not None:
-        view["terms"] = registered_terms(judgement.primary.story)
+    if judgement.primary is not None and judgement.primary.provenance is not None:
+        view["terms"] = registered_terms(judgement.primary.provenance)
     claims = _claims(snapshot, judgement)
     if match is not None:
         view |= {"matched": "look", "change": match.change, "threshold": match.threshold}
@@ -93,7 +93,7 @@ def _claims(snapshot: ChainSnapshot, judgement: Judgement) -> list[dict[str, Any
 
     The registration on which the verdict `judgement` is based comes first.
     """
-    first = None if judgement.primary is None else judgement.primary.story
+    first = None if judgement.primary is None else judgement.primary.provenance
     if first is None:
         return []
     places = snapshot.chain.claims_of_pixels(first.record.pixel_hash, limit=CLAIMS_MAX)

@@ -142,21 +142,27 @@ async def image(request: web.Request) -> web.Response:
         if first is None:
             return view, None, {"steps": []}, False
         view["file_state"] = snapshot.files.state(snapshot.chain, bytes.fromhex(first["file_hash"]))
-        trail = provenance_view(snapshot, bytes.fromhex(first["batch"]))
+        provenance = provenance_view(snapshot, bytes.fromhex(first["batch"]))
         stored = snapshot.chain.statement(bytes.fromhex(first["batch"]))
         view["is_provable"] = stored is not None and request.app[LABELS].of(snapshot, stored[1]).is_provable
         objects, file_hash = context.objects, bytes.fromhex(first["file_hash"])
         view["is_regenerated"] = objects is not None and objects.is_regenerated(file_hash)
-        return view, first, trail, is_held(objects, file_hash)
+        return view, first, provenance, is_held(objects, file_hash)
 
-    view, first, trail, held = await context.reader.view(compute)
+    view, first, provenance, held = await context.reader.view(compute)
     if first is not None:
         view["shows_file"] = held and not view["is_regenerated"]
         view["regenerated"] = None
         if view["is_provable"] and view["result"] == Result.VERIFIED.value:
             view["regenerated"] = await check_shown_portrait(request, first, shows_file=view["shows_file"])
     return await show_page(
-        request, "image.html", image=view, first=first, trail=trail, held=held, node_url=node_url(request)
+        request,
+        "image.html",
+        image=view,
+        first=first,
+        provenance=provenance,
+        held=held,
+        node_url=node_url(request),
     )
 
 

@@ -64,8 +64,8 @@ def check_proof(snapshot: ChainSnapshot, data: bytes, upload: Upload | None) -> 
         "height": anchor.height,
         "is_known": is_known,
         "is_registered": bool(snapshot.chain.claims_of_pixels(record.pixel_hash, limit=1)),
-        "claimed_as": "" if claim.story is None else claim.story.claimed_as,
-        "author": None if claim.story is None else claim.story.author.hex(),
+        "claimed_as": "" if claim.provenance is None else claim.provenance.claimed_as,
+        "author": None if claim.provenance is None else claim.provenance.author.hex(),
     }
 
 

@@ -185,7 +185,7 @@ class HiddenText:
         return replace(fact, stage=self.stage(fact.id, fact.stage), retractions=withdrawals)
 
     def _claim(self, claim: JudgedClaim) -> JudgedClaim:
-        if (provenance := claim.story) is None:
+        if (provenance := claim.provenance) is None:
             return claim
         shown = replace(
             provenance,

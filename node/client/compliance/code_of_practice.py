@@ -74,6 +74,11 @@ class ComplianceFacts:
     withdrawn: Sequence[str] = ()
     """The names of the batch's withdrawn images."""
 
+    @property
+    def provenance(self) -> Provenance:
+        """The same as the field `story`, under its usual name."""
+        return self.story
+
 
 def judge_measures(batch: ComplianceFacts) -> Iterator[Measure]:
     """Yield the rows of the compliance report: one for each duty that the EU's code sets for providers of AI systems."""
@@ -118,7 +123,7 @@ def _address_trial(batch: ComplianceFacts) -> str:
 
 
 def _marking(batch: ComplianceFacts) -> Iterator[Measure]:
-    provenance, images = batch.story, batch.images
+    provenance, images = batch.provenance, batch.images
     marked = [item for item in images if item.is_marked]
     is_stamped = all(item.manifest and item.manifest["time"] for item in marked)
     time = "" if not marked else ", with a timestamp" if is_stamped else ", dated by the registration"
@@ -165,7 +170,7 @@ def _marking(batch: ComplianceFacts) -> Iterator[Measure]:
 
 
 def _registered(batch: ComplianceFacts) -> str:
-    provenance = batch.story
+    provenance = batch.provenance
     text = f"Registered in block {provenance.height} by {provenance.author_name or provenance.author.hex()}."
     if batch.withdrawn:
         text += f" These images were withdrawn, so they were not examined: {join_names(batch.withdrawn)}."
@@ -257,7 +262,7 @@ def _quality(batch: ComplianceFacts) -> Iterator[Measure]:
 
 
 def _organisation(batch: ComplianceFacts) -> Iterator[Measure]:
-    provenance = batch.story
+    provenance = batch.provenance
     has_stages = bool(provenance.stages)
     yield Measure(
         number="4.1",

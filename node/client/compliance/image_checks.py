@@ -133,7 +133,7 @@ class CopyTracer:
             trust_store=self.trust_store,
             trustmarks=self.trustmarks,
         )
-        provenances = (claim.story for claim in (await look_up(registry)).judgement.claims)
+        provenances = (claim.provenance for claim in (await look_up(registry)).judgement.claims)
         return any(
             provenance is not None and (provenance.batch, provenance.record) == (self.batch, record)
             for provenance in provenances

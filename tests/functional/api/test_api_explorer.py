@@ -98,7 +98,7 @@ async def test_block_page_goes_through_many_faces_in_pages() -> None:
         assert "Page 2 of 2" in await served.page("/block/1?page=99")
 
 
-async def test_image_page_tells_the_whole_trail() -> None:
+async def test_image_page_shows_the_whole_provenance() -> None:
     async with serve() as served:
         told = await register(served.node)
         page = await served.page(f"/image/{told.pictures[0].pixel_hash.hex()}")

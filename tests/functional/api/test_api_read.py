@@ -205,7 +205,7 @@ async def test_batches_by_root_finds_waiting_and_mined_ones() -> None:
         assert await served.get(f"/v1/batches/by-root/{UNKNOWN}/{header.records_root.hex()}") == {"ids": []}
 
 
-async def test_trail_goes_from_the_batch_back_to_the_data() -> None:
+async def test_provenance_goes_from_the_batch_back_to_the_data() -> None:
     async with serve() as served:
         told = await register(served.node)
         answer = await served.get(f"/v1/stages/{told.batch.id.hex()}/trail")

@@ -286,8 +286,8 @@ async def test_model_keeps_its_name_while_a_shown_batch_uses_it():
         await erase(node, *first.parts)
         assert "shared" not in json.dumps(await served.get("/v1/stages"))
         await publish(node, "later", first=4, model=first.model)
-        trail = await served.get(f"/v1/stages/{first.model.id.hex()}/trail")
-        assert [step["name"] for step in trail["steps"]] == ["shared 0"] * 3
+        provenance = await served.get(f"/v1/stages/{first.model.id.hex()}/trail")
+        assert [step["name"] for step in provenance["steps"]] == ["shared 0"] * 3
 
 
 async def test_erasing_a_batch_does_not_hide_the_model_of_another_key():

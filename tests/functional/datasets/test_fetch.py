@@ -417,8 +417,8 @@ def test_same_images_with_other_labels_get_their_own_registration(register, data
 def test_batch_that_is_not_published_says_nothing_about_its_labels(register, choice):
     batch = register("declared", **{choice: True})
     with NodeClient() as node:
-        trail = json.dumps(node.ask(lambda api: api.get(f"/v1/stages/{batch}/trail")))
-    assert ("k-means" in trail, "label" in trail) == (True, False)
+        provenance = json.dumps(node.ask(lambda api: api.get(f"/v1/stages/{batch}/trail")))
+    assert ("k-means" in provenance, "label" in provenance) == (True, False)
     assert labels().not_checked == ("source",)
     assert "facechain fetch" not in Path("batch/README.md").read_text()
 

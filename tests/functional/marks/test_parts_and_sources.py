@@ -182,7 +182,7 @@ def test_an_edit_of_a_composite_is_a_composite(image_node, connect, silent, tmp_
     assert [read_manifest_facts(item.data).origin for item in (edit, again)] == ["composite"] * 2
     assert "partly AI-generated" in again.notes[-1]
     with NodeClient(image_node.url) as node:
-        assert node.audit(edit.data).judgement.primary.story.is_composite
+        assert node.audit(edit.data).judgement.primary.provenance.is_composite
 
 
 def test_the_command_remembers_its_composites_without_a_node(capsys, data_dir, tmp_path, silent, monkeypatch):

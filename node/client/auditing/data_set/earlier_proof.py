@@ -91,16 +91,16 @@ def _is_reinstated(judgement: Judgement, earlier: BatchPart, index: int) -> bool
     """Return whether the image's own registration, or the one that decides, was reinstated after the earlier proof."""
     height, deciding = 0, judgement.deciding
     for claim in judgement.claims:
-        if claim.story is None or claim.voucher is None:
+        if claim.provenance is None or claim.voucher is None:
             continue
-        is_own = (claim.story.batch, claim.story.record_index) == (earlier.id, index)
+        is_own = (claim.provenance.batch, claim.provenance.record_index) == (earlier.id, index)
         if not is_own and claim is not deciding:
             continue
         if claim.result is Result.WITHDRAWN:
             return False
-        height = max(height, claim.story.record_reinstated_height)
+        height = max(height, claim.provenance.record_reinstated_height)
         if not is_own or _is_withdrawn(earlier):
-            height = max(height, _reinstated_height(claim.story))
+            height = max(height, _reinstated_height(claim.provenance))
     return height > earlier.provenance.tip_height
 
 

@@ -66,7 +66,7 @@ def _verified_provenance(found: Audit, number: int) -> Provenance:
         raise UsageError(f"--claim must be from 0 to {len(found.claims) - 1}, not {number}").with_values(
             expected=f"0 to {len(found.claims) - 1}", got=str(number)
         )
-    provenance = found.claims[number].story
+    provenance = found.claims[number].provenance
     if provenance is None:
         raise CheckFailedError(f"cannot attest claim {number}: its evidence failed a check").with_values(
             expected="valid evidence", got="evidence that fails a check"

@@ -151,11 +151,11 @@ class Regenerator:
         `is_copy` means that they are those of a similar image, and `is_file` that a file was audited, not a hash.
         """
         deciding = judgement.deciding
-        if deciding is None or deciding.story is None:
+        if deciding is None or deciding.provenance is None:
             return not_tried("there is no valid registration")
         if is_copy:
             return not_tried("these are not the registered pixels")
-        claims = [(claim, claim.story) for claim in judgement.claims if claim.story is not None]
+        claims = [(claim, claim.provenance) for claim in judgement.claims if claim.provenance is not None]
         claims.sort(key=lambda pair: pair[0] is not deciding)
         is_drawn = [self._draw(provenance) for _, provenance in claims if names_portraits(provenance)]
         tried: list[tuple[JudgedClaim, bytes, Reproduction]] = []
@@ -174,7 +174,9 @@ class Regenerator:
                 break
         refuted = [item for item in tried if item[2].regenerated is False]
         if not found.regenerated:
-            found = next((result for _, key, result in refuted if key == deciding.story.author), tried[0][2])
+            found = next(
+                (result for _, key, result in refuted if key == deciding.provenance.author), tried[0][2]
+            )
         return replace(found, refuted_authors=tuple(dict.fromkeys(claim.author for claim, _, _ in refuted)))
 
     def _draw(self, provenance: Provenance) -> bool:

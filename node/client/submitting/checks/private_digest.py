@@ -50,8 +50,10 @@ async def digest_warnings(
     with suppress(
         ClientError, KeyError, TypeError, ValueError
     ):  # a model in no block has no earlier evaluation
-        trail = Fields.of("trail", await client.get(f"/v1/stages/{resolve(draft.model, ids).hex()}/trail"))
-        own = (step for step in trail.objects("steps") if step.hash("author") in keys)
+        provenance = Fields.of(
+            "trail", await client.get(f"/v1/stages/{resolve(draft.model, ids).hex()}/trail")
+        )
+        own = (step for step in provenance.objects("steps") if step.hash("author") in keys)
         if reveals_digest([DescribedStage.of(step.content) for step in own if "details" in step.content]):
             return [DIGEST_IS_PUBLIC]
     return []

@@ -76,10 +76,10 @@ async def check_models(
             continue
         seen.add(name)
         known = bytes.fromhex(name) if is_statement_id(name) else ids.get(name)
-        if known is None or (trail := await _trail(client, known)) is None:
+        if known is None or (provenance := await _fetch_provenance(client, known)) is None:
             waiting += inputs.get(name, ())
         else:
-            withdrawn |= {step.hash("id"): step for step in _withdrawn_steps(trail)}
+            withdrawn |= {step.hash("id"): step for step in _withdrawn_steps(provenance)}
     if withdrawn:
         reasons = [await _describe(client, step) for step in withdrawn.values()]
         raise ModelWithdrawnError(
@@ -107,7 +107,7 @@ async def check_planned_model(
         return
 
 
-async def _trail(client: NodeApi, stage: bytes) -> Fields | None:
+async def _fetch_provenance(client: NodeApi, stage: bytes) -> Fields | None:
     """Return what the node says about a stage and those that it builds on, or None if it is in no block."""
     try:
         return Fields.of("trail", await client.get(f"/v1/stages/{stage.hex()}/trail"))
@@ -115,23 +115,25 @@ async def _trail(client: NodeApi, stage: bytes) -> Fields | None:
         return None
 
 
-def _withdrawn_steps(trail: Fields) -> list[Fields]:
-    """Return the withdrawn models and training data that count against the stage at which `trail` starts."""
-    if trail.is_null("reasons") or not any(
-        item.text("cause") in _CAUSES for item in trail.objects("reasons")
+def _withdrawn_steps(provenance: Fields) -> list[Fields]:
+    """Return the withdrawn models and training data that count against the stage at which `provenance` starts."""
+    if provenance.is_null("reasons") or not any(
+        item.text("cause") in _CAUSES for item in provenance.objects("reasons")
     ):
         return []
-    steps = trail.objects("steps")
+    steps = provenance.objects("steps")
     # An anonymised photograph names the batch of its stand-ins, but audits do not follow that input.
-    if any(step.hash("id") == trail.hash("id") and step.text("kind") != Kind.STAGE.label for step in steps):
+    if any(
+        step.hash("id") == provenance.hash("id") and step.text("kind") != Kind.STAGE.label for step in steps
+    ):
         return []
     return [step for step in steps if step.flag("retracted") and step.text("step") in _NAMES]
 
 
 async def _describe(client: NodeApi, step: Fields) -> str:
     """Say which stage was withdrawn, by whom and why. A stage's own withdrawal is the first of its reasons."""
-    trail = await _trail(client, step.hash("id"))
-    texts = () if trail is None else (item.text("text") for item in trail.objects("reasons"))
+    provenance = await _fetch_provenance(client, step.hash("id"))
+    texts = () if provenance is None else (item.text("text") for item in provenance.objects("reasons"))
     how = next(iter(texts), "it was withdrawn")
     return f"{_NAMES[step.text('step')]} {step.text('name')!r} (stage {step.hash('id').hex()}) cannot be used, because {how}"
 

@@ -93,13 +93,13 @@ def test_attestation_does_not_count_from_the_suspect_height(version):
     attested, height = history.evidence(), history.builder.height
     for since, counting in ((height + 1, (STRANGER.public,)), (height, ())):
         history.mine(ADMIN, revoke(Role.VIEWER, STRANGER, suspect_since=since))
-        assert history.judge().primary.story.attestations == counting
+        assert history.judge().primary.provenance.attestations == counting
     if version == 3:
         lie = with_statement_of(attested, history.evidence(), history, Kind.ATTESTATION)
         assert history.judge(lie).result is Result.FAILED
         roles = tuple(prove_role_entry(history.builder.state(), role, STRANGER.public) for role in Role)
         proven = replace(lie, entries=replace(lie.entries, attesters=(roles,)))
-        assert history.judge(proven).primary.story.attestations == ()
+        assert history.judge(proven).primary.provenance.attestations == ()
 
 
 def test_long_lineage_with_many_withdrawals_still_fits_a_proof():

@@ -87,8 +87,8 @@ def test_links_from_the_named_network_vouch() -> None:
     assert found.headline == "claimed synthetic: registered, verified"
     assert found.primary is found.claims[0]
     assert found.primary.voucher is TrustAnchorKind.LINKS
-    assert found.primary.story is not None
-    assert found.primary.as_of_ms == plain().builder.blocks[found.primary.story.tip_hash].header.time_ms
+    assert found.primary.provenance is not None
+    assert found.primary.as_of_ms == plain().builder.blocks[found.primary.provenance.tip_hash].header.time_ms
 
 
 def test_a_network_that_nobody_named_vouches_for_nothing() -> None:
@@ -279,7 +279,7 @@ def test_a_copy_of_a_partly_generated_image_is_told_so(may_be_source: bool, end:
 def test_only_the_first_author_of_a_file_can_have_it_erased() -> None:
     primary = judge(claims(plain()), SUBJECT, NETWORK).primary
     assert primary is not None
-    provenance = primary.story
+    provenance = primary.provenance
     assert provenance is not None
     assert provenance.publication == Publication.PUBLISHED
     assert result_of(deciding_registration([primary]).reasons) == Result.VERIFIED

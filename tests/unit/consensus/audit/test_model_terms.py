@@ -13,7 +13,7 @@ def test_stated_terms_do_not_replace_those_of_celeba():
 
 
 def test_plain_registration_has_no_terms_and_no_declared_origin():
-    provenance = History().judge().primary.story
+    provenance = History().judge().primary.provenance
     assert (terms.registered_terms(provenance), terms.has_declared_origin(provenance)) == (None, False)
 
 

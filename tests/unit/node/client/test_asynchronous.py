@@ -42,8 +42,8 @@ async def test_images_from_memory_and_files_are_registered_and_traced(
             audit = await node.audit(image)
             assert audit.result == "verified"
             assert audit.primary is not None
-            assert audit.primary.story is not None
-            assert audit.primary.story.author == SUBMITTER.public
+            assert audit.primary.provenance is not None
+            assert audit.primary.provenance.author == SUBMITTER.public
         assert (await node.audit(PICTURES[2].data)).result == "not-found"
 
 

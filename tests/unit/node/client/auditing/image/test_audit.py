@@ -308,7 +308,7 @@ def test_a_picture_of_one_colour_is_no_copy_of_another(node: ApiThread, tmp_path
 
 def test_audit_lists_all_stages(node: ApiThread) -> None:
     picture = PICTURES[2]
-    batch = by_hash(node, picture.pixel_hash).claims[0].story
+    batch = by_hash(node, picture.pixel_hash).claims[0].provenance
     assert batch is not None
     put(node, Attestation(batch=batch.batch, record=2, pixel_hash=picture.pixel_hash, note=""))
     put(node, Retract(target=batch.batch, record=2, reason="wrong file"))
@@ -354,7 +354,7 @@ def test_audit_lists_all_stages(node: ApiThread) -> None:
 
 
 def test_a_withdrawn_model_and_the_words_of_others_are_told(node: ApiThread) -> None:
-    found = by_hash(node, PICTURES[0].pixel_hash).claims[0].story
+    found = by_hash(node, PICTURES[0].pixel_hash).claims[0].provenance
     assert found is not None
     assert found.model is not None
     put(node, make_stage(StageType.PRIVACY, found.model.id, name="leaks", images="9"), PRODUCER)
