@@ -30,7 +30,7 @@ BlockTimes = tuple[int, Callable[[int], int]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClockTrouble:
-    """A problem with this machine's clock or with a block's timestamp, and the advice (`cure`) for the operator."""
+    """A problem with this machine's clock or with a block's timestamp, and the advice for the operator."""
 
     reason: str
     cure: str
@@ -38,7 +38,12 @@ class ClockTrouble:
     """Whether mining must pause, because other nodes would refuse blocks with the current time."""
 
     def __str__(self) -> str:
-        return f"{self.reason}; {self.cure}"
+        return f"{self.reason}; {self.advice}"
+
+    @property
+    def advice(self) -> str:
+        """What the operator should do. The field has the name of its JSON key, `cure`."""
+        return self.cure
 
 
 def future_tip_advice(
@@ -114,8 +119,8 @@ class ClockHealth:
         if blocks_ahead_ms and not peers_agree:
             if jump or ahead > self._limit_ms:
                 return ClockTrouble(reason=waiting, cure=CLOCK_ADVICE, pauses_mining=True)
-            cure = f"{CLOCK_ADVICE}; if it is already correct, check the clocks of the other nodes"
-            return ClockTrouble(reason=waiting, cure=cure, pauses_mining=peers_ahead_ms is not None)
+            advice = f"{CLOCK_ADVICE}; if it is already correct, check the clocks of the other nodes"
+            return ClockTrouble(reason=waiting, cure=advice, pauses_mining=peers_ahead_ms is not None)
         if ahead > self._limit_ms:
             return ClockTrouble(
                 reason=f"the tip of the chain is {_seconds(ahead)} ahead of this machine's clock{set_back}",
@@ -135,8 +140,8 @@ class ClockHealth:
                 pauses_mining=True,
             )
         if blocks_ahead_ms:
-            cure = "the peers agree with this clock, so the producer of those blocks has the wrong time"
-            return ClockTrouble(reason=waiting, cure=cure, pauses_mining=False)
+            advice = "the peers agree with this clock, so the producer of those blocks has the wrong time"
+            return ClockTrouble(reason=waiting, cure=advice, pauses_mining=False)
         return None
 
     def _jump_ms(self) -> int:

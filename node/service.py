@@ -616,10 +616,10 @@ class Node:
             chain=(self.chain.tree.tip.height, lambda height: self.chain.tree.active[height].time_ms),
             lowest_rollback=self.chain.lowest_fork,
         )
-        cure = None if found is None else found.cure
-        if found is not None and cure != self._logged_clock_advice:
+        advice = None if found is None else found.advice
+        if found is not None and advice != self._logged_clock_advice:
             _log.warning("%s%s", found, "; mining is paused" if found.pauses_mining and self.miner else "")
-        self._logged_clock_advice = cure
+        self._logged_clock_advice = advice
         return found
 
     def peers(self) -> Sequence[PeerInfo]:

@@ -55,13 +55,13 @@ def doctor(*, data_dir: Path | None, config: Path | None, as_json: bool) -> int:
             findings = _examine_client(settings)
     rows = [(item.name, item.state, item.found) for item in findings]
     lines = columns(("CHECK", "RESULT", "FOUND"), rows)
-    lines += [line for item in findings for line in _cure_lines(item)]
+    lines += [line for item in findings for line in _advice_lines(item)]
     emit([asdict(item) for item in findings], as_json=as_json, lines=lines)
     return ExitCode.FAILED if any(item.state is CheckSeverity.PROBLEM for item in findings) else ExitCode.OK
 
 
-def _cure_lines(finding: DoctorFinding) -> list[str]:
-    steps = step_lines(finding.cure)
+def _advice_lines(finding: DoctorFinding) -> list[str]:
+    steps = step_lines(finding.advice)
     if len(steps) <= 1:
         return [f"{finding.name}: {step}" for step in steps]
     return [f"{finding.name}:", *(f"  {step}" for step in steps)]
@@ -87,8 +87,8 @@ def _examine_client(settings: NodeConfig) -> list[DoctorFinding]:
                 *findings,
                 good("node", f"{error.without_advice()}, but you can fetch and verify without a node"),
             ]
-        cure = advice_of(error) or f"check the node, and its address in {API_VARIABLE}"
-        findings.append(warning("node", error.without_advice(), cure))
+        advice = advice_of(error) or f"check the node, and its address in {API_VARIABLE}"
+        findings.append(warning("node", error.without_advice(), advice))
     return findings
 
 

@@ -51,11 +51,11 @@ def status(*, api: str, data_dir: DataDir, as_json: bool, verbose: bool = False)
     problems_json = [{"found": problem, "cure": remedy} for problem, remedy in problems]
     own_directory = data_dir.root if is_own_api(data_dir, api) else None
     findings = (*examine_miner(content), *examine_status(content, own_directory))
-    warnings = [item for item in findings if item.cure]
+    warnings = [item for item in findings if item.advice]
     lines = [
         *facts([("node", without_credentials(api)), *_status_rows(content)]),
-        *(line for found, cure in problems for line in (f"problem: {found}", *next_lines(cure))),
-        *(line for item in warnings for line in (f"warning: {item.found}", *next_lines(item.cure))),
+        *(line for found, advice in problems for line in (f"problem: {found}", *next_lines(advice))),
+        *(line for item in warnings for line in (f"warning: {item.found}", *next_lines(item.advice))),
         *(_block_lines(content["newest_blocks"]) if verbose else ()),
     ]
     emit(

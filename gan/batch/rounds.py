@@ -201,7 +201,7 @@ class ProducerNode(Generic[ReceiptT]):
     on_deleted: Callable[[], object] = lambda: None
     """Called whenever `keep` has been applied."""
     passing_errors: tuple[type[Exception], ...] = ()
-    """The errors of `deliver` and `check_model` that waiting can cure."""
+    """The errors of `deliver` and `check_model` that waiting can resolve."""
     on_wait: Callable[[Exception], object] = lambda _: None
     clock: Callable[[], float] = time.monotonic
     sleep: Callable[[float], object] = time.sleep
@@ -209,7 +209,7 @@ class ProducerNode(Generic[ReceiptT]):
     """The folders that `keep` has left, with the reason. The one that was checked last comes last."""
 
     def run(self) -> Iterator[Round[ReceiptT]]:
-        """Yield each round when it is finished. Errors that waiting cannot cure are raised."""
+        """Yield each round when it is finished. Errors that waiting cannot resolve are raised."""
         with self._patiently(self.folder.claim):
             number, due = self.folder.delivered(), self.clock()
             self._repair_earlier(number)

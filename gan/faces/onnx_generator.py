@@ -75,7 +75,7 @@ _CUDA_TOO_NEW: Final = {
         "install a build that does (CUDA 13 needs Turing or later)",
     ),
 }
-"""What CUDA says about a driver or a card that is older than it supports, with a plain reason and a cure."""
+"""What CUDA says about a driver or a card that is older than it supports, with a plain reason and advice."""
 
 Floats = NDArray[np.float32]
 
@@ -348,8 +348,8 @@ def _gpu_refusal(error: BaseException) -> ConfigError:
     reason = " ".join((error.message if isinstance(error, ProducerError) else str(error)).split())
     remedy, may_pass = None, False
     if sign := next((sign for sign in _CUDA_TOO_NEW if sign in reason), None):
-        reason, cure = _CUDA_TOO_NEW[sign]
-        remedy = f"{cure}; for CUDA 12, {_CUDA_12_ADVICE}"
+        reason, advice = _CUDA_TOO_NEW[sign]
+        remedy = f"{advice}; for CUDA 12, {_CUDA_12_ADVICE}"
     elif isinstance(error, CudaUnavailableError):
         remedy, may_pass = advice_of(error) or "", error.may_pass
     elif isinstance(error, MemoryError) or re.search(GPU_OUT_OF_MEMORY, reason):

@@ -100,25 +100,25 @@ def examine_opencv() -> Iterator[DoctorFinding]:
     if installed := installed_opencv():
         loss = "images cannot be compared or anonymised"
         yield from _examine_packages(
-            "OpenCV", "cv2", installed, loss=loss, cure=opencv_repair_advice(installed)
+            "OpenCV", "cv2", installed, loss=loss, advice=opencv_repair_advice(installed)
         )
 
 
 def examine_onnx_runtime() -> Iterator[DoctorFinding]:
     """Check the same for ONNX Runtime, whose packages for the CPU and the GPU share their files."""
     if installed := installed_onnx_runtimes():
-        loss, cure = "you cannot generate portraits or anonymise photographs", onnx_runtime_repair_advice()
-        yield from _examine_packages("ONNX Runtime", "onnxruntime", installed, loss=loss, cure=cure)
+        loss, advice = "you cannot generate portraits or anonymise photographs", onnx_runtime_repair_advice()
+        yield from _examine_packages("ONNX Runtime", "onnxruntime", installed, loss=loss, advice=advice)
 
 
 def _examine_packages(
-    title: str, module: str, installed: dict[str, str], *, loss: str, cure: str
+    title: str, module: str, installed: dict[str, str], *, loss: str, advice: str
 ) -> Iterator[DoctorFinding]:
     names = " and ".join(f"{name} {version}" for name, version in installed.items())
     if getattr(find_spec(module), "origin", None) is None:
-        yield problem(title, f"the files of {names} are missing, so {loss}", cure)
+        yield problem(title, f"the files of {names} are missing, so {loss}", advice)
     elif len(installed) > 1:
-        yield warning(title, f"{names} overwrite each other's {module} module", cure)
+        yield warning(title, f"{names} overwrite each other's {module} module", advice)
 
 
 def examine_owner(config: NodeConfig) -> Iterator[DoctorFinding]:
@@ -155,15 +155,15 @@ def examine_checkpoint(height: int, checkpoint_height: int | None) -> DoctorFind
     This matters for images registered after the last checkpoint. Their proof files can be verified only by
     someone who also has the chain's block headers.
     """
-    cure = Step(
+    advice = Step(
         Command("facechain checkpoint show"), " lists the administrators whose witnesses are not voting"
     )
     if checkpoint_height is None:
-        return warning("checkpoint", "none, so proof files cannot be verified on other machines", cure)
+        return warning("checkpoint", "none, so proof files cannot be verified on other machines", advice)
     found = describe_checkpoint(height, checkpoint_height)
     if height - checkpoint_height > CHECKPOINT_LAG_BLOCKS:
         return warning(
-            "checkpoint", f"{found}; proofs of newer images cannot be verified on other machines", cure
+            "checkpoint", f"{found}; proofs of newer images cannot be verified on other machines", advice
         )
     return good("checkpoint", found)
 
@@ -202,16 +202,16 @@ def examine_peers(
     if bans and not connected:
         reasons = join_names(sorted({str(ban["reason"]).partition(":")[0] for ban in bans}))
         found = f"none, and this node has banned {len(bans):,} ({reasons}), so it receives no blocks"
-        cure = Step(
+        advice = Step(
             "list the bans with ",
             command_in(data_dir, "peers", "bans"),
             ", and lift any that are mistaken with ",
             command_in(data_dir, "peers", "unban", "PEER"),
         )
         if not all(ban.get("by_operator") for ban in bans):
-            yield problem("peers", found, cure)
+            yield problem("peers", found, advice)
             return
-        yield warning("peers", found, Step(cure, ", or add another peer"))
+        yield warning("peers", found, Step(advice, ", or add another peer"))
     for peer in named:
         if not peer["connected"]:
             found = f"{peer['peer']}: {peer['failures']} connection attempts failed"
@@ -236,21 +236,21 @@ def examine_uploads(uploads: Mapping[str, Any]) -> Iterator[DoctorFinding]:
     else:
         yield warning("uploads", found, "raise the uploaded_images_mib setting and restart the node")
     if not uploads["available"]:
-        cure = "check the server, the bucket and the AWS_* variables; node.log has the error"
-        yield problem("image store", "not available, so images cannot be uploaded or served", cure)
+        advice = "check the server, the bucket and the AWS_* variables; node.log has the error"
+        yield problem("image store", "not available, so images cannot be uploaded or served", advice)
 
 
 def _folder(config: NodeConfig) -> DoctorFinding:
     root = config.data_dir
     if not config.genesis_file.exists() and root != SERVICE_DATA_DIR and SERVICE_DATA_DIR.is_dir():
-        cure = f"to check the systemd service, add --data-dir {SERVICE_DATA_DIR}"
-        return problem("data directory", f"no node has run in {root}", cure)
+        advice = f"to check the systemd service, add --data-dir {SERVICE_DATA_DIR}"
+        return problem("data directory", f"no node has run in {root}", advice)
     if not root.is_dir():
-        cure = (
+        advice = (
             "if the node runs as a service, pass its data directory with --data-dir; otherwise start the "
             "node once"
         )
-        return problem("data directory", f"{root} does not exist", cure)
+        return problem("data directory", f"{root} does not exist", advice)
     return _secrets(config)
 
 
@@ -299,7 +299,7 @@ def _inodes(config: NodeConfig) -> Iterator[DoctorFinding]:
     if not counts:
         return
     free, place = min(counts)
-    cure = Step(
+    advice = Step(
         f"delete other programs' files on the disk of {place}, or move to a file system with more inodes; ",
         Command("df -i"),
         " shows how many are free",
@@ -307,10 +307,10 @@ def _inodes(config: NodeConfig) -> Iterator[DoctorFinding]:
     if free >= FREE_INODES_MIN:
         yield good("inodes", f"{free:,} free")
     elif free:
-        yield warning("inodes", f"only {free:,} more files can be created", cure)
+        yield warning("inodes", f"only {free:,} more files can be created", advice)
     else:
         yield problem(
-            "inodes", "none free, so no files can be created even if there is disk space left", cure
+            "inodes", "none free, so no files can be created even if there is disk space left", advice
         )
 
 
@@ -381,13 +381,13 @@ def _port(name: str, endpoint: Endpoint) -> DoctorFinding:
     try:
         socket.create_server((endpoint.host, endpoint.port), family=family).close()
     except OSError as error:
-        cure = (
+        advice = (
             "if your node is using the port, pass its data directory with --data-dir; otherwise stop the "
             "other program, or choose another port"
         )
         if error.errno != errno.EADDRINUSE:
-            cure = "wait until this machine has that address, or choose another address or port"
-        return problem(name, f"{endpoint}: {error.strerror}", cure)
+            advice = "wait until this machine has that address, or choose another address or port"
+        return problem(name, f"{endpoint}: {error.strerror}", advice)
     return good(name, f"{endpoint} is free")
 
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
+from facechain.consensus.base.renamed import old_keywords
+
 
 class CheckSeverity(StrEnum):
     """The severity of a check's result."""
@@ -26,17 +28,24 @@ class DoctorFinding:
     cure: str = ""
     """The next steps. `consensus.base.steps.steps_of` gives them as values."""
 
+    @property
+    def advice(self) -> str:
+        """What the operator should do. The field has the name of its JSON key, `cure`."""
+        return self.cure
+
 
 def good(name: str, found: str) -> DoctorFinding:
     """Return the result of a check that found nothing wrong."""
     return DoctorFinding(name=name, state=CheckSeverity.GOOD, found=found)
 
 
-def problem(name: str, found: str, cure: str) -> DoctorFinding:
+@old_keywords(cure="advice")
+def problem(name: str, found: str, advice: str) -> DoctorFinding:
     """Return the result of a check that found a fault which stops the node from working."""
-    return DoctorFinding(name=name, state=CheckSeverity.PROBLEM, found=found, cure=cure)
+    return DoctorFinding(name=name, state=CheckSeverity.PROBLEM, found=found, cure=advice)
 
 
-def warning(name: str, found: str, cure: str) -> DoctorFinding:
+@old_keywords(cure="advice")
+def warning(name: str, found: str, advice: str) -> DoctorFinding:
     """Return the result of a check that found something which will cause a problem later."""
-    return DoctorFinding(name=name, state=CheckSeverity.WARNING, found=found, cure=cure)
+    return DoctorFinding(name=name, state=CheckSeverity.WARNING, found=found, cure=advice)

@@ -16,7 +16,7 @@ from .doctor_findings import DoctorFinding, warning
 def examine_image_files(layout: DataDir) -> Iterator[DoctorFinding]:
     """Check the node's uploads, and the copies that `produce` keeps in the data directory."""
     copies = layout.root / "images"
-    cures = {
+    advice_by_folder = {
         layout.objects: lost_files(layout.root),
         copies: Step(
             "delete them, since each is only a copy of an image in a batch folder; ",
@@ -24,7 +24,7 @@ def examine_image_files(layout: DataDir) -> Iterator[DoctorFinding]:
             " deletes the empty ones",
         ),
     }
-    for folder, cure in cures.items():
+    for folder, advice in advice_by_folder.items():
         files = find_short(folder)
         if (example := next(files, None)) is not None:
             count = 1 + sum(1 for _ in files)
@@ -32,4 +32,4 @@ def examine_image_files(layout: DataDir) -> Iterator[DoctorFinding]:
                 f"{folder.name}/ contains empty or truncated files, which a power cut can cause: {count:,}, "
                 f"such as {example.name}"
             )
-            yield warning("short files", found, cure)
+            yield warning("short files", found, advice)

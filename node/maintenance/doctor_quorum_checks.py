@@ -117,20 +117,20 @@ def examine_splits(
         height = "HEIGHT" if fork is None else str(fork)
         force = () if split["final_height"] is None else ("--force",)
         rollback = command_in(data_dir, "db", "rollback", "--to", height, "--refuse", *force)
-        cure = Plan(
+        advice = Plan(
             "agree with the peer's operator on which chain is right",
             Step(Command("facechain doctor"), " on the peer shows the height") if fork is None else None,
             Step("if this node has the wrong chain, stop it and run ", rollback),
             "if the peer has the wrong chain, its operator should do the same with the peer's data directory",
         )
         if split["final_height"] is None:
-            yield warning("fork", f"{name} follows {branch}, too far back for this node to switch", cure)
+            yield warning("fork", f"{name} follows {branch}, too far back for this node to switch", advice)
             continue
         yield problem(
             "fork",
             f"{name} has conflicting final blocks: its block {split['final_height']} is final on {branch}, "
             "so neither node follows the other",
-            cure,
+            advice,
         )
 
 

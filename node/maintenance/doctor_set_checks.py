@@ -27,7 +27,7 @@ _REASONS: Final = {
     "disputed": "its key is disputed, so it is not mirrored",
     "not-mirrored": "this node does not mirror its author",
 }
-_CURES: Final = {
+_ADVICE_BY_STATE: Final = {
     "no-room": (
         "raise uploaded_images_mib or free up disk space; the node always leaves 1 GiB free, and never "
         "deletes files to make room"
@@ -47,18 +47,18 @@ def examine_sets(sets: Mapping[str, Any], data_dir: Path | None = None) -> Itera
     if not sets:
         return
     by_state: dict[str, list[str]] = {}
-    by_cure: dict[tuple[str, str], list[str]] = {}
+    by_advice: dict[tuple[str, str], list[str]] = {}
     for item in sets["others"]:
         by_state.setdefault(item["state"], []).append(item["id"])
-        if cure := _cure(item["state"], put_back_step(sets, [item["id"]]), data_dir):
-            by_cure.setdefault((item["state"], cure), []).append(item["id"])
-    for (state, cure), ids in by_cure.items():
-        yield warning("data sets", f"{_summary(sets)}; {_not_whole(state, ids)}", cure)
-    if not by_cure:
+        if advice := _advice_for(item["state"], put_back_step(sets, [item["id"]]), data_dir):
+            by_advice.setdefault((item["state"], advice), []).append(item["id"])
+    for (state, advice), ids in by_advice.items():
+        yield warning("data sets", f"{_summary(sets)}; {_not_whole(state, ids)}", advice)
+    if not by_advice:
         yield good("data sets", "; ".join([_summary(sets), *map(_not_whole, by_state, by_state.values())]))
 
 
-def _cure(state: str, put_back: Step, data_dir: Path | None) -> str | None:
+def _advice_for(state: str, put_back: Step, data_dir: Path | None) -> str | None:
     """Return the advice for a set that is not whole, or None if its state is no fault."""
     if state == "lost":
         return lost_files(data_dir, put_back=put_back)
@@ -68,7 +68,7 @@ def _cure(state: str, put_back: Step, data_dir: Path | None) -> str | None:
             "mirror_peers"
         )
         return Plan(from_peer, Step("otherwise ", put_back))
-    return _CURES.get(state)
+    return _ADVICE_BY_STATE.get(state)
 
 
 def put_back_step(sets: Mapping[str, Any], ids: Collection[str]) -> Step:

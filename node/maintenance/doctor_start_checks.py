@@ -85,8 +85,8 @@ def _key(name: str, path: Path, kind: type[AnyKey], passphrase: bytes | None) ->
         if (
             isinstance(error, KeyRefused) and info and info.encrypted
         ):  # the node may be given another passphrase
-            cure = Step("if the passphrase is right, ", damaged_key(path))
-            yield warning(name, f"FACECHAIN_PASSPHRASE does not unlock {path}", cure)
+            advice = Step("if the passphrase is right, ", damaged_key(path))
+            yield warning(name, f"FACECHAIN_PASSPHRASE does not unlock {path}", advice)
         else:
             yield _problem_of(name, error)
 

@@ -78,7 +78,7 @@ def _labels(
             f"this node is missing attachments or labels for {lost:,} of its own batches, such as "
             f"{', '.join(batches)}; they are lost or damaged, or were uploaded to another node"
         )
-        yield warning("lost labels", found, _labels_cure(batches, sets, data_dir))
+        yield warning("lost labels", found, _labels_advice(batches, sets, data_dir))
     if others := missing.get("labels_elsewhere"):
         batches = missing["labels_elsewhere_batches"]
         found = (
@@ -86,12 +86,12 @@ def _labels(
             f"such as {', '.join(batches)}; they were uploaded to another node, or lost in a restore"
         )
         if mines_alone:
-            yield warning("labels", found, _labels_cure(batches, sets, data_dir))
+            yield warning("labels", found, _labels_advice(batches, sets, data_dir))
         elif not sets:
             yield good("labels", found)
 
 
-def _labels_cure(batches: list[str], sets: Mapping[str, Any], data_dir: Path | None) -> Plan:
+def _labels_advice(batches: list[str], sets: Mapping[str, Any], data_dir: Path | None) -> Plan:
     marker = given_up_marker(bytes.fromhex(batches[0])).hex()
     return Plan(
         "start the node with --mirror if they were uploaded to a peer",
@@ -121,11 +121,11 @@ def _published_files(
     if missing["cache"] == "off":
         return good(name, f"{found}, because fetched_images_mib is 0")
     if missing["cache"] == "full":
-        cure = (
+        advice = (
             "the node fetches them on demand; to keep more, raise fetched_images_mib or free up disk "
             "space; to keep them all, start the node with --mirror"
         )
-        return warning(name, f"{found}, and its cache is full", cure)
+        return warning(name, f"{found}, and its cache is full", advice)
     return warning(
         name, found, "the node fetches them from its peers; if the number does not fall, add a peer"
     )

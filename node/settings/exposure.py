@@ -35,7 +35,7 @@ def who_gets_files(config: NodeConfig, *, peer: Endpoint, api: Endpoint) -> str:
 
 
 def open_port_warning(config: NodeConfig) -> tuple[str, str] | None:
-    """Return the finding and its cure, if the API is closed to visitors while any peer gets the images."""
+    """Return the finding and its advice, if the API is closed to visitors while any peer gets the images."""
     if not is_closed(config) or config.allow or not config.max_inbound:
         return None
     setting = "api_read_token" if config.api_read_token else "api_detect_only"

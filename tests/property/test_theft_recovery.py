@@ -109,7 +109,7 @@ class Thief(RotatingThief):
 
 def obey_doctor(net):
     findings = doctor_quorum_checks.examine_decisions(net.get("proposals"), net.get("checkpoints"))
-    for command in re.findall(r"role approve \w+", " ".join(item.cure for item in findings)):
+    for command in re.findall(r"role approve \w+", " ".join(item.advice for item in findings)):
         for name in ("alice", "bob"):
             net.run(f"{command} --key {name} --wait 1")
 

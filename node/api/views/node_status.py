@@ -157,7 +157,7 @@ def clock_view(trouble: ClockTrouble | None) -> JsonObject:
     """Return the JSON for the clock's health: `ok`, or `wrong` with the reason and the remedy."""
     if trouble is None:
         return {"state": "ok", "reason": None, "cure": None}
-    return {"state": "wrong", "reason": trouble.reason, "cure": trouble.cure}
+    return {"state": "wrong", "reason": trouble.reason, "cure": trouble.advice}
 
 
 def reorg_view(watch: ReorgWatch) -> JsonObject:

@@ -28,8 +28,8 @@ def stale_tip_view(node: NodePort, status: RuntimeStatus) -> JsonObject | None:
     intervals = STALE_INTERVALS + params.producer_window  # a producer may have to wait out the window
     if age_ms <= max(params.heartbeat_ms + intervals * params.spacing_ms, STALE_MS_MIN):
         return None
-    cause, cure = _own_fault(node, status) or _mining_fault(node, status)
-    return {"reason": f"the newest block is {duration_text(age_ms / 1_000)} old: {cause}", "cure": cure}
+    cause, advice = _own_fault(node, status) or _mining_fault(node, status)
+    return {"reason": f"the newest block is {duration_text(age_ms / 1_000)} old: {cause}", "cure": advice}
 
 
 def waiting_cure(node: NodePort, status: RuntimeStatus) -> Step:
@@ -44,7 +44,7 @@ def _own_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str] | None:
     if node.store_trouble() is not None:
         return "this node cannot store blocks", "free some disk space"
     if (clock := node.clock_trouble()) is not None:
-        return "a clock seems wrong", clock.cure
+        return "a clock seems wrong", clock.advice
     if status.lost_final_block is not None:
         return "this node has lost final blocks", waiting_cure(node, status)
     if status.syncing:

@@ -218,6 +218,6 @@ async def test_labels_that_are_newer_than_the_list_of_uploads_are_missed(tmp_pat
         if author == "uploaded before":
             options = ["--data-dir", str(tmp_path), "--api", f"http://{node.addresses.api}"]
             for verb, left in (("hide", []), ("show", [finding.found])):
-                words = ["node", "picture", verb, finding.cure.commands[-1].split()[-1], *options]
+                words = ["node", "picture", verb, finding.advice.commands[-1].split()[-1], *options]
                 assert await asyncio.to_thread(run, words) == 0
                 assert await lost_labels(node) == left

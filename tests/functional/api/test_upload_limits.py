@@ -106,7 +106,7 @@ def test_the_operator_is_warned_before_the_quota_is_full(start, tmp_path, capsys
             assert finding.state is state
             assert b"facechain_uploads_nearly_full " + gauge in get(node, "/metrics")
             assert caplog.text.count("space for uploads is running out") == (state is CheckSeverity.WARNING)
-    assert "uploaded_images_mib" in finding.cure
+    assert "uploaded_images_mib" in finding.advice
 
 
 def test_uploads_leave_disk_space_for_the_chain(tmp_path, monkeypatch):

@@ -138,7 +138,7 @@ async def check_reports(node, cells):
     await counted(node, 3, *((cell.batch, name) for cell, name in named.items()))
     await node.node.hub.images.upkeep.count()
     assert [cell.state_on(node) for cell in cells.values()] == [cell.expected for cell in cells.values()]
-    warned = " ".join(item.found for item in await findings(node) if item.cure)
+    warned = " ".join(item.found for item in await findings(node) if item.advice)
     assert [state for state, cell in cells.items() if cell.batch.id.hex() in warned] == [
         Holding.NOT_ARRIVED,
         Holding.LOST,

@@ -211,7 +211,7 @@ async def test_full_mirror_stops_warns_and_deletes_nothing(lab, authors, start, 
             await library.until(lambda: "no-room" in str(library.node.status().data_sets))
             cache.fit()
             assert (kept(library), cache.count) == (before, 2)
-            (warning,) = (item for item in await findings(library) if item.cure)
+            (warning,) = (item for item in await findings(library) if item.advice)
             assert late.id.hex() in warning.found
             assert f"no room for data set {late.id.hex()}" in caplog.text
         await library.until(lambda: library.node.status().data_sets.incomplete == 0)
@@ -232,12 +232,12 @@ async def test_missing_attachment_is_named_and_a_set_without_uploads_is_not_lost
     elsewhere = await register(lab, authors, SUBMITTER, PICTURES[:1], b"hosted elsewhere")
     async with start(lab) as library:
         await counted(library, 0, (elsewhere, "not-uploaded"))
-        assert [item for item in await findings(library) if item.cure or "lost" in item.found] == []
+        assert [item for item in await findings(library) if item.advice or "lost" in item.found] == []
         lesser = await register(lab, authors, SUBMITTER, PICTURES[1:2], TABLE)
         assert await offer(lab, PICTURES[1]) == 200
         await counted(library, 0, (elsewhere, "not-uploaded"), (lesser, "unavailable"))
-        (warning,) = (item for item in await findings(library) if item.cure)
-        assert (lesser.id.hex() in warning.found, "--upload-only" in warning.cure) == (True, True)
+        (warning,) = (item for item in await findings(library) if item.advice)
+        assert (lesser.id.hex() in warning.found, "--upload-only" in warning.advice) == (True, True)
         assert (
             f'facechain_data_set_not_whole{{id="{lesser.id.hex()}"}}'
             in (await ask(library, "/metrics"))[1].decode()
@@ -261,7 +261,7 @@ async def test_shards_are_refused_and_not_missed(lab, authors, start):
     async with start(lab) as library:
         await library.until(lambda: set(kept(library).values()) == {listed, TABLE})
         await counted(library, 0, (batch, "not-uploaded"))
-        assert [item for item in await findings(library) if item.cure] == []
+        assert [item for item in await findings(library) if item.advice] == []
 
 
 async def test_ordinary_node_finds_flipped_bits_at_its_start_and_repairs_only_its_own_files(
@@ -364,7 +364,7 @@ async def test_mirror_keeps_the_small_images_of_an_older_peer_and_its_own_cache(
     async with start(lab, wire_version=4) as library:
         await library.until(lambda: library.node.peering.images.uploaded.count == 4)
         await counted(library, 1, (folder, "no-peer"))
-        assert any("0.9.0" in (item.cure or "") for item in await findings(library))
+        assert any("0.9.0" in (item.advice or "") for item in await findings(library))
         await library.until(lambda: not library.node.peering.images.fetched.count)
         assert not lab.node.peer_control.counts.offences
 
@@ -439,7 +439,7 @@ async def test_shared_files_do_not_make_a_set_that_is_hosted_elsewhere_incomplet
         async with start(*peers) as library:
             for node in (library, lab):
                 await counted(node, 2, *((batch, "not-uploaded") for batch in hosted))
-                assert [item for item in await findings(node) if item.cure] == []
+                assert [item for item in await findings(node) if item.advice] == []
                 assert node.node.status().missing_files.count == 0
 
 
@@ -481,7 +481,7 @@ async def test_deleted_files_stay_away_until_they_are_shown_again(lab, authors, 
     async with start(lab) as library:
         await library.until(lambda: kept(library) == left)
         await counted(library, 0, (ours, "hidden"))
-        assert [item for item in await findings(library) if item.cure] == []
+        assert [item for item in await findings(library) if item.advice] == []
         for name in names:
             await picture_command(library, "show", name)
         await counted(library, 2)
@@ -555,7 +555,7 @@ async def test_no_advice_for_a_lost_list_publishes_a_set_that_is_hosted_elsewher
         async with start(lab) as library:
             await counted(lab, 0, (batch, "lost"))
             await counted(library, 0, (batch, "unavailable"))
-            advice = [item.cure for node in (lab, library) for item in await findings(node) if item.cure]
+            advice = [item.advice for node in (lab, library) for item in await findings(node) if item.advice]
     advice += (LostUploads.find(lab.node.config.layout).advice(), caplog.text)
     assert re.findall("--upload-only(.*?)`", " ".join(advice)) == [" --no-objects"] * 4
 
@@ -567,7 +567,7 @@ async def test_no_advice_publishes_the_kept_back_table_of_a_version_with_public_
     shutil.rmtree(folder_of(lab) / "labels" / gated.id.hex())
     await lab.node.hub.images.upkeep.survey()
     await counted(lab, 1, (gated, "lost"))
-    advice = " ".join(item.cure for item in await findings(lab) if item.cure)
+    advice = " ".join(item.advice for item in await findings(lab) if item.advice)
     assert set(re.findall("--upload-only(.*?)`", advice)) == {" --no-objects"}
 
 

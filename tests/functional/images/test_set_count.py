@@ -64,7 +64,7 @@ async def test_a_new_set_is_in_the_total_at_once_and_causes_no_warning(lab, auth
         assert await offer(lab, PICTURES[1]) == 200
         assert numbers(lab) == (1, 2, 0)
         assert [item.state for item in lab.node.status().data_sets.others] == ["not-counted"]
-        assert not any(item.cure for item in await findings(lab) if item.name == "data sets")
+        assert not any(item.advice for item in await findings(lab) if item.name == "data sets")
         assert batch.id.hex() not in (await ask(lab, "/metrics"))[1].decode()
     await counted(lab, 2)
 

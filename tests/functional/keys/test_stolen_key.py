@@ -61,7 +61,7 @@ def test_image_withdrawn_by_a_thief_is_verified_after_upgrade_and_reinstatement(
     reinstate = f"reinstate --withdrawn-by lab --suspect-since {since}"
     code, text = net.run(f"{reinstate} --key alice")
     assert (code, "requires protocol version 3" in text) == (5, True)
-    assert "--version 3" in doctor(net)["protocol"].cure
+    assert "--version 3" in doctor(net)["protocol"].advice
     net.upgrade()
     (proposal,) = net.decide(reinstate)
     net.checkpoint()
@@ -128,7 +128,7 @@ def test_revocation_fails_while_the_thief_is_a_key_ahead(start, monkeypatch, ver
 
 def advice_of_doctor(net):
     findings = doctor_quorum_checks.examine_decisions(net.get("proposals"), net.get("checkpoints"))
-    return " ".join(item.cure for item in findings)
+    return " ".join(item.advice for item in findings)
 
 
 @pytest.mark.parametrize("version", [2, 3])
@@ -203,7 +203,7 @@ def test_doctor_never_asks_to_restore_a_stolen_administrator(start):
     for name in ("alice", "carol"):
         net.json(f"role revoke-stolen bob --suspect-since 1 --key {name} --wait 1")
     net.checkpoint(ALICE, CAROL)
-    assert "must not get its role back" in doctor(net)["proofs"].cure
+    assert "must not get its role back" in doctor(net)["proofs"].advice
 
 
 def test_refused_revocation_does_not_stop_the_others(start):
@@ -311,7 +311,7 @@ def test_returning_administrator_repairs_proofs_after_two_rotations(start):
     for height in due:
         assert (
             f"{CAROL.public.hex()} must run `facechain checkpoint create {height}"
-            in doctor(net)["proofs"].cure
+            in doctor(net)["proofs"].advice
         )
         net.json(f"checkpoint create {height} --key carol")
     assert net.audit_and_verify("1.png") == VERIFIED
@@ -323,7 +323,7 @@ def test_former_key_repairs_proofs_after_a_sole_administrator_rotated(start):
     net.json("key rotate new --key alice")
     net.register(LAB, 1)
     net.checkpoint(NEW)
-    assert "regain the admin role and run `facechain checkpoint create 1" in doctor(net)["proofs"].cure
+    assert "regain the admin role and run `facechain checkpoint create 1" in doctor(net)["proofs"].advice
     net.json("role propose --grant admin alice --key new")
     net.json("checkpoint create 1 --key alice")
     assert net.audit_and_verify("1.png") == VERIFIED
@@ -343,7 +343,7 @@ def test_limit_of_links_is_announced_and_headers_lead_past_it(start, monkeypatch
     assert "(the limit is 1)" in net.run("key rotate newer --key bob")[1]
     net.register(LAB, 1)
     net.checkpoint(NEW, CAROL)
-    assert "headers sync" in doctor(net)["proofs"].cure
+    assert "headers sync" in doctor(net)["proofs"].advice
     assert net.audit_and_verify("1.png") == ("verified", "unvouched")
     net.json("headers sync --out chain.fcheaders")
     assert (

@@ -71,7 +71,7 @@ async def test_both_nodes_report_the_conflict_until_one_is_rolled_back(tmp_path,
         await server.node.submit_blocks(ours)
         async with live_node(tmp_path / "second", genesis, peers=[server]) as second:
             await server.until(lambda: has_conflict(server) and has_conflict(second))
-            advised = findings(second, tmp_path / "second")[0].cure.command
+            advised = findings(second, tmp_path / "second")[0].advice.command
         assert advised.startswith("facechain db rollback --to 1 --refuse --force --data-dir ")
         assert run(shlex.split(advised)[1:]) == 0
         async with live_node(tmp_path / "second", genesis, peers=[server]) as second:

@@ -34,12 +34,12 @@ def test_several_administrators_need_a_second_producer(
         running = warnings()
         assert node.end() == 0
     assert warnings() == running
-    assert ["role propose producer" in cure for cure in running] == ([True] if warns else [])
+    assert ["role propose producer" in advice for advice in running] == ([True] if warns else [])
 
 
 @pytest.mark.slow
 def test_mining_key_without_the_role_and_hasty_witness_are_named(data_dir, capsys, monkeypatch):
-    def cures():
+    def advice_by_name():
         run(["doctor", "--json"])
         found = json.loads(capsys.readouterr().out)
         return {
@@ -54,10 +54,10 @@ def test_mining_key_without_the_role_and_hasty_witness_are_named(data_dir, capsy
     config, settings = data_dir / "config.toml", 'mine = true\nwitness_key = "sam"\n'
     with WarmNodeProcess(data_dir, data_dir / "genesis.json") as node:
         config.write_text(f'{settings}mining_key = "stranger"\nwitness_depth = 0\n')
-        running = cures()
+        running = advice_by_name()
         assert node.end() == 0
-    assert cures() == running
+    assert advice_by_name() == running
     assert f"role propose producer {STRANGER.public.hex()} --grant" in running["mining role"]
     assert "witness_depth" in running["witness depth"]
     config.write_text(f'{settings}mining_key = "sam"\n')
-    assert cures() == {}
+    assert advice_by_name() == {}

@@ -45,7 +45,7 @@ def follow_repairs(plan):
 
 
 def test_the_plan_names_the_cost_and_leads_to_a_server_that_makes_blocks_final(lab, capsys):
-    plan = finding(lab).cure
+    plan = finding(lab).advice
     assert "24 hours" in plan
     assert re.search(r"final blocks? \d", plan)
     assert re.findall(r"/statement/(\w+)", plan) == [lab.batch]
@@ -72,12 +72,12 @@ def test_a_backup_prevents_giving_up_only_blocks_that_were_lost_by_accident(lab,
 
 def test_a_pruned_store_goes_back_to_an_older_backup(lab):
     lab.json("db prune --keep 1 --yes")
-    follow_repairs(finding(lab).cure)
+    follow_repairs(finding(lab).advice)
     assert (finding(lab).state, len(lab.votes.abandoned())) == (CheckSeverity.GOOD, 1)
     assert Path("facechain-before-rollback-1/store").is_dir()
 
 
 def test_no_rollback_is_advised_when_it_cannot_help_or_is_not_needed(lab):
     before_the_genesis = finding(lab, GENESIS.time_ms - DAY_MS)
-    assert (before_the_genesis.state, before_the_genesis.cure.commands) == (CheckSeverity.PROBLEM, ())
+    assert (before_the_genesis.state, before_the_genesis.advice.commands) == (CheckSeverity.PROBLEM, ())
     assert finding(lab, lab.now_ms + 2 * DAY_MS).state is CheckSeverity.GOOD

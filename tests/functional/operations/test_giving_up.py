@@ -62,7 +62,7 @@ class Machine:
         return re.search(r"http\S+/statement/\S+", self.run(f"submit --batch {name} --wait final"))[0]
 
     def findings(self):
-        """Return the cure of each finding that is not good, apart from those about this machine."""
+        """Return the advice for each finding that is not good, apart from those about this machine."""
         rows = json.loads(self.run("doctor --json"))
         skipped = {"disk", "inodes", "open files"}
         return {
@@ -120,7 +120,7 @@ def test_a_restored_server_signs_nothing_until_it_gives_up_and_then_every_link_w
     images(Path("ccc"), 1, start=3)
     with lab.running():
         assert (numbered(lab.log), numbered(lab.run("doctor"))) == (plan, plan)
-        assert [name for name, cure in lab.findings().items() if GIVE_UP in cure] == ["final blocks"]
+        assert [name for name, advice in lab.findings().items() if GIVE_UP in advice] == ["final blocks"]
         assert command(lab.run("node status"), GIVE_UP) == command(restored, GIVE_UP)
         status = lab.status()
         assert str(lab.root.parent) not in json.dumps(status)

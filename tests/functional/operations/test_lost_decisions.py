@@ -111,7 +111,7 @@ def test_an_earlier_releases_withdrawal_is_named_only_once_the_store_lacks_it(la
     assert named_while_stopped(lab) == []
     lose(lab)
     (row,) = named_while_stopped(lab)
-    assert (follow(row.cure, "facechain outbox drop"), named_while_stopped(lab)) == (0, [])
+    assert (follow(row.advice, "facechain outbox drop"), named_while_stopped(lab)) == (0, [])
 
 
 def test_a_withdrawal_is_named_while_the_node_waits_for_its_final_blocks(lab):
@@ -127,7 +127,7 @@ def test_a_withdrawal_is_named_while_the_node_waits_for_its_final_blocks(lab):
 
     lab.monkeypatch.delenv("FACECHAIN_API_TOKEN")
     (row,) = asyncio.run(examine())
-    assert row.cure.index("abandon") < row.cure.index(f"facechain retract {lab.batch}")
+    assert row.advice.index("abandon") < row.advice.index(f"facechain retract {lab.batch}")
 
 
 @pytest.mark.parametrize("end", ["dismissed", "repeated elsewhere"])

@@ -39,7 +39,7 @@ def complaint(net):
     finding = doctor(net)["checkpoint"]
     (metric,) = re.findall(r"^facechain_registration_overdue (\d)", net.page("metrics"), re.MULTILINE)
     assert (finding.state, metric) in {("good", "0"), ("warning", "1")}
-    return f"{finding.found}; {finding.cure}" if metric == "1" else None
+    return f"{finding.found}; {finding.advice}" if metric == "1" else None
 
 
 def with_status(net, monkeypatch, **fields):
@@ -108,7 +108,7 @@ def test_causes_beside_running_witnesses(net, monkeypatch, case, cause):
 def test_a_refusing_witness_is_reported_on_an_idle_chain(net):
     with VoteFile.of(settings(net).layout, ALICE.public, net.node.genesis.network_id).held() as votes:
         votes.keep(Vote(height=90, hash=bytes(32), sequence=0, time_ms=0))
-    assert (complaint(net), "--abandon-final-blocks" in doctor(net)["votes"].cure) == (None, True)
+    assert (complaint(net), "--abandon-final-blocks" in doctor(net)["votes"].advice) == (None, True)
 
 
 def test_a_single_server_needs_no_peers(net, monkeypatch):
@@ -124,7 +124,7 @@ def test_a_server_whose_peers_are_gone_is_told_so(net, monkeypatch):
     net.node.node.connected = []
     with_status(net, monkeypatch, mining=True, mined_recent_blocks=True, recent_peers=2)
     assert (doctor(net)["peers"].state, "single_server 0" in net.page("metrics")) == ("warning", True)
-    assert "your second node" in doctor(net)["peers"].cure
+    assert "your second node" in doctor(net)["peers"].advice
     assert "the node has lost its peers" in complaint(net)
 
 

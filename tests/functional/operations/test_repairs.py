@@ -129,7 +129,7 @@ def test_an_emptied_store_waits_until_a_peer_brings_its_final_blocks(lab, caplog
             status = live_status(server.node)
             assert (status["syncing"], status["sync"]["behind_by"], status["height"]) == (True, FINAL, 0)
             assert status["mining_waits"]
-            assert next(examine_status(status)).cure == status["lost_final_blocks"]["cure"]
+            assert next(examine_status(status)).advice == status["lost_final_blocks"]["cure"]
             await server.node.peer_control.add("127.0.0.1", second.addresses.peer.port)
             await server.until(lambda: not server.node.status().mining_waits)
             assert server.node.status().lost_final_block is None

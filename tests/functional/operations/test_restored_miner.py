@@ -50,7 +50,7 @@ async def test_miner_waits_for_a_peer_also_after_a_restart(tmp_path, nobody: End
         async with live_node(tmp_path / "miner", GENESIS, mining=PRODUCER, peers=[nobody]) as miner:
             await miner.until(lambda: miner.node.status().mining_waits)
             (finding,) = (item for item in examine_status(live_status(miner.node)) if item.name == "mining")
-            assert finding.cure.commands[-1] == "facechain db restore --abandon-final-blocks"
+            assert finding.advice.commands[-1] == "facechain db restore --abandon-final-blocks"
             assert not miner.node.miner.blocks_mined
     async with (
         live_node(tmp_path / "peer", GENESIS) as peer,

@@ -80,7 +80,7 @@ def test_doctors_command_for_lost_batches_names_the_data_directory(lab, monkeypa
         findings = partial(ask_node, lab.node.url, lab.layout, partial(_examine_outbox, layout=lab.layout))
         (finding,) = findings()
         monkeypatch.delenv("FACECHAIN_DATA_DIR")
-        assert follow(finding.cure, "facechain submit --resume") == 0
+        assert follow(finding.advice, "facechain submit --resume") == 0
         assert findings() == []
 
 

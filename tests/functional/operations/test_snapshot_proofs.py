@@ -78,7 +78,7 @@ def stranger_audits(node):
     return json.loads(done.stdout)["result"]
 
 
-def doctors_cure(node):
+def doctors_advice(node):
     done = run_command("doctor", "--data-dir", str(node.data_dir), "--json")
     return next(item["cure"] or "" for item in json.loads(done.stdout) if item["name"] == "proofs")
 
@@ -94,14 +94,14 @@ def run_printed(text):
 def test_import_names_the_reindex_after_a_change_of_administrators(tmp_path):
     run_printed(import_snapshot(tmp_path, is_changed=True))
     with new_node(tmp_path) as node:
-        assert (stranger_audits(node), doctors_cure(node)) == ("verified", "")
+        assert (stranger_audits(node), doctors_advice(node)) == ("verified", "")
 
 
 def test_doctor_names_the_reindex_if_the_node_was_started_without_it(tmp_path):
     import_snapshot(tmp_path, is_changed=True)
     with new_node(tmp_path) as node:
         assert stranger_audits(node) == "unvouched"
-        run_printed(doctors_cure(node))
+        run_printed(doctors_advice(node))
     with new_node(tmp_path) as node:
         assert stranger_audits(node) == "verified"
 
@@ -109,7 +109,7 @@ def test_doctor_names_the_reindex_if_the_node_was_started_without_it(tmp_path):
 def test_pruned_snapshot_names_another_node(tmp_path):
     printed = import_snapshot(tmp_path, is_changed=True, is_pruned=True)
     with new_node(tmp_path) as node:
-        for text in (printed, doctors_cure(node)):
+        for text in (printed, doctors_advice(node)):
             assert ("another node" in text, "reindex" in text) == (True, False)
 
 
@@ -117,7 +117,7 @@ def test_snapshot_with_the_first_administrators_needs_only_the_next_checkpoint(t
     printed = import_snapshot(tmp_path, is_changed=False)
     assert ("UNVOUCHED" in printed, "next checkpoint" in printed) == (True, True)
     with new_node(tmp_path) as node:
-        (vote,) = re.findall("`facechain (.*?)`", doctors_cure(node))
+        (vote,) = re.findall("`facechain (.*?)`", doctors_advice(node))
     Keystore(node.data_dir / "keys").add("ADMIN", ADMIN, None)
     Keystore(node.data_dir / "keys").add("miner", PRODUCER, None)
     with new_node(tmp_path, "--mine", "--mining-key", "miner") as node:

@@ -70,28 +70,28 @@ def test_a_node_whose_clock_has_jumped_back_does_not_blame_the_producer(peers, t
     clocks.set_by = -HOUR_MS
     found = clocks.trouble(tip_ms=tip_ms, blocks_ahead_ms=HOUR_MS, peers_ahead_ms=peers)
     assert "set back by 3,600 s" in found.reason
-    assert "producer" not in found.cure
+    assert "producer" not in found.advice
     assert found.pauses_mining
 
 
-def test_a_tip_of_the_future_is_told_with_its_cure() -> None:
+def test_a_tip_of_the_future_is_told_with_its_advice() -> None:
     found = Clocks().trouble(tip_ms=START_MS + HOUR_MS)
     assert "3,600 s ahead" in found.reason
-    assert "db rollback" in found.cure  # the clock itself may be right
+    assert "db rollback" in found.advice  # the clock itself may be right
     assert found.pauses_mining
 
 
 @pytest.mark.parametrize(
-    "peers, cure, pauses",
+    "peers, advice, pauses",
     [
         (HOUR_MS, "correct this machine's clock", True),
         (0, "the producer of those blocks", False),
         (None, "correct this machine's clock", False),
     ],
 )
-def test_peers_decide_whose_clock_is_wrong_when_blocks_come_from_the_future(peers, cure, pauses) -> None:
+def test_peers_decide_whose_clock_is_wrong_when_blocks_come_from_the_future(peers, advice, pauses) -> None:
     found = Clocks().trouble(blocks_ahead_ms=HOUR_MS, peers_ahead_ms=peers)
-    assert cure in found.cure
+    assert advice in found.advice
     assert found.pauses_mining == pauses
 
 
@@ -103,7 +103,7 @@ def test_after_a_correction_the_advice_names_the_last_block_with_a_possible_time
         tip_ms=times[-1], blocks_ahead_ms=0, peers_ahead_ms=None, chain=(4, times.__getitem__)
     )
     assert found.reason.endswith("which was set back by 3,600 s")
-    assert found.cure.command == "facechain db rollback --to 2 --refuse"
+    assert found.advice.command == "facechain db rollback --to 2 --refuse"
     final = clocks.health.trouble(
         tip_ms=times[-1],
         blocks_ahead_ms=0,
@@ -111,4 +111,4 @@ def test_after_a_correction_the_advice_names_the_last_block_with_a_possible_time
         chain=(4, times.__getitem__),
         lowest_rollback=3,
     )
-    assert final.cure.commands == ("facechain doctor",)
+    assert final.advice.commands == ("facechain doctor",)

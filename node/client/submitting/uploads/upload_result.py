@@ -202,7 +202,7 @@ class UploadResult:
 
     @property
     def is_refusal_lasting(self) -> bool:
-        """Whether a limit of size or a proxy's rule refused the labels, which waiting does not cure."""
+        """Whether a limit of size or a proxy's rule refused the labels, which waiting does not resolve."""
         return self.labels_failure in LASTING_REFUSALS
 
     @property

@@ -26,7 +26,7 @@ def findings(node: ApiThread) -> dict[str, tuple[str, str, str]]:
             return json.load(answer)
 
     found = doctor_quorum_checks.examine_decisions(get("proposals"), get("checkpoints"))
-    return {item.name: (item.state, item.found, item.cure) for item in found}
+    return {item.name: (item.state, item.found, item.advice) for item in found}
 
 
 @pytest.mark.slow

@@ -39,8 +39,8 @@ def test_second_proposal_for_the_same_names_the_approval_of_the_first(net):
 
 def test_doctor_names_the_grant_to_a_second_producer(net):
     (finding,) = examine_producers(3, 1)
-    assert StepKind.GRANTS_ROLE in finding.cure.kind
-    assert "1 of 2 approvals" in follow(net, finding.cure.command, NEW_KEY=NEW.public.hex(), ADMIN="alice")
+    assert StepKind.GRANTS_ROLE in finding.advice.kind
+    assert "1 of 2 approvals" in follow(net, finding.advice.command, NEW_KEY=NEW.public.hex(), ADMIN="alice")
 
 
 def test_theft_is_undone_with_the_printed_commands(net):
@@ -57,7 +57,9 @@ def test_theft_is_undone_with_the_printed_commands(net):
     assert vote == vote_command(net.height)
     for name in ("alice", "bob", "alice"):  # a witness may have voted first
         follow(net, vote, ADMIN=name)
-    assert not [item for item in examine_decisions(net.get("proposals"), net.get("checkpoints")) if item.cure]
+    assert not [
+        item for item in examine_decisions(net.get("proposals"), net.get("checkpoints")) if item.advice
+    ]
 
     retract, erase = commands(net.run(f"role trace {stolen}")[1])
     follow(net, retract, BATCH=first, ADMIN="alice")

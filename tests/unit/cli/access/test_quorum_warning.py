@@ -48,7 +48,7 @@ def test_first_advice_after_granting_a_lost_keys_successor_ends_at_two_of_three(
     network = start()
     proposed, approved = decide(network, "role propose admin new --grant --key ADMIN", "alice", "bob")
     (finding,) = quorum_findings(network)
-    assert commands(proposed) == commands(approved) == commands(finding.cure)
+    assert commands(proposed) == commands(approved) == commands(finding.advice)
     told = decide(network, commands(approved)[0], "alice", "bob", OLD_KEY="carol")
     assert "warning" not in "".join(told)
     assert (share(network), quorum_findings(network)) == ("2 of 3", [])
@@ -61,7 +61,7 @@ def test_raising_the_quorum_before_revoking_a_lost_key_also_ends_at_two_of_three
     assert share(network) == "3 of 4"
     told = decide(network, "role propose admin carol --revoke --key ADMIN", *voters)
     assert all("3 of 3 leaves no key to spare" in text for text in told)
-    assert commands(told[-1]) == commands(quorum_findings(network)[0].cure)
+    assert commands(told[-1]) == commands(quorum_findings(network)[0].advice)
     decide(network, commands(told[-1])[0], *voters)
     assert (share(network), quorum_findings(network)) == ("2 of 3", [])
 
@@ -121,7 +121,7 @@ def test_single_administrator_of_version_1_is_advised_up_to_two_of_three(start):
     assert "warning" not in network.run("role propose producer bob --grant --key alice")[1]
     (text,) = decide(network, "role propose admin bob --grant --key ADMIN", "alice")
     assert "1 of 2 is not a majority" in text
-    assert StepKind.GRANTS_ROLE in quorum_findings(network)[0].cure.kind
+    assert StepKind.GRANTS_ROLE in quorum_findings(network)[0].advice.kind
     _, add, upgrade, raise_quorum = commands(text)
     decide(network, add, "alice", NEW_KEY="carol")
     assert network.run(upgrade.replace("HEIGHT", str(network.height + 2)).replace("ADMIN", "alice"))[0] == 0
@@ -153,7 +153,7 @@ def test_approvals_warn_of_their_joint_effect(start):
 @pytest.mark.parametrize("version, verbs", [(1, ["propose"]), (2, ["quorum"])])
 def test_quorum_is_lowered_only_where_the_protocol_allows_it(version, verbs):
     (finding,) = examine_quorum(3, 3, version)
-    assert [command.split()[2] for command in finding.cure.commands] == verbs
+    assert [command.split()[2] for command in finding.advice.commands] == verbs
 
 
 def test_guide_for_an_organisation_that_leaves(start, tmp_path):

@@ -321,20 +321,20 @@ def test_with_the_cpus_package_auto_warns_once_of_an_unused_gpu_and_cuda_is_refu
 
 
 @pytest.mark.parametrize(
-    "said, cure",
+    "said, advice",
     [
         ("35: CUDA driver version is insufficient for CUDA runtime version", "update the driver"),
         ("209: no kernel image is available for execution on the device", "needs Turing"),
     ],
 )
-def test_an_old_driver_or_card_is_named_with_the_line_for_cuda_12(tmp_path, monkeypatch, said, cure):
+def test_an_old_driver_or_card_is_named_with_the_line_for_cuda_12(tmp_path, monkeypatch, said, advice):
     loaded, _ = open_any_generator(write_generator(tmp_path / "g.onnx"))
 
     def fail(*_):
         raise ValueError(f"{'onnxruntime/core/providers/cuda ' * 20} CUDA failure {said} ; GPU=-1")
 
     monkeypatch.setattr(type(loaded.network), "on_cuda", fail)
-    with pytest.raises(ConfigError, match=rf"{cure}.*for CUDA 12.*<1\.27"):
+    with pytest.raises(ConfigError, match=rf"{advice}.*for CUDA 12.*<1\.27"):
         Renderer(loaded, seed=SEED, device="cuda")
 
 

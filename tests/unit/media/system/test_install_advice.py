@@ -73,7 +73,7 @@ def test_doctor_finds_that_uninstalling_one_opencv_removed_the_files_of_the_othe
     monkeypatch.setitem(sys.modules, "cv2", None)
     (finding,) = examine_opencv()
     assert finding.state is CheckSeverity.PROBLEM
-    assert "pip install opencv-python-headless==" in finding.cure
+    assert "pip install opencv-python-headless==" in finding.advice
 
 
 def test_doctor_says_how_to_keep_the_gpu_package_of_onnx_runtime(install, tmp_path, capsys) -> None:
@@ -94,4 +94,4 @@ def test_an_emptied_onnx_runtime_is_a_missing_package(install, monkeypatch) -> N
     assert finding.state is CheckSeverity.PROBLEM
     with pytest.raises(MissingPackageError) as caught:
         runtime_version()
-    assert caught.value.advice.endswith(finding.cure)
+    assert caught.value.advice.endswith(finding.advice)

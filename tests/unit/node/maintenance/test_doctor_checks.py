@@ -1,4 +1,4 @@
-"""What `facechain doctor` finds around a node that does not run, and the cure that it names."""
+"""What `facechain doctor` finds around a node that does not run, and the advice that it gives."""
 
 import os
 import shlex
@@ -38,7 +38,7 @@ def config(tmp_path: Path) -> NodeConfig:
 def bad(config: NodeConfig) -> dict[str, tuple[str, str, str]]:
     found = [*examine_files(config), *examine_start(config, now_ms=NOW_MS)]
     return {
-        item.name: (item.state, item.found, item.cure)
+        item.name: (item.state, item.found, item.advice)
         for item in found
         if item.state is not CheckSeverity.GOOD
     }
@@ -53,7 +53,9 @@ def test_checkpoints_that_have_stopped_are_found() -> None:
     assert states == [CheckSeverity.WARNING, CheckSeverity.WARNING, CheckSeverity.GOOD]
 
 
-def test_what_is_missing_is_named_with_its_cure(config: NodeConfig, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_what_is_missing_is_named_with_its_advice(
+    config: NodeConfig, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(doctor_checks, "FREE_DISK_BYTES_MIN", 2**80)
     monkeypatch.setattr(doctor_checks, "raise_limit", lambda: 64)
     config.genesis_file.write_text("{")
@@ -87,7 +89,7 @@ def test_a_clock_behind_the_newest_block_is_found(config: NodeConfig) -> None:
     assert "clock" not in bad(config)
     (clock,) = (item for item in examine_start(config, now_ms=0) if item.name == "clock")
     assert clock.state is CheckSeverity.PROBLEM
-    assert "timedatectl" in clock.cure
+    assert "timedatectl" in clock.advice
 
 
 @pytest.mark.slow
@@ -99,7 +101,7 @@ def test_advised_rollback_removes_the_future_blocks_of_the_examined_directory(co
         return next(item for item in examine_start(config, now_ms=now_ms) if item.name == "clock")
 
     fill_store(config.layout.store)
-    for command in clock().cure.commands[:2]:
+    for command in clock().advice.commands[:2]:
         assert run(shlex.split(command)[1:]) == 0
     assert clock().state is CheckSeverity.GOOD
 
@@ -152,9 +154,9 @@ def test_a_node_that_has_banned_all_its_peers_is_found() -> None:
     (found,) = doctor_checks.examine_peers(0, named, [ban])
     assert found.state is CheckSeverity.PROBLEM
     assert "banned 1 (bad-prevblk)" in found.found
-    assert "peers unban" in found.cure
+    assert "peers unban" in found.advice
     (own,) = doctor_checks.examine_peers(0, [], [ban | {"by_operator": True}])
-    assert (own.state, "peers unban" in own.cure) == (CheckSeverity.WARNING, True)
+    assert (own.state, "peers unban" in own.advice) == (CheckSeverity.WARNING, True)
     assert [item.name for item in doctor_checks.examine_peers(0, named, [])] == ["peer", "peers"]
     assert not list(doctor_checks.examine_peers(1, [], [ban]))
 

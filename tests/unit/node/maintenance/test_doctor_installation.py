@@ -24,8 +24,8 @@ def test_doctor_checks_the_installation_and_asks_for_no_network(root, capsys, mo
     assert found == dict.fromkeys(("Python", "packages", "ONNX Runtime", "node"), "good")
     assert not root.exists()
     monkeypatch.setitem(sys.modules, "PIL.Image", None)
-    (cure,) = filter(None, (item["cure"] for item in output(capsys, "doctor", code=2)))
-    assert cure.endswith("--force-reinstall Pillow`")
+    (advice,) = filter(None, (item["cure"] for item in output(capsys, "doctor", code=2)))
+    assert advice.endswith("--force-reinstall Pillow`")
 
 
 def test_empty_folder_in_the_variable_is_checked_as_a_node(root, monkeypatch):

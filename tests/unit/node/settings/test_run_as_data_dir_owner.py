@@ -160,7 +160,7 @@ def test_doctor_names_the_files_that_the_owner_cannot_use(tmp_path: Path) -> Non
     os.chown(config.layout.store / "data.mdb", 0, 0)
     (finding,) = (item for item in examine_files(config) if item.name == "owner")
     assert (finding.state, finding.found.endswith("store/data.mdb")) == ("problem", True)
-    assert finding.cure.command == f"chown -R {SERVICE}:{SERVICE} {config.data_dir}"
+    assert finding.advice.command == f"chown -R {SERVICE}:{SERVICE} {config.data_dir}"
 
 
 @pytest.fixture
@@ -234,7 +234,7 @@ def test_doctors_advice_repairs_through_links(linked: Path, tmp_path: Path, has_
     (linked / "images/0e").mkdir(parents=True)
     (finding,) = examine_owner(NodeConfig(data_dir=linked))
     assert (finding.state, "objects/13/upload" in finding.found) == ("problem", True)
-    subprocess.run(["sh", "-c", finding.cure.command], check=True)
+    subprocess.run(["sh", "-c", finding.advice.command], check=True)
     assert list(examine_owner(NodeConfig(data_dir=linked))) == []
     assert run(["db", "backup", "--out", str(tmp_path / "copy"), "--data-dir", str(linked)]) == 0
 

@@ -143,5 +143,5 @@ def test_doctors_command_deletes_only_the_empty_copies(tmp_path):
     emptied, intact = (Path(files.path(digest)) for digest, _ in FILES[:2])
     emptied.write_bytes(b"")
     (finding,) = examine_image_files(layout)
-    assert follow(finding.cure, "find") == 0
+    assert follow(finding.advice, "find") == 0
     assert (emptied.exists(), intact.exists(), list(examine_image_files(layout))) == (False, True, [])
