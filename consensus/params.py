@@ -99,27 +99,28 @@ class Params:
     heartbeat_ms: int = 9_000
     """Minimum time between an empty block and its parent.
 
-    It is shorter than the target time between blocks (``spacing_ms``). An idle network, which mines only
-    empty blocks, can thus stay on schedule, and its difficulty does not drift.
+    It is shorter than the target time between blocks (``spacing_ms``). This lets an idle network, which mines
+    only empty blocks, stay on schedule so that its difficulty does not drift.
     """
     future_limit_ms: int = 60_000
     """How far a block's timestamp may be ahead of the node's clock.
 
-    With adjusting difficulty, it can be at most an eighth of the adjustment's half-life, ``half_life_ms``.
+    On a network that adjusts its difficulty, this can be at most an eighth of the adjustment's half-life,
+    ``half_life_ms``.
     """
     max_statement_bytes: int = MIB
     max_body_bytes: int = 16 * MIB
     max_statements: int = 65_536
     """Maximum number of statements in one block."""
     max_author_bytes: int = 16 * MIB
-    """Maximum number of bytes of statements by one author in one block."""
+    """Maximum total size, in bytes, of one author's statements in a block."""
     producer_share: int = 0
-    """Maximum number of blocks that one producer may sign among the last ``producer_window``. 0 means no limit."""
+    """Maximum number of the last ``producer_window`` blocks that one producer may sign. 0 means no limit."""
     producer_window: int = 0
     quorum: int = 1
     """Number of distinct administrators who must agree on a role change, checkpoint or upgrade."""
     max_author_day_bytes: int = 0
-    """Maximum number of bytes of statements by one author in one day. 0 disables the limit."""
+    """Maximum total size, in bytes, of one author's statements in a day. 0 means no limit."""
 
     def values(self) -> list[int]:
         """Return the parameters as a list of numbers, in the order in which the genesis encodes them.
@@ -235,7 +236,7 @@ class Genesis:
     time_ms: int
     """Unix time of block 0, in milliseconds."""
     administrators: tuple[bytes, ...]
-    """Public keys of the first administrators, strictly ascending."""
+    """Public keys of the first administrators, in strictly ascending order."""
     grants: tuple[Grant, ...]
     """The keys that may mine blocks or register images from the start. Sorted by (role, key), without duplicates."""
     version: int = FIRST_VERSION
@@ -248,10 +249,10 @@ class Genesis:
 
     @property
     def draft(self) -> int:
-        """The code with which the encoded genesis names the protocol version that the network starts with.
+        """The number that identifies the network's initial protocol version in the encoded genesis.
 
-        The code is one more than the version. It is the number of the specification draft that defined
-        each.
+        It is the number of the specification draft that defined the version, and is one higher than the
+        version.
         """
         return DRAFTS[self.version]
 
@@ -283,7 +284,7 @@ class Genesis:
         """Decode a stored genesis and validate it, including its signatures.
 
         Raises:
-            DecodeError: it is malformed, a parameter is out of range, or a signature is invalid.
+            DecodeError: the genesis is malformed, a parameter is out of range, or a signature is invalid.
         """
         unsigned, signatures = as_array(unpack(data, max_bytes=MAX_GENESIS_BYTES), "genesis", 2)
         genesis = _read_unsigned(
@@ -300,7 +301,8 @@ class Genesis:
         """Return a copy of the genesis signed by all its administrators.
 
         Raises:
-            DecodeError: ``keys`` lacks an administrator's key, or includes any other key.
+            DecodeError: ``keys`` is missing an administrator's key, or includes a key that is not an
+                administrator's.
         """
         by_public = {key.public: key for key in keys}
         if tuple(sorted(by_public)) != self.administrators:

@@ -253,7 +253,7 @@ class Statement:
         return self.header.sequence
 
     def encode(self) -> bytes:
-        """Return the wire form: array of header, signature and payload byte strings."""
+        """Return the wire encoding: an array of three byte strings for the header, signature and payload."""
         return pack([self.header_bytes, self.signature, self.payload])
 
     @classmethod
@@ -261,7 +261,7 @@ class Statement:
         """Decode a statement, leaving its payload encoded.
 
         Raises:
-            DecodeError: it is malformed or longer than ``max_bytes``.
+            DecodeError: the statement is malformed or longer than ``max_bytes``.
         """
         header, signature, payload = as_array(unpack(data, max_bytes=max_bytes), "statement", 3)
         return cls(
@@ -271,7 +271,7 @@ class Statement:
         )
 
     def decode_payload(self) -> AnyPayload:
-        """Return the typed payload; raises DecodeError."""
+        """Return the typed payload. Raise DecodeError if it is malformed."""
         return decode_payload(self.header.kind, self.payload)
 
     def has_valid_signature(self, network_id: bytes) -> bool:

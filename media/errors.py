@@ -41,7 +41,7 @@ class ExplainedError(ErrorWithValues):
 
     @property
     def hint(self) -> str:
-        """The name that `advice` had up to release 0.9.0."""
+        """The former name of `advice`, used up to release 0.9.0."""
         return self.advice or ""
 
     @hint.setter

@@ -24,7 +24,7 @@ class Result(StrEnum):
     ALTERED = "altered"
     """The image is not registered, but is an altered copy of a registered image that has not been withdrawn."""
     WITHDRAWN = "withdrawn"
-    """Registered, but the image, its batch, its model or its training data was withdrawn."""
+    """The image is registered, but the image itself, its batch, its model or its training data was withdrawn."""
     DISPUTED = "disputed"
     """The image is registered, but by a key that the administrators have revoked as compromised."""
     UNVOUCHED = "unvouched"
@@ -34,7 +34,7 @@ class Result(StrEnum):
     """
     NOT_FOUND = "not-found"
     CANNOT_TELL = "cannot-tell"
-    """The image was not found, but the node that was asked may not know all registrations."""
+    """The image was not found, but the node may not know about every registration."""
     FAILED = "failed"
 
     @property

@@ -69,13 +69,13 @@ class JudgedAbsence:
     seen: SeenLink | None
     """The newest checkpoint that the auditor now trusts, for the caller to store. None if there is none yet."""
     reasons: tuple[Reason, ...] = ()
-    """Why the chain is not confirmed or, if it is, any caution."""
+    """The reasons why the chain could not be confirmed or, if it was confirmed, any caveats."""
 
     def for_bare_hash(self) -> JudgedAbsence:
-        """Return the result for a user who gave a hash, and not the image.
+        """Return the result as it applies when the user supplied a hash instead of an image.
 
-        The chain's index has only pixel hashes. The SHA-256 of a registered file is therefore absent from it too, and
-        nothing tells the two kinds of hash apart.
+        The chain indexes only pixel hashes, so even a registered file's SHA-256 is absent from the index, and
+        there is no way to tell which kind of hash the user supplied.
         """
         headline = self.headline
         if self.result is Result.NOT_FOUND:

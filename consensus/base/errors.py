@@ -107,7 +107,7 @@ def _compare(what: str, expected: object, got: object) -> str:
 
 
 class DecodeError(ConsensusError):
-    """The input is not the canonical encoding of a valid value. Retrying never helps."""
+    """The input is not the canonical encoding of a valid value. Retrying will not help."""
 
     def __init__(self, what: str, *, expected: object, got: object) -> None:
         """Describe the mismatch. `what` names the structure or field that could not be decoded."""

@@ -57,7 +57,7 @@ class ReportedError(Exception):
     exit_code = ExitCode.REFUSED
     """The exit code of a command that ends with this error."""
     advice: str | None = None
-    """What the user can do about the error. `steps` has the same as values."""
+    """What the user can do about the error. `steps` holds the same advice in structured form."""
     _advice_step: AdviceText | None = None
     """The `Step` that was assigned to `advice`. That attribute keeps only its words, as a plain string, because
     serialisers such as `yaml.safe_dump` refuse a subclass of `str`."""
@@ -97,7 +97,7 @@ class ReportedError(Exception):
 
     @property
     def steps(self) -> tuple[Step, ...]:
-        """The next steps, each with its sentence, its command if it has one, and its kind."""
+        """The suggested next steps, each with a description, a kind and, where there is one, a command."""
         own: tuple[Step, ...] = vars(self).get("steps", steps_of(advice_of(self)))
         return own
 
@@ -108,7 +108,7 @@ class ReportedError(Exception):
         )
 
     def diagnostics(self) -> str:
-        """Return the line that is shown to the user: what went wrong, and then the advice."""
+        """Return the line to show to the user: what went wrong, followed by the advice."""
         return str(self)
 
     def without_advice(self) -> str:
@@ -143,7 +143,7 @@ class ErrorWithValues(ReportedError):
     _is_sentence = False
 
     def with_values(self, *, expected: object = None, got: object = None) -> Self:
-        """Record the values behind a message that is a whole sentence, and return this error."""
+        """Attach the expected and actual values without adding them to the message, and return this error."""
         if expected is not None:
             self.expected = expected
         if got is not None:
@@ -152,7 +152,7 @@ class ErrorWithValues(ReportedError):
         return self
 
     def with_values_of(self, cause: ErrorWithValues) -> Self:
-        """Copy the values of an error whose message this one repeats, and return this error."""
+        """Copy the expected and actual values from the error that caused this one, and return this error."""
         self.expected, self.got = (None if value == "" else value for value in (cause.expected, cause.got))
         self._is_sentence = cause._is_sentence
         return self

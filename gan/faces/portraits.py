@@ -20,22 +20,23 @@ from facechain.media.regeneration import render_portrait
 
 
 class Portraits:
-    """The images and labels that `facechain generate --generator portraits` writes, each generated when it is read.
+    """The images and labels of `facechain generate --generator portraits`, generated on demand.
 
-    `portraits[index]` is a pair: an RGB array of uint8, by default with the shape (128, 128, 3), and a dict with the columns of
-    `metadata.jsonl`, such as `person` and `age`. The labels name what was requested. No release filter is applied.
+    `portraits[index]` is a pair: an RGB array of uint8, by default with the shape (128, 128, 3), and a dict
+    with the columns of `metadata.jsonl`, such as `person` and `age`. The labels describe what the generator
+    was asked to draw. No release filter is applied.
 
-    It computes on one core, and needs no PyTorch. Threads may share it, and it is a data set for PyTorch's
-    `DataLoader` with any number of workers.
+    Generation runs on one core and does not require PyTorch. You can share an instance between threads, or
+    use it as the data set of a PyTorch `DataLoader` with any number of workers.
 
     Args:
         seed: text or a number, as for `--seed`, or the seed's 32 bytes.
-        count: the number of images. An image does not depend on it.
-        per_person: the number of consecutive images that show one person.
+        count: the number of images. Changing it does not change the image at any index.
+        per_person: the number of consecutive images that show the same person.
         variety: `studio` for avatars and test data, `low`, `normal`, or `high` for training recognisers.
         restrictions: values of `--with`, such as `["age=adult", "glasses=no"]`.
-        border: centre each face on a plain ground of twice its side. Many face detectors need that.
-        size: the side to which each image is scaled, border included.
+        border: centre each face on a plain background twice as wide and high, which many face detectors need.
+        size: the width and height to which each image is scaled, including the border.
 
     Raises:
         ConfigError: an argument is unknown or out of range.

@@ -143,35 +143,43 @@ def anonymize_files(
     on_progress: Callable[[str, int, int], object] = lambda *_: None,
     on_left_out: Callable[[LeftOut], object] | None = None,
 ) -> AnonymizationReport:
-    """Replace the faces in photographs, and save the results in the folder `out`. One failure does not stop the rest.
+    """Replace the faces in photographs, and save the results in the folder `out`.
 
-    Results keep their relative names. One that is already in `out` counts as finished, so a call can be repeated.
+    Each result keeps its relative path. If one photograph fails, the others are still processed. Results that
+    are already in `out` count as finished, so you can repeat a call to resume it.
 
     Args:
-        paths: one or several images, folders, zip archives and `s3://` URLs. Links to files are followed.
-        out: a folder or `s3://` URL that is new, empty, or has earlier results of the same `detector` and `steer`.
+        paths: one or more images, folders, zip archives and `s3://` URLs. Links to files are followed.
+        out: a folder or `s3://` URL that is new, empty, or holds earlier results made with the same
+            `detector` and `steer`.
         detector: finds the faces. Get one from `open_detector`, or pass `ALIGNED` for aligned face crops.
         steer: as in `anonymize_image`.
-        marker: signs that a result's faces were replaced or covered; see `facechain.media.marks.open_marker`.
+        marker: adds a signed manifest saying that the faces were replaced or covered; see
+            `facechain.media.marks.open_marker`.
         painter: as in `anonymize_image`.
         stand_ins: as in `anonymize_image`.
         cover: as in `anonymize_image`.
         replace: as in `anonymize_image`.
         keep_credit: as in `anonymize_image`.
         max_size: as in `anonymize_image`.
-        file_format: as in `anonymize_image`. Results get its suffix.
+        file_format: as in `anonymize_image`. The results are given the matching file extension.
         quality: as in `anonymize_image`.
-        decisions: a decisions file, which corrects single photographs. Earlier results are rewritten to match.
-        review_folder: a private folder that remembers decisions and how each result was made. By default
-            there is none, or with `decisions` one beside that file. With it, `marker` also signs earlier results.
-        workers: the number of worker processes. By default all cores work, unless `detector` is your own.
-        engine: `"ray"` runs the workers on a Ray cluster, instead of `"local"`.
-        ray_address: the Ray cluster to join. By default the one in `RAY_ADDRESS`, or else a new one on this machine.
+        decisions: a decisions file with corrections for individual photographs. Earlier results are rewritten
+            to match.
+        review_folder: a private folder that records the decisions and how each result was made, which also
+            lets `marker` sign earlier results. By default, one is created next to the `decisions` file, if
+            you pass that file.
+        workers: the number of worker processes. By default, all cores are used, unless you supply your own
+            `detector`.
+        engine: `"local"` runs the workers on this machine, and `"ray"` runs them on a Ray cluster.
+        ray_address: the Ray cluster to join. Defaults to `RAY_ADDRESS` or, if that is not set, to a new
+            cluster on this machine.
         on_progress: called with the name of the step, the number of the image and the total.
-        on_left_out: called for each folder or archive that also has non-image files. Those are never copied.
+        on_left_out: called for each folder or archive that contains non-image files, which are never copied.
 
     Raises:
-        TargetExistsError: `out` has other files or results of other options, or is in use by another process.
+        TargetExistsError: `out` contains unrelated files or results made with different options, or is in use
+            by another process.
     """
     output = OutputOptions(max_size=max_size, file_format=file_format, quality=quality)
     with_models = partial(Anonymizer, detector=detector, painter=painter or shipped_painter(), marker=marker)

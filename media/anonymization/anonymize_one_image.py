@@ -71,28 +71,30 @@ def anonymize_image(
     file_format: str | None = None,
     quality: int | None = None,
 ) -> AnonymizedImage:
-    """Replace every face of an image with a synthetic one, or cover it.
+    """Replace every face in an image with a synthetic one, or cover it.
 
     With the detector from `open_detector`, each new face is checked for shape, skin colour and sharpness. A
-    face that fails, or cannot be aligned, is covered, and its `fill_reason` in the result says why.
+    face that fails the check or cannot be aligned is covered instead, and its `fill_reason` in the result
+    says why.
 
     Args:
         data: the bytes of an image file.
         detector: finds the faces. Get one from `open_detector`, or pass `ALIGNED` for an aligned face crop.
-        steer: give each new face the pose, light, skin tone and a few attributes of the real one.
+        steer: give each new face the pose, lighting, skin tone and a few other attributes of the real one.
         painter: the model that draws the new faces; by default the built-in one.
         stand_ins: generated portraits, from `open_stand_ins`. A random one replaces each face wider than 105 pixels.
-        rng: for repeatable results; by default every call draws new faces.
-        cover: what a face gets if it is not replaced: `"fill"` (a grey oval), `"blur"` or `"mosaic"`.
+        rng: a random number generator, for repeatable results. By default, every call draws new faces.
+        cover: how to cover a face that is not replaced: `"fill"` (a grey oval), `"blur"` or `"mosaic"`.
         replace: if False, every face is covered.
-        keep_credit: keep the author, credit, copyright and resolution that the file states.
-        max_size: reduce the result to at most this many pixels on its longer side. Faces are searched before.
+        keep_credit: keep the author, credit, copyright and resolution from the file's metadata.
+        max_size: reduce the result to at most this many pixels on its longer side. Faces are detected before
+            the image is reduced.
         file_format: `"jpeg"`, `"png"`, `"webp"` or `"avif"`; by default the format of `data`.
-        quality: of a lossy format, from 1 to 100; by default 92.
+        quality: the quality for a lossy format, from 1 to 100. The default is 92.
 
     Raises:
         ImageRejected: `data` is not an image, is damaged, exceeds a limit, or has several frames or pages.
-        ConfigError: `data` is one of the files of `stand_ins`.
+        ConfigError: `data` is itself one of the portraits in `stand_ins`.
     """
     if stand_ins is not None and sha256(data) in stand_ins.file_hashes:
         raise ConfigError(

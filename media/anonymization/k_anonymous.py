@@ -76,10 +76,11 @@ def release_k_anonymous(
         k: the minimum number of different people in a group.
         marker: signs each face as generated.
         painter: the model that generates the faces; by default, the one that comes with facechain.
-        warning: a doubt about who is a person. It is written into the folder, for those who receive it.
+        warning: a caveat about how the images were assigned to people. It is saved as `warning.txt` in the
+            folder, so that recipients see it.
 
     Raises:
-        ConfigError: an image has no person's name, or there are fewer than k people.
+        ConfigError: an image has no name in `people`, or there are fewer than k people.
         TargetExistsError: `out` is not empty.
     """
     folder, painter, rng = Path(out), painter or shipped_painter(), np.random.default_rng()

@@ -69,11 +69,11 @@ class FacePainter:
     It uses the model in `folder`, or the built-in model if that is None. Several threads may share one
     instance.
 
-    A method that is given no `rng` uses fresh randomness from the system. Never seed `rng` from an image:
-    anyone with a candidate for the original could then repeat the result.
+    If you do not pass `rng`, the methods use fresh randomness from the system. Never seed `rng` from an
+    image, because anyone who has a candidate for the original could then reproduce the result.
 
     Raises:
-        ConfigError: a file of the model is missing or damaged.
+        ConfigError: one of the model's files is missing or damaged.
     """
 
     def __init__(self, folder: Path | None = None) -> None:
@@ -82,7 +82,7 @@ class FacePainter:
         kind = ModelV1 if is_v1 else ModelV2
         files = [read_model_file(folder / name) for name in kind.FILES]
         self.digest = hashlib.sha256(b"".join(files)).hexdigest()
-        """SHA-256 of the model's three files, concatenated in the order that `model/MODEL_CARD.md` gives."""
+        """SHA-256 of the model's three files, concatenated in the order listed in `model/MODEL_CARD.md`."""
         try:
             self.model: PaintingModel = kind(*files)
             """The loaded networks. They are internal, and may change without notice."""
@@ -94,7 +94,8 @@ class FacePainter:
         """Return the crops with each face replaced by a synthetic one. Pixels outside the face are unchanged.
 
         With `blind`, the new face's attributes are guessed from the surroundings instead of from the real
-        face. Nothing is checked, so an adult can get a child's face: `anonymize_image` guards against that.
+        face. This method does not check its results, so an adult may be given a child's face. Use
+        `anonymize_image` to guard against that.
         """
         return self.paint(crops, self.describe(crops, blind=blind), rng=rng)
 
@@ -123,7 +124,8 @@ class FacePainter:
     def synthesize(self, values: Floats, *, rng: np.random.Generator | None = None) -> Crops:
         """Return crops in which both face and background are synthetic, one for each row of `values`.
 
-        A row has a face's attributes, as `describe` returns them. It may be the mean over several people.
+        Each row holds a face's attributes in the form that `describe` returns, and may be the mean over
+        several people.
         """
         _check_values(values, len(values))
         rng = np.random.default_rng(rng)

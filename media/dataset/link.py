@@ -37,14 +37,14 @@ _AROUND: Final = " \t\r\n\ufeff\u200b<>()'\".,;"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchLink:
-    """The link to a batch. `str()` returns it without the mirrors."""
+    """A link to a batch. `str()` returns the link without its mirrors."""
 
     node: str
     """The URL of a node's API."""
     batch: bytes
-    """The id of the batch's group, or of any of its parts. Both mean the whole batch."""
+    """The id of the batch's group, or of any of its parts. Either one refers to the entire batch."""
     network: bytes | None
-    """The network's id. An address that was copied from a browser may lack it."""
+    """The network's id. It may be missing from an address that was copied from a browser."""
     mirrors: tuple[str, ...] = ()
     """The URLs of other nodes that keep the batch, in the order in which a reader tries them."""
 
@@ -54,7 +54,7 @@ class BatchLink:
 
     @property
     def with_mirrors(self) -> str:
-        """The address that people should pass on and cite, because it still works when its node is gone."""
+        """The link with its mirrors. Share and cite this form, because it still works if the node goes away."""
         others = [mirror for mirror in self.mirrors if mirror != self.node.rstrip("/")]
         return f"{self}#{_MIRRORS}{','.join(others)}" if others else str(self)
 

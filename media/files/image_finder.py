@@ -70,7 +70,7 @@ class LeftOut:
 
     @property
     def junk_files(self) -> tuple[str, ...]:
-        """The same as `litter`, under its usual name."""
+        """An alias of `litter`."""
         return self.litter
 
 

@@ -40,8 +40,8 @@ class Model:
     """A generator's name, with an optional version and hash of its weights.
 
     Raises:
-        MarkError: the name or version is empty, too long or has control characters, or the hash is not 32
-            bytes.
+        MarkError: the name or version is empty, too long or contains control characters, or the hash is not
+            32 bytes.
     """
 
     name: str
@@ -49,7 +49,7 @@ class Model:
     version: str | None = None
     """The model's version, at most 64 bytes of UTF-8."""
     weights: bytes | None = None
-    """SHA-256 of the file with the weights."""
+    """SHA-256 of the weights file."""
 
     def __post_init__(self) -> None:
         _check_text("name", self.name, MAX_NAME_BYTES)
@@ -71,7 +71,7 @@ class Model:
         return model_label(self.name, self.version)
 
     def stage(self) -> Stage:
-        """Return this model's description for the ledger: the `training` step (stage) of an image's provenance."""
+        """Return this model's description for the ledger: the `training` stage of an image's provenance."""
         return Stage(
             stage_type=StageType.TRAINING,
             artifact=self.weights or bytes(HASH_BYTES),

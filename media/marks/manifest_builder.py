@@ -57,7 +57,7 @@ GENERATOR: Final = "generator"
 class Origin:
     """Who made an image and with which model, to be written into its C2PA manifest.
 
-    It also names the network on which the image will be registered. None of these values is verified.
+    It also identifies the network on which the image will be registered. None of these values is verified.
     """
 
     network: bytes | None = None
@@ -68,7 +68,7 @@ class Origin:
     model: Model | None = None
     """The model's name and version, and optionally the hash of its weights.
 
-    If that hash is set, the manifest uses it instead of the hash in the field `generator`.
+    If that hash is set, the manifest uses it instead of the hash in the `generator` field.
     """
     has_replaced_faces: bool = False
     """True for a photograph that was anonymised by replacing its faces with generated ones.
@@ -76,7 +76,7 @@ class Origin:
     Its manifest omits perceptual hashes, because the original photograph would match them.
     """
     has_covered_faces: bool = False
-    """True, together with `has_replaced_faces`, if the faces were only covered and nothing was generated."""
+    """True if the faces were only covered and nothing was generated. `has_replaced_faces` is then True too."""
     stand_ins: str | None = None
     """For a photograph whose faces were replaced with generated portraits: the hex digest of that set of portraits."""
 

@@ -81,12 +81,12 @@ def mark_files(
 ) -> MarkReport:
     """Copy each image into the folder `out`, marking the copy as AI-generated. Return a report on all images.
 
-    An image that fails does not stop the others. No file is replaced, and a copy that an earlier call wrote
-    is not signed again. Images that `facechain anonymize` wrote are refused.
+    If one image fails, the others are still processed. Existing files are never overwritten, and a copy that
+    an earlier call wrote is not signed again. Images that `facechain anonymize` wrote are refused.
 
     Args:
-        paths: one or several images, folders and zip archives. Links to files in a folder are followed.
-        out: the folder for the copies, which keep their paths within a folder or archive.
+        paths: one or more images, folders and zip archives. Links to files in a folder are followed.
+        out: the folder for the copies, which keep their paths relative to the source folder or archive.
         marker: signs the copies; see `open_marker`.
         watermark: also embed a watermark, of the kind that the marker was opened with.
         on_progress: called with the name of the step, the number of the image and the total.

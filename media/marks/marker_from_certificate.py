@@ -36,12 +36,12 @@ def open_marker(
 
     Args:
         certificate: a PEM file with the certificate chain, the signer's certificate first.
-        key: a PEM file with the private key; None if `sign_command` signs instead.
+        key: a PEM file with the private key; None if you use `sign_command` instead.
         sign_command: a program and its arguments. It reads bytes on standard input and writes their
             signature.
-        time_stamp_url: the RFC 3161 authority that time-stamps each signature. If several are separated by
-            spaces, the next is asked when one fails.
-        origin: the network, author and generator to name in manifests.
+        time_stamp_url: the RFC 3161 authority that timestamps each signature. You can list several, separated
+            by spaces, and they are tried in turn.
+        origin: the network, author and generator to record in manifests.
         watermarks: the kind of watermark; facechain's own by default.
         options: the declared source type, and whether prompts are removed.
         read_key_file: the function that reads `key`. The command line passes one that checks the file's

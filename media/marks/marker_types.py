@@ -16,12 +16,12 @@ from .source_type_writer import SourceType
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MarkOptions:
-    """The user's choices that apply to every image that a marker signs."""
+    """Options that apply to every image that a marker signs."""
 
     source_type: SourceType | None = None
-    """Whether to declare the images wholly generated or partly generated (`COMPOSITE`).
+    """Whether to declare the images fully generated or partly generated (`COMPOSITE`).
 
-    Camera photographs can be marked only as partly generated. With None, an image is declared wholly
+    Camera photographs can be marked only as partly generated. With None, an image is declared fully
     generated, unless its own metadata describes its synthetic origin more precisely. An image with the
     watermark of a known composite is always declared a composite.
     """
@@ -29,11 +29,11 @@ class MarkOptions:
     watermark_strength: WatermarkStrength | None = None
     """The strength of facechain's own watermark: `faint`, `normal` or `strong`. The default is `normal`."""
     watermark_optional: bool = False
-    """Whether an image that cannot carry a watermark is marked without one. Its manifest then says so."""
+    """Whether to mark an image without a watermark if it cannot carry one. Its manifest then says so."""
     keep_other_watermark: bool = False
     """Whether to accept an upright, uncropped image that has another provider's watermark.
 
-    That watermark stays beside the new one, and the manifest names it as the image's source.
+    That watermark is kept alongside the new one, and the manifest records it as the image's source.
     """
 
     def __post_init__(self) -> None:
@@ -67,7 +67,7 @@ class MarkedImageData:
 
     @property
     def phash(self) -> bytes:
-        """The perceptual hash. It is the same as `look`, under its usual name."""
+        """The perceptual hash. This is an alias of `look`."""
         return self.look
 
     @classmethod

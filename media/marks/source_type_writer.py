@@ -36,7 +36,7 @@ _SYNTHETIC: Final = frozenset({Origin.GENERATED, Origin.COMPOSITE})
 
 
 class SourceType(StrEnum):
-    """The origin that a user declares for an image: wholly AI-generated, or only partly (a composite)."""
+    """The origin that a user declares for an image: fully AI-generated, or only partly (a composite)."""
 
     GENERATED = "generated"
     COMPOSITE = "composite"

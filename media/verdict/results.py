@@ -60,12 +60,12 @@ class Finding(StrEnum):
     UNVOUCHED = "unvouched"
     """The image is registered, but on a chain that could not be shown to be genuine.
 
-    To show that, the caller needs something that it already trusts, such as the network's genesis file.
+    To confirm the chain, the caller needs a trust anchor, such as the network's genesis file.
     """
     OTHERWISE = "says-otherwise"
     """The file's metadata or its registration states an origin other than AI generation, such as a camera."""
     CANNOT_TELL = "cannot-tell"
-    """Nothing was found, but not everything could be checked."""
+    """Nothing was found, but some checks could not be carried out."""
     NOT_FOUND = "not-found"
 
     @property
@@ -197,12 +197,12 @@ class Detection:
     sure: Confidence | None
     """The verdict's confidence: the highest among the checks that reached the same finding."""
     headline: str
-    """One or two sentences: what the image is, who says so, when, and with which model."""
+    """One or two sentences that say what the image is, who claims so and when, and which model made it."""
     layers: tuple[SignalResult, ...]
     confirmed: bool | None = None
     """Whether a pixel comparison confirmed that the image, or its `part`, is a copy of a registered one.
 
-    None if the verdict does not rest on such a match.
+    None if the verdict is not based on such a match.
     """
     notes: tuple[str, ...] = ()
     """Further findings, one sentence each."""
@@ -220,7 +220,7 @@ class Detection:
 
     @property
     def part(self) -> Part | None:
-        """The part of the image that `match` is about, if the image also shows something else."""
+        """The part of the image that `match` refers to, if the image also shows something else."""
         return None if self.match is None else self.match.part
 
     def as_json(self) -> dict[str, Any]:

@@ -87,7 +87,10 @@ Images: TypeAlias = Path | bytes | Iterable[Path | bytes]
 
 
 class AsyncNodeClient:
-    """Asynchronous client of one node, used with `async with`. Tasks may share it and may be cancelled."""
+    """Asynchronous client for one node. Use it in an `async with` block.
+
+    Tasks may share a client, and may be cancelled.
+    """
 
     def __init__(
         self,
@@ -156,8 +159,9 @@ class AsyncNodeClient:
     async def audit(self, image: Image, *, regenerate: bool | None = None) -> Audit:
         """Trace an image to its origin. The node's evidence is verified locally, so the node need not be trusted.
 
-        A public image of the built-in `portraits` is also generated again, and the audit fails if it differs. With
-        `regenerate=True`, a `ClientError` is raised if that cannot be tried. False turns it off.
+        A public image from the built-in `portraits` generator is also regenerated, and the audit fails if the
+        result differs. Pass `regenerate=True` to raise a `ClientError` if regeneration is not possible, or
+        `regenerate=False` to skip it.
         """
         trust_store = self._trust_store()
         if isinstance(image, str):
@@ -176,8 +180,9 @@ class AsyncNodeClient:
     ) -> AsyncGenerator[Audited, None]:
         """Audit folders, zip archives, files, bytes and hashes, and yield one result for each image, in order.
 
-        An unreadable image yields a result with an error. The next images are read in the background.
-        `regenerate` is explained at `audit_batch`, which also checks that a batch folder is complete.
+        An unreadable image yields a result with an error. Images are read ahead in the background. See
+        `audit_batch` for the meaning of `regenerate`. Use that method if you also want to check that a batch
+        folder is complete.
         """
         audits = audit_each(
             self.api, each_input(images), trusted=self._trusted, trust_store=self._trust_store()
@@ -192,18 +197,19 @@ class AsyncNodeClient:
         on_image: Callable[[Audited], object] | None = None,
         on_progress: Callable[[str, int, int], object] | None = None,
     ) -> BatchAudit:
-        """Audit a batch as a whole. In a folder, find missing, foreign and misplaced images, and changed labels.
+        """Audit an entire batch. For a folder, report missing, foreign or misplaced images and changed labels.
 
         Args:
-            batch: a folder from `produce` or `fetch`, or a link or an id as for `fetch`.
-            regenerate: True generates every image of the built-in `portraits` again, and fails for an image where
-                that cannot be tried. False generates none. Default: a random sample.
+            batch: a folder from `produce` or `fetch`, or a link or id that `fetch` accepts.
+            regenerate: how many images from the built-in `portraits` generator to regenerate. True
+                regenerates all of them, and fails any image for which that is not possible. False regenerates
+                none. The default is a random sample.
             on_image: called with the result for each image.
-            on_progress: called with the step's name, the count done and the total.
+            on_progress: called with the step's name, the number of items done and the total.
 
         Raises:
             NotFoundError: the batch is not on the node's chain.
-            CheckFailedError: the node's answers about the batch are false.
+            CheckFailedError: the node's responses about the batch fail verification.
         """
         auditor = self._auditor(on_image, on_progress, regenerate=regenerate)
         return await (auditor.audit_folder(batch) if isinstance(batch, Path) else auditor.audit_named(batch))
@@ -217,18 +223,19 @@ class AsyncNodeClient:
         on_image: Callable[[Audited], object] | None = None,
         on_progress: Callable[[str, int, int], object] | None = None,
     ) -> DataSetAudit:
-        """Audit a data set in any form: each batch folder in it as `audit_batch` does, and other images by their pixels.
+        """Audit a data set, checking its batch folders as `audit_batch` does and other images by their pixels.
 
         Args:
-            path: a folder, a zip or tar archive, or a Parquet or Arrow file, which needs the extra `parquet`.
+            path: a folder, a zip or tar archive, or a Parquet or Arrow file. Parquet and Arrow require the
+                `parquet` extra.
             regenerate: see `audit_batch`.
-            subset: let the images of a batch folder be missing or moved.
+            subset: allow images in a batch folder to be missing or moved.
             on_image: called with the result for each image.
-            on_progress: called with the step's name, the count done and the total.
+            on_progress: called with the step's name, the number of items done and the total.
 
         Raises:
-            UsageError: `path` cannot be read, exceeds a limit, or has no image.
-            CheckFailedError: the node's answers about a batch are false.
+            UsageError: `path` cannot be read, exceeds a limit, or contains no images.
+            CheckFailedError: the node's responses about a batch fail verification.
         """
         auditor = self._auditor(on_image, on_progress, regenerate=regenerate, subset=subset)
         return await auditor.audit_data_set(Path(path))
@@ -272,16 +279,18 @@ class AsyncNodeClient:
         upload: bool = False,
         regenerate: bool | None = None,
     ) -> Detected:
-        """Check whether an image is marked or registered as AI-generated, and by whom. By default the node gets only hashes.
+        """Check whether an image is marked or registered as AI-generated, and by whom.
+
+        By default, only hashes are sent to the node.
 
         Args:
             image: a file, or its bytes.
             roots: PEM certificates of the authorities whose C2PA signers you trust.
-            tsa_roots: PEM certificates of authorities that you trust for time stamps only.
-            trustmarks: a reader for Adobe's TrustMark watermark, which is not checked otherwise.
+            tsa_roots: PEM certificates of authorities that you trust for timestamps only.
+            trustmarks: a reader for Adobe's TrustMark watermark. Without one, that watermark is not checked.
             upload: send the image to the node if it matches an unpublished one, so that the author's own node can
                 compare the two.
-            regenerate: whether a registered portrait is generated again; see `audit_batch`.
+            regenerate: whether to regenerate a registered portrait; see `audit_batch`.
         """
         detector = self._detector(roots, tsa_roots, trustmarks, upload=upload, regenerate=regenerate)
         if isinstance(image, bytes):
@@ -332,9 +341,10 @@ class AsyncNodeClient:
         )
 
     async def proof(self, image: Image | Audit | BatchAudit | DataSetAudit) -> Proof:
-        """Return a proof file with which others can verify that an image is registered, or that it is not.
+        """Return a proof file that lets others verify that an image is registered, or that it is not.
 
-        Given the result of `audit_batch`, or of `audit_data_set` for one batch, return the proof of that batch.
+        To get the proof for a batch, pass the result of `audit_batch`, or of `audit_data_set` for a single
+        batch.
 
         Raises:
             NotFoundError: no proof is available, or the audit failed in a way that no proof can show.
@@ -354,15 +364,15 @@ class AsyncNodeClient:
         return await fetch_proof(self.api, found, trusted=self._trusted, trust_store=self._trust_store())
 
     async def data_sets(self, words: str = "", *, before: int | None = None, limit: int = 20) -> DataSetPage:
-        """Return a page of the node's published data sets, newest first. The list is the node's word.
+        """Return a page of the node's published data sets, newest first. The list is unverified.
 
         Args:
-            words: each must be in the title, or in the name of the model or author.
-            before: `next_before` of the previous page.
-            limit: the length of a page, at most 100.
+            words: search words. Each must appear in the title or in the name of the model or author.
+            before: the `next_before` value from the previous page.
+            limit: the number of data sets per page, at most 100.
 
         Raises:
-            RefusedError: the node runs release 0.6.0 or an earlier one.
+            RefusedError: the node runs release 0.6.0 or earlier.
         """
         from .base.data_set_listing import list_data_sets
 
@@ -378,27 +388,33 @@ class AsyncNodeClient:
         include_model: bool = False,
         only: Iterable[str] = (),
     ) -> FetchedBatch:
-        """Download a published batch as a data set, and check each file against the chain. See `is_complete`.
+        """Download a published batch as a data set, and check each file against the chain.
 
-        Portraits that the node lacks are generated from the seed. Withdrawn and erased images are left out.
-        The folder gets the batch's proof file, for `verify_data_set` and `restore_batch`. The data directory
-        remembers the node and the network, for audits of this batch alone.
+        Check the result's `is_complete` to see whether everything arrived. Portraits that the node does not
+        have are generated from the seed, and withdrawn and erased images are left out. The batch's proof file
+        is saved in the folder for use with `verify_data_set` and `restore_batch`. The node and the network
+        are recorded in the data directory, and are used only for later audits of this batch.
 
         Args:
-            batch: the id of a batch, of a group of parts or of one part, or its first 12 or more digits. Or a link
-                from `read_link`, whose node and mirrors are asked unless the client was given an `address`. A string
-                is never treated as a link, because in a web service it may be untrusted input.
-            folder: a new or empty folder, or that of an earlier fetch, which is then continued and updated.
-                Default: a folder in the current one that is named after the batch's title.
-            count: take only this many images from the start, and the remaining ones of the last person.
-            include_model: also get the generator's file, if its author has published it. It is not run.
-            only: of a published folder, take only the files or folders that match these patterns, such as `*.csv`.
-            on_progress: called from other threads with the step's name, the count done and the total.
+            batch: the id of a batch, group or part (the first 12 or more digits are enough), or a link from
+                `read_link`. A link's node and mirrors are used unless the client was given an `address`. A
+                string is never treated as a link, because in a web service it may be untrusted input.
+            folder: a new or empty folder, or the folder of an earlier fetch to resume and update. The default
+                is a folder in the current directory, named after the batch's title.
+            count: fetch only the first `count` images, plus any remaining images of the last person among
+                them.
+            include_model: also download the generator's file, if its author has published it. The model is
+                not run.
+            only: for a published folder, fetch only the files or folders that match these patterns, such as
+                `*.csv`.
+            on_progress: called from other threads with the step's name, the number of items done and the
+                total.
 
         Raises:
             NotFoundError: the batch is not on the node's chain.
-            CheckFailedError: the node's evidence is false, or the client does not trust its network.
-            RefusedError: the batch is not published, is withdrawn or pruned, or the folder holds other files.
+            CheckFailedError: the node's evidence is invalid, or the client does not trust its network.
+            RefusedError: the batch is unpublished, withdrawn or pruned, or the folder contains unrelated
+                files.
         """
         from .fetching.fetch import fetch_and_remember
 
@@ -426,14 +442,14 @@ class AsyncNodeClient:
     ) -> Compliance:
         """Report which requirements of the EU's Code of Practice on marking AI content a registered batch meets.
 
-        This needs the optional C2PA library (the pip extra `c2pa`).
+        This requires the optional C2PA library (the `c2pa` extra).
 
         Args:
             batch: the batch's id.
             images: a folder or zip archive with the batch's images. Default: the files that the node holds.
             sample: how many images to examine, spread evenly over the batch.
             roots: PEM certificates of the authorities whose C2PA signers you trust.
-            tsa_roots: PEM certificates of authorities that you trust for time stamps only.
+            tsa_roots: PEM certificates of authorities that you trust for timestamps only.
             trustmarks: a reader for Adobe's TrustMark watermark. Default: one that uses the models of Adobe's
                 package, if installed.
             originals: a folder or archive with the files as they were before marking, named as in `images`.
@@ -497,13 +513,13 @@ class AsyncNodeClient:
     ) -> SubmissionReceipt:
         """Register images under a key. Return once the node has stored them, or once `wait` blocks confirm them.
 
-        The call is idempotent: with the same images it resumes an interrupted submission, or returns the
-        receipt of a finished one.
+        The call is idempotent: repeating it with the same images resumes an interrupted submission, or
+        returns the receipt of a finished one.
 
         Args:
-            images: the images to register. A folder from `facechain produce` also registers its model and
-                data.
-            key: the signing key, which needs the role submitter or producer. See `read_key`.
+            images: the images to register. For a folder from `facechain produce`, the model and data are
+                registered too.
+            key: the signing key, which needs the submitter or producer role. See `read_key`.
             wait: the number of confirmations to wait for.
             timeout_seconds: how long to wait for the node and for the confirmations.
             private: publish only exact hashes, so only identical images can be found. The files, the seed and
@@ -511,20 +527,21 @@ class AsyncNodeClient:
             encrypt: like `private`, but upload the images encrypted, for viewers that you choose.
             unpublished: withhold the files but publish their perceptual hashes, so edited copies can be found
                 too.
-            upload: send the node the files. With `unpublished`, send only small copies, which the node uses
-                for comparisons and never serves.
-            skip_damaged: skip images of a folder that cannot be registered; the receipt lists them.
-            model: the model that generated the images, or its name. Default: the one that their manifests
-                name.
-            title: a name for the batch, of at most 100 characters. It is public for ever, also for a private
-                batch. Default: the one that a produced folder has, or none.
-            replaces: the link or id of your batch that this one is a newer version of.
+            upload: send the files to the node. With `unpublished`, send only small copies, which the node
+                uses for comparisons and never serves.
+            skip_damaged: skip any images in a folder that cannot be registered; the receipt lists them.
+            model: the model that generated the images, or its name. Default: the model named in their
+                manifests.
+            title: a name for the batch, of at most 100 characters. Titles are permanently public, even for a
+                private batch. Default: the title from `facechain produce`, if there is one.
+            replaces: the link or id of an earlier batch of yours that this one replaces.
             terms: the images' terms of use, in one line.
-            publish_folder: also publish the folder's paths, and its files that are no images.
+            publish_folder: also publish the folder's paths and its non-image files.
             attach: with `publish_folder`, patterns for the images that are published without being registered.
-            register: with `publish_folder`, patterns for the only images to register. The others are attached.
-            on_progress: called with the step's name, the count done and the total. While images are read, it
-                is called from another thread.
+            register: with `publish_folder`, register only the images that match these patterns, and attach
+                the others.
+            on_progress: called with the step's name, the number of items done and the total. While images are
+                being read, it is called from another thread.
         """
         request = SubmitRequest(
             images=images,
@@ -567,9 +584,9 @@ class AsyncNodeClient:
     ) -> BatchPlan:
         """Check images as `submit` does, and return what it would register, without registering anything.
 
-        The plan has a warning if the daily quota would delay the batch. Pass the public key that will sign as
-        `author` to include what that key has used today. If the files would be uploaded, the node is also
-        sent the images' hashes, to find out whether an erasure bars them.
+        The plan includes a warning if the daily quota would delay the batch. To count what the signing key
+        has already used today, pass its public key as `author`. If the files would be uploaded, the images'
+        hashes are also sent to the node, to check whether an earlier erasure blocks them.
         """
         from .submitting.likely_mistakes import likely_mistakes, with_warnings
         from .submitting.planning import plan_batch, read_request
@@ -617,17 +634,18 @@ class AsyncNodeClient:
         dry_run: bool = False,
         on_progress: Progress = lambda _step, _done, _total: None,
     ) -> UploadedCopy:
-        """Upload the files of a registered batch that the node lacks.
+        """Upload the missing files of an already registered batch to the node.
 
-        This needs the node's API token, and signs nothing. `copy` is a fetched folder or zip archive, or the
-        author's own folder. `attach` and `register` are the patterns with which the folder was published.
-        They are needed only if some attached images are identical to registered images.
+        This requires the node's API token, but does not sign anything. `copy` is a fetched folder or zip
+        archive, or the author's own folder. `attach` and `register` are the patterns with which the folder
+        was published. They are needed only if some attached images are identical to registered images.
 
-        No error is raised for files that the copy lacks too, so check the result's `exit_code`.
+        Check the result's `exit_code`, because no error is raised for files that are also missing from the
+        copy.
 
         Raises:
             NotFoundError: no batch on the node's chain has these images.
-            RefusedError: their batch does not publish its files.
+            RefusedError: the batch that contains the images does not publish its files.
         """
         from .submitting.uploads.copy_upload import upload_copy
 
@@ -704,15 +722,16 @@ class AsyncNodeClient:
 
         `target` is an image (a path, bytes or a hash), a batch, or a stage such as a registered model. With
         `record`, only the image at that position in the batch is withdrawn. `key` must be the author's or an
-        administrator's. A batch of several parts needs one statement for each part, and the status of the
+        administrator's. A batch with several parts needs one statement for each part, and the status of the
         last statement is returned.
 
         A warning is logged for each of the author's other batches that would lose images. If there are such
-        batches and the target has a newer version, this raises `RefusedError`, unless `force` is set. If an image stays
-        valid through another key's registration, it raises `RefusedError` after withdrawing what `key` can.
+        batches and the target has a newer version, this raises `RefusedError`, unless `force` is set. If an
+        image stays valid through another key's registration, the method withdraws what `key` is allowed to,
+        and then raises `RefusedError`.
 
-        With `keep_attached`, only the claim that the image is AI-generated is withdrawn. The author's batches
-        that have the file as an attachment keep it.
+        With `keep_attached`, only the claim that the image is AI-generated is withdrawn. Any of the author's
+        batches that include the file as an attachment keep it.
         """
         from .submitting.removals.retraction import plan_retractions, send_retractions
 
@@ -743,13 +762,13 @@ class AsyncNodeClient:
         wait: int = 0,
         timeout_seconds: float = WAIT_SECONDS,
     ) -> ErasureReceipt:
-        """Make every node permanently delete the file of an image, or those of a batch. The registration stays valid.
+        """Make every node permanently delete an image's file or a batch's files. The registration stays valid.
 
-        `key` must be the key that registered the files first, or an administrator's. An image is given as a
+        `key` must be the key that registered the files first, or an administrator's. Specify an image as a
         path, bytes or a hash.
 
-        The author's other batches that lose images are logged as warnings. If there are any and the target has a
-        newer version, this raises `RefusedError`, unless `force` is set.
+        A warning is logged for each of the author's other batches that would lose images. If there are such
+        batches and the target has a newer version, this raises `RefusedError`, unless `force` is set.
         """
         from .marking.manage_queued_images import queued_images
         from .submitting.removals.erasure import erase
@@ -793,7 +812,7 @@ class AsyncNodeClient:
     ) -> StatementStatus:
         """Allow another person to decrypt the images of a batch that `key` submitted with `encrypt`.
 
-        `viewer` is the public key with which that person signs on the chain.
+        `viewer` is that person's public signing key.
         """
         from .decrypting import draft_grant
 
@@ -812,7 +831,7 @@ class AsyncNodeClient:
         """Decrypt a private batch into a folder, and check each image against its record on the chain.
 
         Args:
-            subject: the batch's id; or the hash or path of one of its images, to save only that image.
+            subject: the batch's id or, to save a single image, that image's hash or path.
             folder: the output folder. Existing files are never overwritten.
             key: a viewer's key (`read_view_key`), the author's signing key, or the batch's symmetric key.
         """
@@ -822,10 +841,11 @@ class AsyncNodeClient:
         return await save_images(self.api, wanted, key, folder, trusted=self._trusted)
 
     def events(self, *, statement: bytes | None = None) -> AsyncGenerator[Event, None]:
-        """Yield the node's events, such as new blocks and changes in a statement's status, without end.
+        """Yield the node's events, such as new blocks and changes in a statement's status, indefinitely.
 
-        With the id of a `statement`, status changes of other statements are left out. The client reconnects
-        if the connection breaks. Events missed meanwhile are lost, but the current tip is reported.
+        Pass a statement's id as `statement` to leave out the status changes of all other statements. The
+        client reconnects if the connection breaks. Events that occur while it is disconnected are lost, but
+        the current tip is reported.
         """
         return follow(self.api, statement=statement, patience_seconds=self._patience_seconds)
 

@@ -47,15 +47,15 @@ class Detected:
     exit_code: ExitCode
     error: str = ""
     reproduction: Reproduction | None = None
-    """What came of generating the image again, or why that was not tried. None if no node was asked."""
+    """The result of regenerating the image, or why that was not tried. None if no node was queried."""
     further_data: str | None = None
-    """What the file holds besides one image and its metadata; see `AuditedImage.further_data`."""
+    """Any extra data in the file besides one image and its metadata; see `AuditedImage.further_data`."""
     cut_off: str | None = None
-    """A sentence on how old the evidence is, if the node may have missed blocks."""
+    """A sentence that says how old the evidence is, if the node may have missed blocks."""
 
     @property
     def regenerated(self) -> bool | None:
-        """Whether this machine got the same pixels from the registered model and seed. None if it did not try."""
+        """Whether the registered model and seed produced the same pixels on this machine. None if not tried."""
         return None if self.reproduction is None else self.reproduction.regenerated
 
 

@@ -25,7 +25,7 @@ def read_key(path: Path | str, passphrase: str | None = None) -> LedgerKey:
     """Load a signing key from a file, such as `keys/alice.pem` in the data directory.
 
     A key from `facechain key link` runs its signing command for each signature, and raises RefusedError if
-    that fails.
+    the command fails.
 
     Raises:
         NotFoundError: the file does not exist.

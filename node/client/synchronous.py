@@ -27,10 +27,11 @@ ResultT = TypeVar("ResultT")
 
 
 class NodeClient(BlockingClient[AsyncNodeClient]):
-    """Blocking client of one node. Use it with `with`, or call `open` and `close`. Threads may share it.
+    """Blocking client for one node. Use it in a `with` block, or call `open` and `close`.
 
-    It also works in a thread that runs an event loop, as in a notebook, but blocks that loop during each
-    call. Coroutines should use `AsyncNodeClient`. Callbacks such as `on_progress` are called in other threads.
+    Threads may share a client. It also works in a thread that runs an event loop, as in a notebook, but
+    blocks that loop during each call. Coroutines should use `AsyncNodeClient`. Callbacks such as
+    `on_progress` are called in other threads.
     """
 
     _USAGE = "with NodeClient(…) as node"
@@ -115,7 +116,7 @@ class NodeClient(BlockingClient[AsyncNodeClient]):
         )
 
     def events(self, *, statement: bytes | None = None) -> Iterator[Event]:
-        """Yield events, such as new blocks and changes in a statement's status, forever; see `AsyncNodeClient.events`."""
+        """Yield events, such as new blocks and changes in a statement's status; see `AsyncNodeClient.events`."""
         yield from self._iterate(self._client.events(statement=statement))
 
     def _iterate(self, items: AsyncGenerator[ResultT, None]) -> Iterator[ResultT]:

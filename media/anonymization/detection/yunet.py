@@ -43,17 +43,18 @@ def open_detector(
     sensitivity: Sensitivity = Sensitivity.NORMAL,
     also_detector: Path | str | None = None,
 ) -> FaceSearch:
-    """Load the face detector YuNet.
+    """Load the YuNet face detector.
 
     Args:
-        path: YuNet's file, which is then copied into the user's cache. By default a cached copy is used, or the
-            file is downloaded from huggingface.co.
-        sensitivity: `"high"` misses fewer faces, but is slower and covers more things that are no faces.
-        also_detector: the ONNX file of CenterFace, a second detector whose faces are added.
+        path: the YuNet model file, which is copied into the user's cache. By default a cached copy is used,
+            or the file is downloaded from huggingface.co.
+        sensitivity: `"high"` misses fewer faces, but is slower and mistakes more objects for faces.
+        also_detector: the ONNX file of CenterFace, a second detector. The faces that it finds are added to
+            YuNet's.
 
     Raises:
-        MissingPackageError: no file is named, and the package that downloads it is not installed.
-        ConfigError: the download failed, or a file is not the detector that it should be.
+        MissingPackageError: no file was specified, and the package that downloads it is not installed.
+        ConfigError: the download failed, or a file is not the expected detector model.
     """
     second = None if also_detector is None else CenterFace(Path(also_detector))
     name = "YuNet 2023mar" + (" and CenterFace" if second else "")

@@ -197,7 +197,7 @@ class StandIns:
 def open_stand_ins(
     path: Path | str, detector: Detector, *, on_progress: Callable[[str, int, int], object] = lambda *_: None
 ) -> StandIns:
-    """Read generated portraits with which to replace large faces in photographs.
+    """Load generated portraits to use as replacements for large faces in photographs.
 
     Pass the result to the anonymiser as `stand_ins`. By doing so you declare that the portraits show no real
     person.

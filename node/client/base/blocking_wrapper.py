@@ -34,7 +34,7 @@ class BlockingClient(Generic[ClientT]):
         self._opened_by: int | None = None
 
     def open(self) -> Self:
-        """Start the client's background thread. Use this where `with` is impractical, as across notebook cells.
+        """Start the client's background thread. Use this where `with` is impractical, such as across notebook cells.
 
         A forked process must call this again, or use `with`, to get connections of its own.
         """
@@ -47,7 +47,7 @@ class BlockingClient(Generic[ClientT]):
         return self
 
     def close(self) -> None:
-        """Close all connections to the node, and end the client's background thread."""
+        """Close all connections to the node, and stop the client's background thread."""
         thread, self._thread = self._thread, None
         if thread is not None:
             thread.close()

@@ -138,17 +138,20 @@ class Checkpoints:
     """The node's block hash at each height that the client asked for. Heights above the tip are omitted."""
     content: Mapping[str, Any]
     links: LinkStatus | None = None
-    """None if the node has release 0.5.0 or an earlier one."""
+    """The state of the checkpoint chain that auditors follow. None if the node runs release 0.5.0 or earlier."""
     registrations: frozenset[int] = frozenset()
     """The heights of the recent blocks above the checkpoint that register images. Nodes up to 0.6.0 report none."""
     other_votes: tuple[str, ...] = ()
-    """Signed votes for blocks that the node's chain lacks, in hex and not verified. Nodes up to 0.7.0 report none."""
+    """Unverified votes, in hex, for blocks that are not on the node's chain. Nodes up to 0.7.0 report none."""
     overdue: Overdue | None = None
-    """None if no registration is overdue, or if the node has release 0.7.0 or an earlier one."""
+    """The oldest registration that has waited too long for a checkpoint.
+
+    None if no registration is overdue, or if the node runs release 0.7.0 or earlier.
+    """
     removals: frozenset[int] = frozenset()
-    """The heights of the recent blocks above the checkpoint that end a role, dispute a key, withdraw or erase."""
+    """The heights of recent blocks above the checkpoint with a revocation, dispute, withdrawal or erasure."""
     disputes: Mapping[bytes, int] = field(default_factory=dict)
-    """For each stolen key whose revocation is not final, the height of that revocation.
+    """For each compromised key whose revocation is not final, the height of that revocation.
 
     Nodes up to 0.10.0 report neither these nor `removals`.
     """
@@ -188,7 +191,7 @@ class Checkpoints:
         return frozenset() if block is None else block.approvals & self.administrators
 
     def lacking(self) -> list[tuple[EndorsedBlock, list[bytes]]]:
-        """Return the blocks that still lack some administrators' votes, highest first, each with those missing keys."""
+        """Return the blocks that some administrators have not voted for, highest first, each with those keys."""
         found = [(block, sorted(self.administrators - block.approvals)) for block in self.blocks.values()]
         return [(block, keys) for block, keys in found if keys]
 
@@ -199,7 +202,7 @@ class Checkpoints:
         multiple of `every` is due. So is every such block that changed the set of administrators. The
         outgoing administrators must sign that block while they can, because their signatures are how an
         auditor learns to trust their successors. A block below the newest checkpoint is due only if auditors
-        still need this vote for that.
+        still need this vote to follow such a change.
 
         The `registration_heights` and `removal_heights` among the last `BLOCKS_BETWEEN` are due too. None of those is
         skipped, so that administrators on the same branch complete a quorum for the lowest, even if the branch
@@ -221,8 +224,9 @@ class Checkpoints:
     def registration_heights(self) -> list[int]:
         """Return the heights to vote for so that new registrations become final soon, lowest first.
 
-        They are the last block of each run of blocks with registrations, and every fourth block within a run. The
-        heights of `RETRY_BLOCKS` follow until the next registration. An idle chain has none.
+        These are the last block in each run of blocks with registrations, and every fourth block within a
+        run. Until the next registration, further heights follow at the offsets in `RETRY_BLOCKS`. On an idle
+        chain, the list is empty.
         """
         ordered, heights = sorted(self.registrations), []
         for height, following in zip_longest(ordered, ordered[1:]):
@@ -234,16 +238,18 @@ class Checkpoints:
     def removal_heights(self) -> list[int]:
         """Return the heights to vote for so that revocations, withdrawals and erasures become final soon.
 
-        They never change the `registration_heights`, at which witnesses up to release 0.10.0 complete a quorum.
+        These never affect `registration_heights`, so witnesses that run release 0.10.0 or earlier can still
+        complete a quorum at those heights.
         """
         ordered = sorted(self.removals)
         return ordered + [last + gap for last in ordered[-1:] for gap in RETRY_BLOCKS]
 
     def is_overtaken(self, height: int) -> bool:
-        """Return whether no block of another branch at `height` can become final, given the votes on this chain.
+        """Return whether the votes on this chain prevent any other branch's block at `height` from becoming final.
 
-        That is so once too many administrators have voted for this chain at that height or above, because an
-        administrator never votes at or below the height of one of its own votes for another branch.
+        This is the case once too many administrators have voted for this chain at that height or above,
+        because an administrator never votes at or below the height of one of its own votes for another
+        branch.
         """
         voters = {key for at in self.blocks if at >= height for key in self.approvals(at)}
         return len(voters) > len(self.administrators) - self.quorum
@@ -257,7 +263,7 @@ class Checkpoints:
         return height, height + depth
 
     def find_contradiction(self, votes: Iterable[_Vote]) -> _Vote | None:
-        """Return one of an administrator's earlier votes that conflicts with the node's chain, or None if none does.
+        """Return one of an administrator's earlier votes that conflicts with the node's chain, or None.
 
         A vote conflicts if it is for a block of another branch that could still become a checkpoint.
 

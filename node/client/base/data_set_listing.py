@@ -24,13 +24,13 @@ class ListedDataSet:
     """A published batch, as a node lists it."""
 
     id: bytes
-    """The id that `fetch` takes."""
+    """The id to pass to `fetch`."""
     short_id: str
-    """The first digits of the id, at least 12, with which no other batch on the node starts."""
+    """A prefix of the id, at least 12 digits long, that is unique among the node's batches."""
     link: str
     parts: tuple[bytes, ...]
     title: str | None
-    """Any author may use any title, so show it only together with the author."""
+    """The batch's title. Any author can use any title, so always show it together with the author."""
     author: bytes
     author_name: str | None
     model: str | None
@@ -40,25 +40,25 @@ class ListedDataSet:
     """The images' width in pixels, or None if their sizes differ."""
     height_pixels: int | None
     download_bytes: int | None
-    """An estimate of the size of all image files, or None if the node has none to measure."""
+    """The estimated total size of the image files, or None if the node has no files to measure."""
     result: str
     """`verified`, `withdrawn` or `disputed`. A withdrawal of the model or of its training data counts too."""
     removed_images: int
-    """How many of the images were withdrawn or erased in this batch."""
+    """The number of images that were withdrawn or erased in this batch."""
     pruned: bool
-    """Whether this node has pruned the batch's records, so that it must be fetched from another."""
+    """Whether this node has pruned the batch's records, so that the batch must be fetched from another node."""
     height: int
     time_ms: int
     available_images: int | None = None
-    """How many images this node's zip has. None from a node of release 0.8.0 or an earlier one."""
+    """The number of images in this node's zip archive. None if the node runs release 0.8.0 or earlier."""
     version: int | None = None
     """The batch's version number. None if the batch has no predecessor, file list or published model."""
     replaced_by: bytes | None = None
-    """The id of its newest version, if its author has replaced it."""
+    """The id of the batch's newest version, if its author has replaced it."""
 
     @classmethod
     def of(cls, fields: Fields, link: BatchLink) -> Self:
-        """Parse one entry of `GET /v1/datasets`. Its link gets the node and the network of `link`."""
+        """Parse one entry of `GET /v1/datasets`. The entry's link uses the same node and network as `link`."""
         batch = fields.hash("id")
         return cls(
             id=batch,
@@ -99,13 +99,13 @@ class ListedDataSet:
 @short_repr("data_sets", "total", "next_before")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DataSetPage:
-    """One page of a node's data sets, newest first. Nothing in it was verified."""
+    """One page of a node's data sets, newest first. The contents are unverified."""
 
     data_sets: tuple[ListedDataSet, ...]
     total: int
-    """How many data sets match, on all pages together."""
+    """The total number of matching data sets across all pages."""
     next_before: int | None
-    """Pass this as `before` to get the next page. It is None on the last one."""
+    """Pass this as `before` to get the next page. It is None on the last page."""
     truncated: bool = False
     """Whether data sets may be missing from the page and from `total`, because the node is still indexing its chain."""
 

@@ -11,13 +11,13 @@ _REASON_CHARACTERS_MAX: Final = 300
 
 
 class ClientError(ErrorWithValues):
-    """Base class of the errors that the client raises. `advice` says what the user can do about one."""
+    """Base class of the errors that the client raises. `advice` says what the user can do about the error."""
 
     exit_code = ExitCode.FAILED
     code: str | None = None
     """A machine-readable reason, such as `object-quota` or `no-connection`. Every failed request has one."""
     is_batch_kept = False
-    """Whether the batch whose submission failed still waits in the outbox."""
+    """Whether the batch that could not be submitted is still waiting in the outbox."""
 
     def __init__(
         self, message: str, *, expected: object = None, got: object = None, advice: str | None = None
@@ -65,7 +65,7 @@ class NoWatermarkError(UsageError):
 
 
 class UnreachableError(ClientError):
-    """No node answers at the address."""
+    """No node responds at the address."""
 
     exit_code = ExitCode.UNREACHABLE
 

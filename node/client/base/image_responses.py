@@ -26,7 +26,7 @@ class PerceptualMatch:
 
     @property
     def phash(self) -> bytes | None:
-        """The perceptual hash. It is the same as `look`, under its usual name."""
+        """The requested perceptual hash that this image matched. This is an alias of `look`."""
         return self.look
 
     @classmethod
@@ -44,10 +44,10 @@ class PerceptualMatch:
 @short_repr("matches", "scanned", "is_complete")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PerceptualSearch:
-    """A node's answer to a search for registered images with a similar perceptual hash."""
+    """A node's response to a search for registered images with a similar perceptual hash."""
 
     matches: tuple[PerceptualMatch, ...]
-    """The nearest matches by ascending Hamming distance, then the oldest of the others.
+    """The nearest matches in order of Hamming distance, followed by the oldest of the remaining matches.
 
     Images of batches that the node has pruned are omitted.
     """
@@ -82,7 +82,7 @@ class PerceptualSearch:
 @short_repr("batch", "record", "author", "height", "confirmations", "is_retracted", "is_disputed")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Registration:
-    """One registration of an image as the node reports it, unverified, from `GET /v1/images/{hash}`."""
+    """One registration of an image, as reported by `GET /v1/images/{hash}`. It is unverified."""
 
     height: int
     """The height of the block that contains the registration."""
@@ -100,7 +100,7 @@ class Registration:
     file_hash: bytes | None
     is_retracted: bool
     is_disputed: bool
-    """Whether administrators later declared that the author's key was already compromised at this registration."""
+    """Whether administrators later declared that the author's key was compromised when this was registered."""
     content: Mapping[str, Any]
     """The registration's complete JSON object."""
 

@@ -37,7 +37,7 @@ async def batch_link(client: NodeApi, batch_id: bytes) -> BatchLink:
 
 
 def read_link(text: str) -> BatchLink:
-    """Read the link to a batch, for `NodeClient.fetch` and `audit_batch`. Raise UsageError if it is invalid."""
+    """Parse a batch's link for `NodeClient.fetch` or `audit_batch`. Raise UsageError if it is invalid."""
     try:
         return parse_link(text)
     except ValueError as error:

@@ -93,7 +93,7 @@ class ImageStatus:
     attached_by: tuple[bytes, ...] = ()
     """Some of the batches for which the node serves this file as an attachment."""
     deciding_batch: bytes | None = None
-    """The batch whose registration decides the result. Nodes up to release 0.10.0 name the oldest instead."""
+    """The batch whose registration decides the result. Nodes up to 0.10.0 report the oldest batch instead."""
 
     @classmethod
     def of(cls, fields: Fields) -> Self:

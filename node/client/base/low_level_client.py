@@ -48,7 +48,10 @@ HASHES_PER_REQUEST: Final = 2**13
 
 
 class NodeApi(NodeSession):
-    """Low-level asynchronous client, with one method for each route of a node's HTTP API. Use `async with`."""
+    """Low-level asynchronous client, with one method for each route of a node's HTTP API.
+
+    Use it in an `async with` block.
+    """
 
     @cached_property
     def last_accepted(self) -> dict[bytes, tuple[int, bytes]]:
@@ -80,7 +83,7 @@ class NodeApi(NodeSession):
             return params_from_json(answer)
 
     async def account(self, public: bytes) -> Account:
-        """Return the roles of the public key `public`, and the sequence number that its next statement must carry."""
+        """Return the roles of the public key `public`, and the sequence number for its next statement."""
         return Account.of(await self.get(f"/v1/accounts/{public.hex()}"))
 
     async def roles(self, height: int | None = None) -> Roles:
@@ -100,8 +103,8 @@ class NodeApi(NodeSession):
     async def checkpoints(self, at: Iterable[int] = ()) -> Checkpoints:
         """Return the newest final block (checkpoint), and the administrators' votes for the blocks after it.
 
-        `at` lists block heights whose hashes the response should include too. They are read together with the
-        votes, so both describe the same chain.
+        `at` lists block heights whose hashes the response should also include. They are read together with
+        the votes, so both describe the same chain.
         """
         from .checkpoint_status import Checkpoints
 
@@ -125,7 +128,7 @@ class NodeApi(NodeSession):
         return self._accepted(statement, answer)
 
     async def put_statement_piece(self, statement_id: bytes, offset: int, data: bytes) -> int:
-        """Upload the next piece of an encoded statement, and return how many bytes the node has.
+        """Upload the next piece of an encoded statement, and return how many bytes the node has received.
 
         If `data` is empty, nothing is uploaded, and the call only asks for that number.
         """
@@ -149,7 +152,7 @@ class NodeApi(NodeSession):
         return status
 
     async def statement(self, statement_id: bytes) -> StatementStatus:
-        """Return whether a statement is still waiting or is in a block. Raise NotFoundError if the node lacks it."""
+        """Return whether a statement is still waiting or is in a block. Raise NotFoundError if it is unknown."""
         return StatementStatus.of(await self.get(f"/v1/statements/{statement_id.hex()}"))
 
     async def statement_bytes(self, statement_id: bytes) -> bytes:
@@ -159,7 +162,7 @@ class NodeApi(NodeSession):
     async def encryption_key(self, public: bytes) -> bytes | None:
         """Return the public encryption key of a viewer, a user who may be given access to private images.
 
-        `public` is that user's public signing key. Returns None if it does not have the viewer role.
+        `public` is that user's public signing key. Returns None if that key does not have the viewer role.
         """
         fields = Fields.of("account", await self.get(f"/v1/accounts/{public.hex()}"))
         found = [entry for entry in fields.objects("entries") if entry.text("role") == "viewer"]
@@ -225,9 +228,9 @@ class NodeApi(NodeSession):
         return Fields.of("batches", answer).hashes("ids")
 
     async def batch_ids(self, prefix: str) -> list[bytes]:
-        """Return the ids of the batches, parts and groups that start with `prefix`, of at least 12 hex digits.
+        """Return the batch, part and group ids that start with `prefix`, which must have at least 12 hex digits.
 
-        Raises RefusedError if the node runs release 0.6.0 or an earlier one.
+        Raises RefusedError if the node runs release 0.6.0 or earlier.
         """
         with needs_newer_node(self.api, "complete a short id", advice="pass all 64 digits of the id"):
             answer = await self.get("/v1/batch-ids", {"prefix": prefix})
@@ -241,13 +244,13 @@ class NodeApi(NodeSession):
         return tuple(Registration.of(item) for item in await self._claims(digest))
 
     async def claims(self, digest: bytes) -> int:
-        """Return how often a pixel hash or file hash is registered, 0 when it is not."""
+        """Return how many times a pixel hash or file hash is registered, or 0 if it is not registered."""
         return len(await self._claims(digest))
 
     async def file_registrations(self, file_hash: bytes) -> tuple[Registration, ...]:
         """Return the registrations of the image file with this SHA-256, oldest first.
 
-        Only file hashes are searched, whereas the method `registrations` also searches pixel hashes.
+        Only file hashes are searched, whereas the `registrations` method also searches pixel hashes.
         """
         found = map(Registration.of, await self._claims(file_hash, {"file_only": "true"}))
         # Older nodes ignore the parameter `file_only`.
@@ -262,7 +265,7 @@ class NodeApi(NodeSession):
     async def steps(
         self, step: str | None = None, *, author: bytes | None = None, pages_max: int | None = None
     ) -> AsyncGenerator[RegisteredStep, None]:
-        """Yield the registered image batches and steps in making images (such as training a model), newest first.
+        """Yield the registered image batches and provenance stages (such as a model's training), newest first.
 
         `step` selects one type, such as `image-batch` or `training`. `author` selects one signing key.
 
@@ -300,7 +303,8 @@ class NodeApi(NodeSession):
     ) -> AsyncGenerator[BatchImage, None]:
         """Yield the images of a registered batch. With `cluster`, yield only those in that group of similar faces.
 
-        Pass `record_count` if the size of the batch is known. Otherwise the size on the first page counts.
+        Pass `record_count` if the size of the batch is known. Otherwise, the size reported on the first page
+        is used.
 
         Raises:
             CheckFailedError: the node repeats images, or lists more than the batch has.
@@ -352,7 +356,7 @@ class NodeApi(NodeSession):
         """Fetch the proof files of up to 64 image hashes in one request, one file for each registration.
 
         The result has one entry for each hash. An entry is None if the caller must request that hash's proofs
-        separately. With a node of release 0.1.0, every entry is None.
+        separately. If the node runs release 0.1.0, every entry is None.
         """
         from facechain.consensus.base.encoding import as_bytes, as_list, unpack
 
@@ -373,7 +377,7 @@ class NodeApi(NodeSession):
         """Download a proof that the image with the hash `digest` is registered, based on the newest final block.
 
         A block is final once enough administrators have voted for it. If the image was registered after that
-        block, the proof is based on the chain's tip instead, like that of the method `evidence`.
+        block, the proof is based on the chain's tip instead, as with the `evidence` method.
 
         An image can be registered several times. `claim` selects the registration; 0 is the oldest.
         """
@@ -400,9 +404,9 @@ class NodeApi(NodeSession):
     async def search_looks(self, asked: Sequence[tuple[bytes, int]], *, limit: int) -> PerceptualSearch:
         """Search for registered images that look like an image, given one or more of its perceptual hashes.
 
-        `asked` has pairs of a perceptual hash and the number of bits by which a match may differ from it. A
-        request has room for only two such limits, so the second pair's limit also applies to all later pairs.
-        An old node (version 0.1.0) accepts only one hash per request, so it is sent several requests.
+        Each pair in `asked` is a perceptual hash and the number of bits by which a match may differ from it.
+        A request has room for only two such limits, so the second pair's limit also applies to all later
+        pairs. An old node (version 0.1.0) accepts only one hash per request, so it is sent several requests.
         """
         (first, distance), *others = asked
         query = {"max_distance": str(distance), "limit": str(limit)}
@@ -434,10 +438,12 @@ class NodeApi(NodeSession):
             return None
 
     async def image_objects(self, digests: Sequence[bytes]) -> list[bytes]:
-        """Download up to 256 image files by their file hashes, unverified. A file that the node lacks is empty.
+        """Download up to 256 image files by their file hashes, unverified.
 
-        The list may end early: ask again for the rest. It is empty if the request is refused, as by a node up to
-        release 0.5.0 or a proxy that allows only GET. Use `image_object` then.
+        A file that the node does not have is returned as empty bytes. The list may end early, in which case
+        you should request the rest again. An empty list means that the request was refused, for example by a
+        node that runs release 0.5.0 or earlier, or by a proxy that allows only GET. In that case, use
+        `image_object`.
         """
         try:
             return await self._download_files("/v1/objects", digests)
@@ -474,18 +480,19 @@ class NodeApi(NodeSession):
         return [await self._request("GET", f"{path}/{name}", query=query, octets=True, download=rest)]
 
     async def batch_labels(self, batch: bytes) -> bytes:
-        """Download the file of labels that a batch's author has published, unverified. `batch` is a part's id.
+        """Download the labels file that a batch's author has published, unverified. `batch` is a part's id.
 
-        Raises NotFoundError if the node lacks it, and RefusedError after an erasure or a withdrawal.
+        Raises NotFoundError if the node does not have the file, and RefusedError after an erasure or a
+        withdrawal.
         """
         return await self._download(f"/v1/batches/{batch.hex()}/labels")
 
     async def check_batch_labels(self, batch: bytes) -> None:
-        """Raise a ClientError unless the node hands out a batch's labels. They are not downloaded."""
+        """Check that the node serves a batch's labels, without downloading them. Raise a ClientError if it does not."""
         await self._request("HEAD", f"/v1/batches/{batch.hex()}/labels", octets=True)
 
     async def put_batch_labels(self, batch: bytes, data: bytes) -> None:
-        """Upload the file of labels that a batch's clustering stage records. `batch` is the id of its first part."""
+        """Upload the labels file that a batch's clustering stage records. `batch` is the id of its first part."""
         await self._request("PUT", f"/v1/batches/{batch.hex()}/labels", body=data, content_type=OCTETS)
 
     async def attachment_piece(self, batch: bytes, digest: bytes, offset: int) -> bytes:
@@ -500,7 +507,7 @@ class NodeApi(NodeSession):
     async def attachments(self, batch: bytes, digests: Sequence[bytes]) -> list[bytes]:
         """Download up to 1,024 attachments with a total size of up to 4 MiB, without verifying them.
 
-        An attachment that the node lacks is returned as empty bytes.
+        An attachment that the node does not have is returned as empty bytes.
         """
         path, files = f"/v1/batches/{batch.hex()}/attachments", list[bytes]()
         with suppress(NotANode):  # a proxy may allow only GET
@@ -518,10 +525,10 @@ class NodeApi(NodeSession):
     async def missing_attachments(
         self, batch: bytes, files: Sequence[RecordedFile]
     ) -> dict[bytes, int | None]:
-        """Ask which of a batch's files the node lacks. Return the offset to resume each upload at, by hash.
+        """Ask which of a batch's files the node is missing. Return a map from each hash to its upload offset.
 
-        The offset is None if the node withholds images with that hash. It then refuses the file if the file
-        is an image.
+        Resume each upload at that offset. The offset is None if the node withholds images with that hash, in
+        which case it refuses the file if it is an image.
         """
         path, body = (
             f"/v1/batches/{batch.hex()}/attachments/missing",
@@ -563,7 +570,7 @@ class NodeApi(NodeSession):
         return tuple(item.text("manifestId") for item in Fields.of("manifests", answer).objects("matches"))
 
     async def detection_answer(self, picture: bytes) -> dict[str, Any]:
-        """Upload an image to the node's detector, and return its JSON answer, which includes the signed result."""
+        """Upload an image to the node's detector, and return its JSON response, which includes the signed result."""
         answer = await self._request("POST", "/v1/detect", body=picture, content_type=OCTETS)
         return dict(Fields.of("detection", answer).content)
 
@@ -579,7 +586,7 @@ class NodeApi(NodeSession):
         await self._upload("PUT", f"/v1/objects/{digest.hex()}", data)
 
     async def put_object_piece(self, file: RecordedFile, offset: int, data: bytes) -> None:
-        """Upload the next piece of an image file. Ask `received_object_bytes` first."""
+        """Upload the next piece of an image file. Call `received_object_bytes` first to find the offset."""
         query = {"offset": str(offset), "size": str(file.size_bytes)}
         await self._upload("PUT", f"/v1/objects/{file.digest.hex()}", data, query)
 
@@ -598,7 +605,7 @@ class NodeApi(NodeSession):
         return Fields.of("object", answer).number("received_bytes")
 
     async def missing_objects(self, digests: Sequence[bytes]) -> frozenset[bytes] | None:
-        """Ask which of the image files with these hashes the node lacks, and return the hashes of those.
+        """Return the hashes, from those given, of the image files that the node does not have.
 
         Returns None if the node runs an old version that does not support this request.
         """
@@ -655,11 +662,11 @@ class NodeApi(NodeSession):
         return await self._download("/v1/proofs/checkpoints")
 
     async def checkpoint_descent(self, height: int) -> bytes:
-        """Download `checkpoint_proofs` with the proof of the block at `height`. Nodes up to 0.10.0 leave that out."""
+        """Download `checkpoint_proofs` plus a proof of the block at `height`, which nodes up to 0.10.0 omit."""
         return await self._download("/v1/proofs/checkpoints", {"height": str(height)})
 
     async def header_proofs(self, first: int, limit: int) -> bytes:
-        """Download up to `limit` block headers from the height `first` on, for a light client.
+        """Download up to `limit` block headers starting at height `first`, for a light client.
 
         Each header comes with the proofs needed to validate it, and is preceded by its length.
         """

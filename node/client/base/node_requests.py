@@ -165,7 +165,7 @@ class NodeSession:
         return view
 
     def persistent_for(self, seconds: float) -> Self:
-        """Return a `persistent` view whose pauses for one request add up to less than `seconds`."""
+        """Return a `persistent` view that waits less than `seconds` in total between the retries of one request."""
         return persistent_for(self, seconds)
 
     def retries(self) -> Retries:
@@ -197,7 +197,7 @@ class NodeSession:
     async def lines(
         self, path: str, query: Mapping[str, str], *, media: str, silence_seconds: float
     ) -> AsyncGenerator[str, None]:
-        """Yield the lines of a streaming response. Raise UnreachableError if it breaks off or stalls."""
+        """Yield the lines of a streaming response. Raise UnreachableError if it is interrupted or stalls."""
         rest = b""
         with self._connection_errors():
             async with AsyncExitStack() as stack:

@@ -56,7 +56,7 @@ class NoProgressError(AnswerError):
 
 
 class Receipt(StrEnum):
-    """How far a submitted statement has got: queued at the node, relayed to peers, in a block, or confirmed.
+    """The progress of a submitted statement: queued at the node, relayed to peers, in a block, or confirmed.
 
     `SEALED` is the state of a statement that is in a block.
     """
@@ -179,7 +179,7 @@ class NodeStatus:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DailyQuota:
-    """The bytes that a key may still add to the chain today, and the blocks until its quota is reset."""
+    """How many bytes a key may still add to the chain today, and how many blocks remain until its quota resets."""
 
     left_bytes: int
     blocks_to_reset: int
@@ -200,10 +200,10 @@ class Account:
     next_sequence: int
     """The number that the key's next statement must carry. Each key numbers its statements consecutively.
 
-    The key's statements that still wait in the node's mempool are counted.
+    Statements that are still waiting in the node's mempool are taken into account.
     """
     quota: DailyQuota | None = None
-    """None if the network has no daily quota, or the node runs release 0.8.0 or an earlier one."""
+    """The key's remaining daily quota. None if the network has none, or the node runs release 0.8.0 or earlier."""
 
     @classmethod
     def of(cls, value: object) -> Self:
@@ -425,7 +425,7 @@ class StatementStatus:
     id: bytes
     receipt: Receipt
     height: int | None
-    """The height of the block that contains the statement; None while it is in no block."""
+    """The height of the block that contains the statement; None if it is not in a block yet."""
     confirmations: int
     refusal: str | None
     """Why the node dropped the statement; None if it was not dropped."""
@@ -433,7 +433,7 @@ class StatementStatus:
 
     @classmethod
     def of(cls, value: object) -> Self:
-        """Parse the JSON response. Height and confirmations may be missing if the statement is in no block."""
+        """Parse the JSON response. Height and confirmations may be missing if the statement is not in a block."""
         fields = Fields.of("statement", value)
         refused = (
             None if fields.is_null("refused") else Fields.of("statement: refused", fields.content["refused"])

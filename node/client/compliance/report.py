@@ -48,7 +48,7 @@ class Compliance:
     batch: bytes
     measures: tuple[Measure, ...]
     withdrawn: tuple[str, ...] = ()
-    """The images that are withdrawn according to the node, named as `fetch` names them."""
+    """The images that the node reports as withdrawn, under the names that `fetch` uses."""
 
     @property
     def missing(self) -> tuple[Measure, ...]:
@@ -64,7 +64,7 @@ class Compliance:
 
     @property
     def trial_only(self) -> tuple[Measure, ...]:
-        """The requirements that are met only in a way that suits a trial, and not production.
+        """The requirements that are met well enough for a trial, but not for production.
 
         They rely on a self-made certificate, or on a node address that is not public.
         """

@@ -269,15 +269,16 @@ def restore_batch(
     data_dir: Path | None = None,
     on_progress: Progress = lambda _step, _done, _total: None,
 ) -> FetchedBatch:
-    """Generate a public batch of portraits again from its proof file, as a data set, without a node.
+    """Regenerate a public batch of portraits from its proof file and save it as a data set, without a node.
 
-    Images that the file lists as withdrawn or erased are left out. It knows nothing of later withdrawals. The
-    arguments are those of `NodeClient.fetch` and `verify_proof`. `proof` may also be an archive that holds the file.
+    Images that the proof file lists as withdrawn or erased are left out, but withdrawals made after the file
+    was written cannot be detected. The arguments are those of `NodeClient.fetch` and `verify_proof`. `proof`
+    may also be an archive that holds the file.
 
     Raises:
         UsageError: the file is malformed.
         CheckFailedError: the proof is invalid, or you have no trust anchor for it.
-        RefusedError: the batch cannot be generated again or is withdrawn, or the folder holds other files.
+        RefusedError: the batch is withdrawn or cannot be regenerated, or the folder contains unrelated files.
     """
     trust = NodeAndNetwork.offline(network, data_dir)
     reader = ProofReader(trust=trust, headers=headers)

@@ -19,9 +19,9 @@ WRONG_FILE: Final = "the node sent a file that does not match the registered one
 @short_repr("is_complete", "images", "registered", "missing", "failed", "path")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FetchedBatch:
-    """The result of `fetch`: what it put into a folder.
+    """The result of `fetch`: what it saved in the folder.
 
-    An image is identified by its file name in `images/` without the suffix, or by its path in the author's
+    An image is identified by its file name in `images/` without the extension, or by its path in the author's
     folder.
     """
 
@@ -31,7 +31,7 @@ class FetchedBatch:
     author: bytes
     author_name: str | None
     model: str | None
-    """The model's name. None if the batch names no model, or if its parts name different ones."""
+    """The model's name. None if the batch does not specify a model, or if its parts specify different ones."""
     names_portraits: bool
     """Whether the registered model is the built-in `portraits`, whose images an audit can prove."""
     terms: str | None
@@ -43,42 +43,45 @@ class FetchedBatch:
     generated: int
     """The number of portraits that were generated from the seed, because the node did not send them."""
     kept: int
-    """The number of intact files of an earlier run."""
+    """The number of intact files that were kept from an earlier run."""
     matched_by_pixels: int
-    """The number of files that have the registered pixels in other bytes."""
+    """The number of files that have the registered pixels, but are not byte for byte the registered file."""
     matched_by_file: int
-    """The number of registered lossy files from which this machine does not decode the registered pixels."""
+    """The number of lossy files that match their registered file hash, but decode to different pixels here."""
     withdrawn: tuple[str, ...]
     erased: tuple[str, ...]
     missing: tuple[str, ...]
     """The images that could be neither downloaded nor generated."""
     failed: Mapping[str, str]
-    """The images, and any file of labels, that were not saved because they failed a check, each with the reason."""
+    """The images and any labels file that failed a check and were not saved, each with the reason."""
     labels: tuple[str, ...]
-    """The columns of `metadata.jsonl` that follow from the chain, or that the author has published."""
+    """The columns of `metadata.jsonl` that are derived from the chain, or that the author has published."""
     missing_labels: tuple[str, ...]
     """The registered columns that only the author has."""
     warnings: tuple[str, ...]
     not_requested: int = 0
-    """The number of images that were left out because only some were asked for."""
+    """The number of images that were left out because only some were requested."""
     attachments_not_requested: int = 0
     """The number of attachments that were left out because only some files were requested."""
     awaits_checkpoint: bool = False
-    """Whether no checkpoint covers the batch yet, so that other machines need headers to verify the folder's proof."""
+    """Whether the batch is not yet covered by a checkpoint.
+
+    Other machines then need block headers to verify the folder's proof.
+    """
     time_ms: int = 0
-    """The timestamp of the block that has the registration."""
+    """The timestamp of the block that contains the registration."""
     model_label: str | None = None
-    """The model's name and version, as they are shown to people."""
+    """The model's name and version, for display."""
     title: str | None = None
-    """What the author calls the batch. It proves nothing."""
+    """The title that the author gave the batch. Any author can use any title."""
     network_from_link: bool = False
-    """Whether the network, and so the author's name, is known only from a link."""
+    """Whether the network, and therefore the author's name, is known only from a link."""
     newer_version: NewerVersion | None = None
     """The batch that replaces this one, according to the node. This is not verified."""
     attachments: int | None = None
     """The number of attachments in the folder. None unless the folder follows the author's file list."""
     missing_attachments: tuple[str, ...] = ()
-    """The files besides images that no node sent.
+    """The non-image files that no node sent.
 
     These can be attachments, the file list, the published labels and the requested model. A shard without
     registered images is included if it is not in the folder.
@@ -89,16 +92,16 @@ class FetchedBatch:
     model_file: str | None = None
     """The name of the generator's file in the folder, if it was requested and has the registered hash."""
     nodes: tuple[str, ...] = ()
-    """The addresses of the nodes that answered, in order."""
+    """The addresses of the nodes that responded, in order."""
     is_from_further_node: bool = False
-    """Whether a mirror or the user's own node was used, because the first node was away or lacked files."""
+    """Whether a mirror or the user's own node was used, because the first node was down or was missing files."""
     lacks_only_shards: bool = False
     """Whether every missing file is a shard or is inside one.
 
-    Nodes do not store shards, so those files are only available from where the author hosts them.
+    Nodes do not store shards, so those files are only available from wherever the author hosts them.
     """
     registrations: RegistrationTally = field(default_factory=RegistrationTally, repr=False, compare=False)
-    """How many of the images in the folder have each author, model and review. If it has none, all count."""
+    """Image counts by author, model and review. They cover the images in the folder or, if it has none, all images."""
 
     @property
     def images(self) -> int:
@@ -107,7 +110,7 @@ class FetchedBatch:
 
     @property
     def is_complete(self) -> bool:
-        """Whether the registration stands, and the folder has every requested image that is not withdrawn or erased."""
+        """Whether the registration is valid and the folder has every requested image not withdrawn or erased."""
         return self.exit_code is ExitCode.OK
 
     @property

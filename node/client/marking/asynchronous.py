@@ -225,31 +225,36 @@ class AsyncMarkingClient:
     ) -> MarkedImage:
         """Add a watermark and a signed manifest to an image. Return the file once its registration is queued on disk.
 
-        In an edit of an image that this key or a predecessor has marked, the new watermark replaces the old
-        one, and an edit of a composite is a composite. Another provider's watermark is kept, and named as the
-        source; in an upright, uncropped image, that needs the option `keep_other_watermark`. A marked file that has not changed is returned as it is, and is not registered again.
+        If the image is an edit of one that this key or a predecessor marked, the new watermark replaces the
+        old one. An edited composite remains a composite. If the image has another provider's watermark, that
+        watermark is kept and recorded as the source, but an upright, uncropped image is only accepted with
+        the `keep_other_watermark` option. A marked file that has not changed is returned as it is, and is not
+        registered again.
 
         Args:
-            image: a PIL image; an array or tensor of uint8 or of floats from 0 to 1, with its channels first or
-                last; a batch of one of these; or the bytes of a file, which keeps its format, quality and
-                metadata.
-            model: the generator's name, or a `Model` with its version and the hash of its weights. They
-                become public.
-            format: `png` (the default), `jpeg` or `webp`; not for bytes.
+            image: a PIL image; an array or tensor of uint8 or of floats from 0 to 1, with its channels first
+                or last; a batch that contains one such image; or the bytes of a file, in which case the
+                format, quality and metadata are preserved.
+            model: the generator's name, or a `Model` with its version and the hash of its weights. These
+                details become public.
+            format: `png` (the default), `jpeg` or `webp`. This does not apply if `image` is the bytes of a
+                file.
             quality: 1 to 100; by default 75 for JPEG and 80 for WebP.
             publish: upload the file, so that every node serves it.
-            perceptual_hash: False keeps that hash off the chain; an edited copy is then found only by its
-                watermark.
-            watermark: False for images that cannot take one, such as those below 256 pixels a side.
-            options: declares the image only partly generated, removes prompts from a file's metadata, sets
-                the watermark's strength, leaves the watermark out if the image cannot carry one, or accepts
-                another provider's.
-            idempotency_key: any unique text. For a day, a call with the same key, image and arguments returns
-                the same file and registers nothing. An empty key is ignored.
+            perceptual_hash: pass False to keep the perceptual hash off the chain. An edited copy can then be
+                found only by its watermark.
+            watermark: pass False for images that cannot carry a watermark, such as those smaller than 256
+                pixels on a side.
+            options: a `MarkOptions`, with which you can declare the image only partly generated, remove
+                prompts from a file's metadata, set the watermark's strength, omit the watermark if the image
+                cannot carry one, or accept another provider's watermark.
+            idempotency_key: any unique string. For one day, repeating the call with the same idempotency key,
+                image and arguments returns the same file without registering it again. An empty key is
+                ignored.
 
         Raises:
             NoWatermarkError: the image cannot carry a watermark.
-            UsageError: the image cannot be marked for another reason, or an argument is wrong.
+            UsageError: the image cannot be marked for another reason, or an argument is invalid.
             BacklogFullError: too many images are waiting for the node.
             RefusedError: the manifest could not be signed.
             OSError: the registration could not be written.
@@ -307,8 +312,8 @@ class AsyncMarkingClient:
 
         Raises:
             NotFoundError: this key has not marked that file.
-            UnreachableError: the node is needed for the answer and does not respond. With `wait`, the request
-                is retried instead.
+            UnreachableError: the status has to come from the node, which does not respond. With `wait`, the
+                request is retried instead.
             CheckFailedError: the timeout expired.
         """
         digest = read_digest(image) if isinstance(image, str) else image.file_hash
@@ -355,7 +360,7 @@ class AsyncMarkingClient:
     async def flush(self, *, wait: int = 0, timeout_seconds: float = WAIT_SECONDS) -> None:
         """Send all images that were marked so far, and return once the node has them or `wait` blocks confirm them.
 
-        This closes their batches early, so do not call it after each image.
+        Do not call this after each image, because it closes the current batches early.
 
         Raises:
             UsageError: `wait` is more than the client's `confirmations`.
@@ -408,7 +413,8 @@ class AsyncMarkingClient:
     async def backlog(self) -> int:
         """Return how many images are still queued on disk, unsent or not yet confirmed.
 
-        That includes the images of keys that were rotated to this client's key, once a node has named them.
+        The count includes images queued under earlier keys that were rotated to this client's key, once a
+        node has reported those keys.
         """
         parts = self._open
         with suppress(ClientError, TimeoutError):

@@ -46,7 +46,10 @@ BUSY_SECONDS: Final = 60.0
 
 
 class BacklogFullError(RefusedError):
-    """Too many images wait for their registration. The image was not marked; try again when the node has caught up."""
+    """Too many images are waiting to be registered.
+
+    The image was not marked. Try again when the node has caught up.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -104,7 +107,7 @@ class QueuedImage:
 
     @property
     def phash(self) -> bytes:
-        """The perceptual hash. It is the same as `look`, under its usual name."""
+        """The perceptual hash. This is an alias of `look`."""
         return self.look
 
 

@@ -27,7 +27,7 @@ class MarkedImage:
     watermark: bytes | None
     """The 8-byte watermark code in the pixels; None if none was requested, or an optional one was left out."""
     notes: tuple[str, ...] = ()
-    """Messages for the user about anything in the input image that was lost when it was marked."""
+    """Messages for the user about anything that was lost from the input image during marking."""
 
     @property
     def handle(self) -> str:
@@ -48,7 +48,7 @@ class ImageReceipt:
 
     handle: str
     level: str = PENDING
-    """How far the registration has got.
+    """The progress of the registration.
 
     The levels are, in order: `pending` (on the local disk), `queued` (in the node's mempool), `relayed` (a
     peer has it too), `sealed` (in a block) and `confirmed` (enough blocks have followed).

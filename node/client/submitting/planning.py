@@ -51,7 +51,7 @@ class BatchPlan:
     width: int
     height: int
     sizes: tuple[tuple[int, int, int], ...]
-    """(count, width, height) for each stretch of consecutive images with the same dimensions.
+    """(count, width, height) for each run of consecutive images with the same dimensions.
 
     May be empty if all images have the same width and height.
     """
@@ -75,14 +75,14 @@ class BatchPlan:
     folder: FolderSummary | None = None
     """The paths and attachments that would become public. None unless the folder is published as it is."""
     registered: tuple[tuple[str, int], ...] = ()
-    """The images of an ordinary folder that would be registered as AI-generated, as patterns with their counts."""
+    """The images of an ordinary folder that would be registered as AI-generated, as patterns with counts."""
     likely_mistakes: tuple[str, ...] = ()
-    """The warnings that the command `submit` would ask about at a terminal."""
+    """The warnings that `facechain submit` would ask the user to confirm when run interactively."""
     attached: tuple[tuple[str, int], ...] = ()
     """The files that would be published without being registered, as names or patterns with their counts."""
 
     def with_warnings(self, further: Sequence[str]) -> BatchPlan:
-        """Return the plan with further warnings."""
+        """Return the plan with additional warnings."""
         return replace(self, warnings=(*self.warnings, *further))
 
     def to_json(self) -> dict[str, Any]:

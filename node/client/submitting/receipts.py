@@ -67,7 +67,7 @@ class SubmissionReceipt:
     objects: Mapping[str, Any]
     """A summary of the upload of the image files.
 
-    The key `sent` is the number of files that the node has. If some were not uploaded, `skipped` says why.
+    The `sent` entry is the number of files that the node has. If some were not uploaded, `skipped` says why.
     """
     left_out: tuple[str, ...] = ()
     """The files of the folder that were not submitted. Empty for a resumed submission."""
@@ -77,47 +77,47 @@ class SubmissionReceipt:
     Empty for a resumed submission.
     """
     title: str | None = None
-    """The batch's title. It proves nothing, so show it with the author."""
+    """The batch's title. Any author can use any title, so always show it together with the author."""
     author_name: str | None = None
     """For a batch with a title, the name that the administrators gave the author's key."""
     publication: str | None = None
     """`published`, `unpublished`, `private` or `encrypted`."""
     can_regenerate: bool = False
-    """Whether anyone can regenerate the images, so that fetching them needs no files on a node."""
+    """Whether anyone can regenerate the images, so that they can be fetched even if no node has the files."""
     link: str | None = None
     """The address of the batch's page, which `fetch` and `audit` accept. None while a statement is missing."""
     link_with_mirrors: str | None = None
-    """The link to pass on and cite. It is `link`, followed by the mirrors in the node's setting `mirror_urls`."""
+    """The link to share and cite: `link`, followed by the mirrors in the node's `mirror_urls` setting."""
     terms: str | None = None
-    """The images' terms of use. None if the batch states none, or if it `has_earlier_model`."""
+    """The images' terms of use. None if the batch does not state any, or if `has_earlier_model` is true."""
     has_earlier_model: bool = False
-    """Whether the batch names a model that was already on the chain. An audit shows that model's terms."""
+    """Whether the batch refers to a model that was already on the chain. An audit shows that model's terms."""
     model_file: str | None = None
     """The name of the generator's file, if the batch publishes it. `upload.attachments` says whether the node has it."""
     replaces: bytes | None = None
-    """The id of the first part of the batch that this one is a newer version of."""
+    """The id of the first part of the earlier batch that this one replaces."""
     is_version: bool = False
     """Whether the batch has a predecessor, a file list or a published model."""
     withdrawn: int = 0
-    """How many images are already withdrawn, in this batch or through an earlier one."""
+    """The number of images that are already withdrawn, in this batch or through an earlier one."""
     erased: int = 0
-    """How many images are erased already, not counting those in `withdrawn`."""
+    """The number of images that are already erased, not counting those in `withdrawn`."""
     folder: FolderSummary | None = None
     """The paths and attachments that are public. None unless the folder was published as it is."""
     registered: tuple[tuple[str, int], ...] = ()
     """The images of an ordinary folder, as patterns with their counts. Empty for a resumed submission."""
     likely_mistakes: tuple[str, ...] = ()
-    """The warnings that the command `submit` asks the user to confirm at a terminal.
+    """The warnings that `facechain submit` asks the user to confirm when run interactively.
 
-    Empty if the batch was signed before.
+    Empty if the batch had already been signed.
     """
 
     @property
     def batch(self) -> bytes | None:
-        """The id with which to fetch, audit or withdraw the batch. None until a node has accepted all its statements.
+        """The id for fetching, auditing or withdrawing the batch. None until a node has accepted all its statements.
 
-        A large batch is registered in several parts, and `group` is their common id. That id is returned, unless
-        the batch has only one part or `is_version` is set. Then the first part's id is returned.
+        A large batch is registered in several parts, and `group` is their common id. This is normally the
+        group's id, but it is the first part's id if the batch has only one part or `is_version` is true.
         """
         if self.missing:
             return None
@@ -125,7 +125,7 @@ class SubmissionReceipt:
 
     @property
     def upload(self) -> UploadResult:
-        """What was delivered of the image files and the labels. It has the content of `objects`."""
+        """The result of uploading the image files and labels. It holds the same information as `objects`."""
         return UploadResult.from_json(self.objects)
 
     @property
@@ -151,7 +151,7 @@ class SubmissionReceipt:
         return all(item.reused for item in self.parts)
 
     def to_json(self) -> dict[str, Any]:
-        """Return the receipt for --json and for the outbox."""
+        """Return the receipt in the form used by `--json` and the outbox."""
         return {
             "network_id": self.network.hex(),
             "author": self.author.hex(),

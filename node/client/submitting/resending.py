@@ -69,11 +69,11 @@ class ResumedBatch:
     receipt: SubmissionReceipt | None = None
     error: ClientError | None = None
     source: str = ""
-    """Where the batch's images came from, for messages: their path, or "a program's list"."""
+    """The source of the batch's images, for use in messages: their path, or "a program's list"."""
     blocked_key: bytes | None = None
     """The key whose lost statements could not be sent again because of `error`.
 
-    If that key signs anything new now, the links of its lost batches change.
+    If that key signs anything new now, the links to its lost batches will change.
     """
 
 

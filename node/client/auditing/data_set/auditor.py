@@ -468,13 +468,13 @@ def verify_data_set(
     The arguments are those of `verify_proof` and `NodeClient.audit_data_set`. `proofs` lists the proof files
     of the data set's batches. If it is empty, the proof files inside the data set are used.
 
-    `data_dir` remembers the network of each fetched batch. That network is trusted for the batch's proof,
-    unless `network` is given.
+    The network of each fetched batch is recorded in `data_dir`. Unless you pass `network`, that network is
+    trusted when the batch's proof is verified.
 
     `batch` is a link from `read_link`. If it is given, the data set must be exactly that batch and version.
 
     Raises:
-        UsageError: a file is malformed, or a proof is lacking.
+        UsageError: a file is malformed, or a proof is missing.
         CheckFailedError: a proof or the headers are invalid, or belong to another network or another batch.
     """
     auditor = offline_auditor(

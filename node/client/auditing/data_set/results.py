@@ -70,55 +70,59 @@ class RegenerationTally:
 @short_repr("result", "exit_code", "is_proven", "registered", "present", "missing", "proven")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchAudit:
-    """The result of auditing a batch folder, or the records of a batch, by that batch's own registration."""
+    """The result of auditing a batch folder, or a batch's records, against that batch's own registration."""
 
     batch: RegisteredBatch
     """The verified registration. Its `provenance` has the author, the model and the stages."""
     folder: Path | None
-    """None if an id was audited. The answer is then about pixel hashes, and no file was compared."""
+    """The audited folder, or None if an id was audited, in which case only pixel hashes were checked."""
     network_trusted: bool
     present: int
-    """How many of the batch's images are in their places in the folder. For an id, all count."""
+    """The number of the batch's images that are at their expected paths. For an id, every image counts."""
     excused: int
-    """How many are absent because they were withdrawn or erased."""
+    """The number of images that are absent because they were withdrawn or erased."""
     tried: int
-    """How many were generated again."""
+    """The number of images that were regenerated."""
     reproduced: int
-    """How many of those matched."""
+    """The number of regenerated images that matched."""
     proven: int
-    """How many of those are thereby proven to be synthetic; see `Reproduction.is_proven`."""
+    """The number of matching images that are proven to be synthetic; see `Reproduction.is_proven`."""
     not_tried: tuple[str, ...]
-    """The reasons why images were not generated again."""
+    """The reasons why images were not regenerated."""
     problems: Mapping[ImageProblem, tuple[str, ...]]
-    """For each problem that was found, the images' paths in the folder, or their pixel hashes."""
+    """For each problem that was found, the paths or pixel hashes of the affected images."""
     labels: LabelCheck | None
-    """The columns of the folder's table that were `checked` and `not_checked`, its `problems`, and whether it `is_missing`."""
+    """The result of checking the folder's table of labels.
+
+    It lists the columns that were `checked` and `not_checked`, any `problems`, and whether the table
+    `is_missing`.
+    """
     hidden: tuple[str, ...]
-    """The folder's hidden and system files and folders in which no image was found."""
+    """The hidden and system files and subfolders in which no image was found."""
     charts: tuple[str, ...]
-    """The images of a produced folder that were not checked, because they have the names of its charts."""
+    """The images in a folder from `produce` that were skipped because they are named like its charts."""
     is_misnamed: bool
-    """Whether the folder's registration file names another batch, network or author than the audited ones."""
+    """Whether the folder's registration file specifies a different batch, network or author from the audit."""
     withdrawals_proven: bool
-    """False if it rests on the node's word which single images were withdrawn."""
+    """False if the withdrawals of individual images are unverified, and only reported by the node."""
     moved: int = 0
-    """How many of the batch's images are in the folder, but not in their places."""
+    """The number of the batch's images that are in the folder, but not at their expected paths."""
     not_checked: tuple[str, ...] = ()
-    """The `charts`, and the files that are neither images nor known to be harmless. No result covers them."""
+    """The files that the audit does not cover: the `charts`, and non-image files not known to be harmless."""
     further_data: Mapping[str, str] = field(default_factory=dict)
-    """What files hold besides their image, by their paths. Such a file is not proven."""
+    """The extra data that files contain besides their image, by path. Such files do not count as proven."""
     card: CardCheck | None = None
-    """The `problems` of the folder's card, and its `changed_terms`."""
+    """The result of checking the folder's data set card, with its `problems` and `changed_terms`."""
     is_subset: bool = False
     """Whether images were allowed to be missing or moved."""
     is_list_true: bool = True
-    """False if the proofs of single images contradict the node's list of withdrawn and erased images."""
+    """False if the proofs of individual images contradict the node's list of withdrawn and erased images."""
     source: BatchSource | None = None
-    """The `node` and `network` that a link, an id or an earlier fetch led to. None means the client's own."""
+    """The `node` and `network` found from a link, an id or an earlier fetch. None means the client's own."""
     not_compared: tuple[str, ...] = ()
-    """The further files that are allowed, but were compared with nothing, such as notes. An exact folder has none."""
+    """Extra files, such as notes, that are allowed but were not compared. An exact folder has none."""
     causes: Mapping[str, str] = field(default_factory=dict)
-    """Why files are foreign, unreadable or not checked, with the next step, by their paths."""
+    """For each foreign, unreadable or unchecked file, the reason and the suggested next step, by path."""
     attachments: int | None = None
     """The number of attachments whose hashes match the file list, in a folder that has such a list.
 
@@ -135,9 +139,9 @@ class BatchAudit:
     why_not_exact: str | None = "no files were compared"
     """The first way in which the folder differs from what `fetch` writes, or None if it is exact."""
     added: tuple[str, ...] = ()
-    """The files beside the images that facechain did not write."""
+    """The non-image files that facechain did not write."""
     exact_without: tuple[str, ...] = ()
-    """The system files, such as `.DS_Store`, whose deletion would make the folder exact."""
+    """The system files, such as `.DS_Store`, that you would have to delete to make the folder exact."""
     is_exact_if_unpacked: bool = False
     lacks_file_list: bool = False
     """Whether the author signed a file list, but the folder was not compared with it."""
@@ -147,15 +151,15 @@ class BatchAudit:
     System files such as `.DS_Store`, and the files that the Hugging Face Hub adds, do not count.
     """
     is_list_removed: bool = False
-    """Whether the folder has `facechain.fcproof` but lacks its file list, which fails the audit."""
+    """Whether the folder has `facechain.fcproof` but its file list is missing, which fails the audit."""
     lacks_published_labels: bool = False
-    """Whether the author published labels, and the folder does not have their file."""
+    """Whether the author published a labels file that is missing from the folder."""
     cut_off: str | None = None
-    """A sentence on how old the evidence is, if the node may have missed blocks."""
+    """A sentence that says how old the evidence is, if the node may have missed blocks."""
     not_at_signed_paths: int = 0
-    """How many files of a folder with a file list were moved or copied to another path."""
+    """The number of files that were moved or copied to a path other than the one in the file list."""
     registrations: RegistrationTally = field(default_factory=RegistrationTally, repr=False, compare=False)
-    """How many of the images that are there have each author, model and review. If none is there, all count."""
+    """Image counts by author, model and review. They cover the images present or, if none is, the entire batch."""
 
     @property
     def is_list_erased(self) -> bool:
@@ -171,17 +175,17 @@ class BatchAudit:
 
     @property
     def network_from_link(self) -> bool:
-        """Whether the network, and so the author's name, is known only from a link."""
+        """Whether the network, and therefore the author's name, is known only from a link."""
         return self.source is not None and self.source.is_from_link
 
     @property
     def registered(self) -> int:
-        """How many images the batch has."""
+        """The number of images in the batch."""
         return len(self.batch)
 
     @property
     def result(self) -> Result:
-        """The most serious result of the batch, its labels and its images."""
+        """The most serious of the results for the batch, its labels and its images."""
         found = {self.batch.result, *(problem.result for problem in self.problems)}
         if self._is_described_falsely or self.is_list_removed:
             found.add(Result.ALTERED)
@@ -196,12 +200,12 @@ class BatchAudit:
 
     @property
     def is_proven(self) -> bool:
-        """Whether the audit passed, and every image that is there is proven to be synthetic."""
+        """Whether the audit passed and every image present is proven to be synthetic."""
         return self.result is Result.VERIFIED and self.are_contents_proven
 
     @property
     def are_contents_proven(self) -> bool:
-        """Whether every image that is there is proven and has its registered labels, wherever it is."""
+        """Whether every image present is proven and has its registered labels, regardless of its path."""
         faults = self.problems.keys() - {ImageProblem.MISSING, ImageProblem.MISPLACED}
         if (
             faults
@@ -216,7 +220,7 @@ class BatchAudit:
 
     @property
     def missing(self) -> int:
-        """How many of the batch's images are nowhere in the folder, although they are not `excused`."""
+        """The number of the batch's images that are not in the folder at all, and are not `excused`."""
         invalid = len(self.problems.get(ImageProblem.INVALID, ()))
         return max(0, self.registered - self.present - self.moved - self.excused - invalid)
 
@@ -246,18 +250,18 @@ class BatchShare:
     """The verified registration. Its `provenance` has the author, the model and the stages."""
     present: int
     excused: int
-    """How many absent images are withdrawn or erased, by the unsigned list of a node or a proof file."""
+    """The number of absent images that a node or proof file lists as withdrawn or erased. That list is unsigned."""
     source: BatchSource | None = None
-    """The `node` and `network` that an earlier fetch led to. None means the client's own."""
+    """The `node` and `network` recorded by an earlier fetch. None means the client's own."""
 
     @property
     def network_from_link(self) -> bool:
-        """Whether the network, and so the author's name, is known only from a link."""
+        """Whether the network, and therefore the author's name, is known only from a link."""
         return self.source is not None and self.source.is_from_link
 
     @property
     def is_complete(self) -> bool:
-        """Whether every image of every part is there."""
+        """Whether every image of every part is present."""
         return (
             self.present == len(self.batch)
             and len(self.batch.parts) == self.batch.provenance.header.part_count
@@ -267,40 +271,40 @@ class BatchShare:
 @short_repr("exit_code", "is_proven", "images", "proven", "shares", "path")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LooseAudit:
-    """The result for the files of a data set that are in no batch folder. Names are relative to `path`."""
+    """The result for a data set's files that are outside any batch folder. Names are relative to `path`."""
 
     path: Path
     network_trusted: bool
     images: int
     tried: int
-    """How many images were generated again."""
+    """The number of images that were regenerated."""
     reproduced: int
     proven: int
     not_tried: tuple[str, ...]
-    """The reasons why images were not generated again."""
+    """The reasons why images were not regenerated."""
     failures: Mapping[str, tuple[str, ...]]
-    """The images that did not pass, by their result or their `ImageProblem`."""
+    """The images that did not pass, grouped by their result or `ImageProblem`."""
     labels: LabelCheck
     card: CardCheck
     not_checked: tuple[str, ...]
     """The files that are neither audited images nor known to be harmless."""
     further_data: Mapping[str, str]
-    """What files hold besides their image, by their names."""
+    """The extra data that files contain besides their image, by file name."""
     shares: tuple[BatchShare, ...]
     """The batches that the images belong to."""
     unnamed_parts: int
-    """How many further batches there are, which were too many or could not be read."""
+    """The number of batches that are not in `shares`, because there were too many or they could not be read."""
     exit_code: ExitCode
     not_compared: tuple[str, ...] = ()
-    """The further files that are allowed, but were compared with nothing, such as notes."""
+    """Extra files, such as notes, that are allowed but were not compared."""
     causes: Mapping[str, str] = field(default_factory=dict)
-    """Why files are foreign, unreadable or not checked, with the next step, by their paths."""
+    """For each foreign, unreadable or unchecked file, the reason and the suggested next step, by path."""
     is_plain: bool = False
-    """Whether there are only image files, without tables of labels and without shards."""
+    """Whether the data set contains only image files, with no label tables or shards."""
     is_list_removed: bool = False
     """Whether a published folder has `facechain.fcproof` but no file list, which fails the audit."""
     registrations: RegistrationTally = field(default_factory=RegistrationTally, repr=False, compare=False)
-    """How many of the registered images have each author, model and review."""
+    """The number of registered images for each author, model and review."""
 
     @property
     def is_list_erased(self) -> bool:
@@ -311,7 +315,7 @@ class LooseAudit:
 
     @property
     def lacks_file_list(self) -> bool:
-        """Whether an author signed a file list for these images, which was not checked.
+        """Whether an author signed a file list for these images that was not checked.
 
         Images outside a batch folder are never compared with a file list.
         """
@@ -321,7 +325,7 @@ class LooseAudit:
 
     @property
     def is_proven(self) -> bool:
-        """Whether there are images, and each is proven to be synthetic and has its registered labels."""
+        """Whether there is at least one image, and each is proven to be synthetic and has its registered labels."""
         return self.exit_code is ExitCode.OK and 0 < self.proven == self.images
 
 
@@ -332,11 +336,11 @@ class DataSetAudit:
 
     path: Path
     batches: tuple[BatchAudit, ...]
-    """The results for the batch folders in it."""
+    """The results for the batch folders in the data set."""
     loose: LooseAudit | None
     """The result for all other files. None if the data set is one batch folder."""
     unknown: Mapping[Path, ExitCode]
-    """The batch folders whose batches the node could not show. Their images are among the loose ones."""
+    """The batch folders whose batches the node does not have or has pruned. Their images are audited as loose."""
 
     @property
     def exit_code(self) -> ExitCode:
@@ -346,14 +350,14 @@ class DataSetAudit:
 
     @property
     def is_proven(self) -> bool:
-        """Whether the audit passed, and every image is proven to be synthetic. It says nothing of other files."""
+        """Whether the audit passed and every image is proven to be synthetic. Other files are not covered."""
         results = [found.is_proven for found in self.batches]
         results += [self.loose.is_proven] if self.loose is not None and self.loose.images else []
         return self.exit_code is ExitCode.OK and bool(results) and all(results)
 
     @property
     def is_exact(self) -> bool:
-        """Whether the data set is one folder that holds only what `fetch` writes, with only proven images."""
+        """Whether the data set is a single folder that holds only what `fetch` writes, with every image proven."""
         return self.loose is None and len(self.batches) == 1 and self.batches[0].is_exact
 
     @property

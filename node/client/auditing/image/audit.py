@@ -95,41 +95,44 @@ class Audit:
     likeness: Candidate | None = None
     """The registered image that this one resembles, if it was found by perceptual hash; otherwise None."""
     judgement: Judgement | None = None
-    """The audit's result in words for the user: a one-line summary and the reasons."""
+    """The audit's result as text for the user: a one-line summary and the reasons."""
     lookup: Lookup | None = None
     """How the image was searched for, including any match by perceptual hash or watermark.
 
     None if only a hash was audited.
     """
     reproduction: Reproduction | None = None
-    """What came of generating the image again, or why that was not tried. None for a saved proof of one image."""
+    """The result of regenerating the image, or why that was not tried. None for a saved proof of one image."""
     cut_off: str | None = None
-    """A sentence on how old the evidence is, if the node says that it may have missed blocks. Bulk audits leave it out."""
+    """A sentence that says how old the evidence is, if the node reports that it may have missed blocks.
+
+    Bulk audits do not set it.
+    """
 
     @property
     def regenerated(self) -> bool | None:
-        """Whether this machine got the same pixels from the registered model and seed. None if it did not try."""
+        """Whether the registered model and seed produced the same pixels on this machine. None if not tried."""
         return None if self.reproduction is None else self.reproduction.regenerated
 
     def with_reproduction(self, found: Reproduction) -> Audit:
-        """Return this audit with the result of generating the image again, which can make it fail."""
+        """Return this audit with the result of regenerating the image, which can make the audit fail."""
         judgement = None if self.judgement is None else found.apply(self.judgement)
         audit = self if judgement is None or judgement is self.judgement else self.with_judgement(judgement)
         return replace(audit, reproduction=found)
 
     def with_judgement(self, judgement: Judgement) -> Audit:
-        """Return this audit with another judgement, and with the `result` that follows from it."""
+        """Return this audit with a different judgement and the corresponding `result`."""
         return replace(self, result=judgement.result, judgement=judgement)
 
     @property
     def provenance(self) -> Provenance | None:
-        """Who made the `primary` registration, when, and from which model. None if there is no valid one."""
+        """Who made the `primary` registration, when, and with which model. None if there is no valid registration."""
         claim = self.primary
         return None if claim is None else claim.provenance
 
     @property
     def is_copy(self) -> bool:
-        """Whether the `claims` are about a registered image that this one only matches."""
+        """Whether the `claims` refer to a registered image that this one matches, rather than to this image itself."""
         return self.lookup is not None and self.lookup.match is not None
 
     @property

@@ -51,21 +51,24 @@ PrefetchedInput: TypeAlias = "tuple[str, LoadedInput, PrefetchedEvidence | None]
 
 
 class ImageProblem(StrEnum):
-    """What is wrong with one image of an audited batch. The most serious problem comes first."""
+    """What is wrong with one image of an audited batch. The members are ordered from most to least serious."""
 
     NOT_REPRODUCED = "not-reproduced"
     """The registered model does not produce this image."""
     INVALID = "invalid"
     """The node's evidence for this image fails a check."""
     FOREIGN = "foreign"
-    """The file is no image of this batch, even if it is registered elsewhere. In `images/`, any unknown file is."""
+    """The file is not one of this batch's images, although it may be registered elsewhere.
+
+    Any unknown file in `images/` counts as foreign.
+    """
     CHANGED = "changed"
-    """The file has other bytes than the author's file list states for its path."""
+    """The file's contents do not match the entry for its path in the author's file list."""
     ADDED = "added"
-    """The author's file list does not have the file."""
+    """The file is not on the author's file list."""
     UNREADABLE = "unreadable"
     MISPLACED = "misplaced"
-    """The file has an image of the batch under another name, or in another folder."""
+    """The file contains one of the batch's images, but under the wrong name or in the wrong folder."""
     RELABELLED = "relabelled"
     WITHDRAWN = "withdrawn"
     DISPUTED = "disputed"
@@ -99,15 +102,15 @@ class Audited:
     error: ClientError | None = None
     """Set if the input cannot be read, or if the node reports a registration that it cannot prove."""
     problem: ImageProblem | None = None
-    """In the audit of a batch, the most serious thing that is wrong with this image."""
+    """The most serious problem with this image, when a batch is audited."""
     network_from_link: bool = False
-    """Whether the network, and so the author's name, is known only from a link."""
+    """Whether the network, and therefore the author's name, is known only from a link."""
     listed_as: tuple[str, ...] = ()
-    """The file names beside this hash in a list of checksums. Those files were not read."""
+    """The file names listed next to this hash in a list of checksums. Those files were not read."""
 
     @property
     def is_unproven(self) -> bool:
-        """Whether the registration is valid, but generating the image again was required and could not be tried."""
+        """Whether the registration is valid, but regeneration was required and was not possible."""
         audit = self.audit
         return bool(audit and not audit.result.exit_code and audit.reproduction and audit.reproduction.error)
 

@@ -42,7 +42,7 @@ class Proof:
     absence: JudgedAbsence | None = None
     """The verified result if this is a proof that the image is not registered; otherwise None."""
     awaits_checkpoint: bool = False
-    """True if no checkpoint that auditors can verify covers the registration and its present status yet.
+    """True if the registration and its current status are not yet covered by a verifiable checkpoint.
 
     Verifying this proof then requires the chain's block headers.
     """
@@ -90,18 +90,20 @@ def verify_proof(
     headers: Path | None = None,
     data_dir: Path | None = None,
 ) -> Audit | JudgedAbsence:
-    """Verify a proof file without a node. Return a `JudgedAbsence` for a proof of absence, else an `Audit`.
+    """Verify a proof file without a node.
 
-    Both have a `result`.
+    Return a `JudgedAbsence` for a proof of absence, and an `Audit` otherwise. Both have a `result`.
 
     Args:
-        image: the image file, its bytes, or its pixel hash or file hash in hex. A proof of absence covers only
-            pixel hashes, so for a hash, its `reasons` say that a file with that SHA-256 may still be registered.
+        image: the image file, its bytes, or its pixel hash or file hash in hex. A proof of absence covers
+            only pixel hashes, so if you pass a hash, the result's `reasons` warn that a file with that
+            SHA-256 may still be registered.
         proof: the proof file, or its bytes.
-        network: the network to trust, as its genesis file or its id in hex. Default: the data directory's.
+        network: the network to trust, as its genesis file or its id in hex. Default: the data directory's
+            network.
         headers: a file from `facechain headers sync`. Its chain must contain the proof's newest block.
-        data_dir: a data directory. Its trust store, the headers and checkpoint that were verified earlier, is
-            consulted and updated.
+        data_dir: the data directory whose trust store is consulted and updated. The trust store holds the
+            headers and the checkpoint that were verified earlier.
 
     Raises:
         UsageError: a file is malformed.

@@ -27,33 +27,36 @@ REFUTED: Final = "the registered model does not produce this image"
 @short_repr("regenerated", "is_proven", "text")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Reproduction:
-    """What came of generating an image again on this machine."""
+    """The result of regenerating an image on this machine."""
 
     regenerated: bool | None
-    """Whether the registered model and seed give the audited pixels. None if that could not be checked."""
+    """Whether the registered model and seed produce the audited pixels. None if that could not be checked."""
     text: str
-    """What was found, or why nothing was tried, in words for the user."""
+    """A message for the user that says what was found, or why regeneration was not tried."""
     is_proven: bool = False
-    """Whether the pixels are proven to be synthetic. That requires the built-in `portraits`, because somebody
-    else's generator could simply store photographs."""
+    """Whether the pixels are proven to be synthetic.
+
+    Only the built-in `portraits` generator can prove that, because a third party's generator could simply
+    store photographs.
+    """
     difference_levels: int | None = None
-    """The largest difference of any value, in levels of 255, if it is known."""
+    """The largest difference between corresponding pixel values, on a scale of 0 to 255, if known."""
     error: ClientError | None = None
     """Why the image could not be checked. Set only if the caller required regeneration."""
     refuted_authors: tuple[str, ...] = ()
-    """The authors of other registrations of the image, whose model does not give it."""
+    """The authors who also registered the image, but with a model that does not produce it."""
     further_data: str | None = None
-    """What the file holds besides the matching image and its metadata. The file is then not proven."""
+    """Any extra data in the file besides the matching image and its metadata. Such a file is not proven."""
 
     def of_file_with(self, further_data: str | None) -> Reproduction:
-        """Return the result for a file that has the compared pixels, and `further_data` unless that is None."""
+        """Return the result for a file that contains the compared pixels and, unless it is None, `further_data`."""
         if further_data is None or not self.is_proven:
             return self
         text = f"the registered seed produces these pixels, but the file also contains {further_data}"
         return replace(self, is_proven=False, text=text, further_data=further_data)
 
     def apply(self, judgement: Judgement) -> Judgement:
-        """Return the result of an audit, corrected by this one. A match never lifts a withdrawal or adds trust."""
+        """Return an audit's judgement, adjusted for this result. A match never lifts a withdrawal or adds trust."""
         if self.regenerated is False:
             return overruled(judgement, Result.FAILED, Cause.NOT_REPRODUCED, REFUTED)
         if not self.refuted_authors:
@@ -67,7 +70,7 @@ class Reproduction:
         )
 
     def apply_to_detection(self, found: Detection) -> Detection:
-        """Return the verdict of `detect`, corrected by this result."""
+        """Return the verdict of `detect`, adjusted for this result."""
         from facechain.media.verdict.results import Finding, Signal
 
         if found.lookup is None or found.registration is None:

@@ -67,16 +67,19 @@ class ErasureReceipt:
     """The result of asking nodes to delete image files: each request's status, and how many files they cover."""
 
     statements: tuple[StatementStatus, ...]
-    """The status of each request to delete files that was sent.
+    """The status of each erasure request that was sent.
 
-    Deleting whole batches takes one request per batch. Deleting an image takes one per file that has its
+    Erasing an entire batch takes one request. Erasing an image takes one request for each file that has its
     pixels.
     """
     files: int
     warnings: tuple[str, ...]
     """Warnings about files that will not be erased, and about other batches that lose images."""
     waiting: int = 0
-    """How many more files were still in the outbox. They are never uploaded, and their erasure requests follow."""
+    """The number of additional files that were still in the outbox.
+
+    They will never be uploaded, and their erasure requests are sent later.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -51,13 +51,13 @@ _UNSERVED: Final = tuple(state for state in FileState if state is not FileState.
 @short_repr("exit_code", "batch", "uploaded", "held", "gone", "lacking", "refused")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UploadedBatch:
-    """What a node has of one batch, after a copy was uploaded to it."""
+    """Which of a batch's files a node has, after a copy was uploaded to it."""
 
     batch: bytes
     link: str
     title: str | None
     uploaded: int
-    """The number of files that the node lacked and now has. In a dry run, the number that would be sent."""
+    """The number of missing files that the node has now received. In a dry run, the number that would be sent."""
     held: int
     """The number of files that the node already had."""
     gone: tuple[str, ...]
@@ -66,9 +66,9 @@ class UploadedBatch:
     This includes files whose first registration does not publish them.
     """
     lacking: tuple[str, ...]
-    """The files that neither the node nor the copy has: by path, or by hash for an image without one."""
+    """The files that neither the node nor the copy has, listed by path, or by hash if an image has no path."""
     refused: str | None
-    """Why the node did not take some of the images, if that happened."""
+    """Why the node refused some of the images, if it did."""
 
     @property
     def exit_code(self) -> ExitCode:
@@ -90,7 +90,7 @@ class UploadedCopy:
     """The result of uploading a copy of one or more batches."""
 
     batches: tuple[UploadedBatch, ...]
-    """The batches that the folder or archive is a copy of. There is one, unless it holds several side by side."""
+    """The batches that the folder or archive is a copy of. There is only one, unless it contains several."""
     others: tuple[UploadedBatch, ...]
     """Other batches whose images are all in the copy, such as other versions.
 
@@ -100,7 +100,7 @@ class UploadedCopy:
 
     @property
     def exit_code(self) -> ExitCode:
-        """The exit code of `facechain submit --upload-only`, on which `others` have no influence."""
+        """The exit code of `facechain submit --upload-only`. The batches in `others` do not affect it."""
         codes = [batch.exit_code for batch in self.batches if batch.exit_code is not ExitCode.WITHDRAWN]
         return max(codes, default=ExitCode.WITHDRAWN)
 

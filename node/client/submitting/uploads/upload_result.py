@@ -49,39 +49,42 @@ _ERRORS: Final = {
 
 
 class UploadState(Enum):
-    """What became of a batch's image files, or of its labels."""
+    """The upload status of a batch's image files, or of its labels."""
 
     HELD = "held"
-    """The node has them."""
+    """The node has the files."""
     NONE_DUE = "none-due"
-    """The batch publishes none, or they were erased."""
+    """The batch does not publish any such files, or they were erased."""
     WITHDRAWN = "withdrawn"
-    """The node does not confirm them, and takes none now. Administrators can undo the withdrawal."""
+    """The files are withdrawn, so the node neither confirms that it has them nor accepts them.
+
+    Administrators can undo the withdrawal.
+    """
     KEPT_BACK = "kept-back"
-    """The upload was left out."""
+    """The upload was skipped."""
     NOT_TAKEN = "not-taken"
-    """The node accepts no such files."""
+    """The node does not accept files of this kind."""
     FAILED = "failed"
-    """The node lacks them, and another upload may succeed."""
+    """The node does not have the files, but another upload may succeed."""
     UNREADABLE = "unreadable"
-    """The author's file is missing or changed."""
+    """The author's file is missing or has changed."""
     UNKNOWN = "unknown"
 
     @property
     def is_delivered(self) -> bool:
-        """Whether nobody depends on the author's copy."""
+        """Whether the node has the files or none are needed, so that nobody depends on the author's copy."""
         return self in {UploadState.HELD, UploadState.NONE_DUE}
 
 
 @short_repr("sent", "failed", "skipped", "labels", "attachments", "transfer_error")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UploadResult:
-    """The result of uploading a batch's image files and labels. The default is that of an upload that has not begun."""
+    """The result of uploading a batch's image files and labels. The defaults mean that no upload has started."""
 
     sent: int = 0
     """The number of the batch's files that the node has."""
     failed: int = 0
-    """The number that it should have, and lacks."""
+    """The number of files that the node should have but does not."""
     skipped: str | None = None
     """Why files were not uploaded."""
     not_shared: int = 0
@@ -89,9 +92,9 @@ class UploadResult:
     references: int | None = None
     """For an unpublished batch, the number of thumbnails that the node has."""
     labels: str | None = None
-    """`held`, or why the labels were not uploaded. None if that was not tried."""
+    """`held` if the node has the labels, or else why they were not uploaded. None if no upload was tried."""
     labels_failed: bool = False
-    """Whether another upload of the labels may succeed."""
+    """Whether the upload of the labels failed, and another attempt may succeed."""
     attachments: str | None = None
     """The upload status of the file list and attachments, or of the published model.
 
@@ -127,7 +130,7 @@ class UploadResult:
         )
 
     def failure(self) -> ClientError | None:
-        """Return the error with which a command ends after a failed upload."""
+        """Return the error that a command should exit with after a failed upload, or None if there is none."""
         if self.transfer_error is None:
             return None
         kind = _ERRORS.get(self.transfer_failure or Failure.UNAVAILABLE, UnreachableError)
@@ -135,7 +138,7 @@ class UploadResult:
 
     @classmethod
     def from_json(cls, objects: Mapping[str, Any]) -> Self:
-        """Read the `objects` of a receipt of any release."""
+        """Parse the `objects` field of a receipt written by any release."""
         values = {name: objects[name] for name in cls.__dataclass_fields__ if name in objects}
         known = {failure.value: failure for failure in Failure}
         for name in ("transfer", "labels", "attachments"):
@@ -145,7 +148,7 @@ class UploadResult:
         return cls(**values)
 
     def to_json(self) -> dict[str, Any]:
-        """Return the receipt's `objects`, which has `sent` and every other field that is set."""
+        """Return the receipt's `objects` field, which contains `sent` and every other field that is set."""
         content: dict[str, Any] = {"sent": self.sent}
         for name, field in self.__dataclass_fields__.items():
             if (value := getattr(self, name)) != field.default:
@@ -154,7 +157,7 @@ class UploadResult:
 
     @property
     def is_begun(self) -> bool:
-        """Whether an upload was tried or deliberately left out."""
+        """Whether an upload was tried or deliberately skipped."""
         return (
             replace(self, attachments=None, attachments_failed=False, attachments_failure=None)
             != UploadResult()
@@ -167,7 +170,7 @@ class UploadResult:
 
     @property
     def files_state(self) -> UploadState:
-        """What became of the image files."""
+        """The upload status of the image files."""
         if self.failed:
             return UploadState.FAILED
         if self.skipped is None:
@@ -180,7 +183,7 @@ class UploadResult:
 
     @property
     def labels_state(self) -> UploadState:
-        """What became of the labels, if the batch publishes any. A receipt does not say whether it does."""
+        """The upload status of the labels. It applies only if the batch publishes labels, which a receipt does not say."""
         if self.labels is None:
             return UploadState.KEPT_BACK
         if self.labels_failed:
@@ -197,7 +200,7 @@ class UploadResult:
 
     @property
     def lacks_attachments(self) -> bool:
-        """Whether the node lacks the batch's file list, some attachments, or its published model."""
+        """Whether the node is missing the batch's file list, some attachments, or its published model."""
         return self.attachments not in {None, ATTACHMENTS_HELD}
 
     @property
@@ -207,9 +210,9 @@ class UploadResult:
 
     @property
     def are_attachments_refused(self) -> bool:
-        """Whether the attachments were refused in a way that waiting does not fix.
+        """Whether the attachments were refused for a reason that waiting will not fix.
 
-        The cause is a node that takes no attachments, a size limit or a proxy's rule.
+        The cause is a size limit, a proxy's rule, or a node that does not accept attachments.
         """
         return self.attachments_failure in {Failure.NOT_TAKEN, *LASTING_REFUSALS}
 
