@@ -81,7 +81,7 @@ class Params:
     spacing_ms: int = 10_000
     """Target time between blocks."""
     half_life_ms: int = 3_600_000
-    """How quickly the mining difficulty adjusts: the half-life of the ASERT algorithm.
+    """The half-life of the ASERT algorithm, which determines how quickly the mining difficulty adjusts.
 
     The difficulty halves when the chain falls this far behind its block schedule, and doubles when it gets
     this far ahead.
@@ -89,7 +89,8 @@ class Params:
     pow_limit_bits: int = 0x1F010000
     """Easiest allowed proof-of-work target, in compact form.
 
-    Difficulty adjustment starts from it. The default is 2**240, or 65,536 hashes per block on average.
+    Difficulty adjustment starts from this target. The default is 2**240, or 65,536 hashes per block on
+    average.
     """
     fixed_digits: int = 4
     """Number of zero hex digits that a block hash must start with, on a network with fixed difficulty.
@@ -99,8 +100,8 @@ class Params:
     heartbeat_ms: int = 9_000
     """Minimum time between an empty block and its parent.
 
-    It is shorter than the target time between blocks (``spacing_ms``). This lets an idle network, which mines
-    only empty blocks, stay on schedule so that its difficulty does not drift.
+    This interval is shorter than the target time between blocks (``spacing_ms``). This lets an idle network,
+    which mines only empty blocks, stay on schedule so that its difficulty does not drift.
     """
     future_limit_ms: int = 60_000
     """How far a block's timestamp may be ahead of the node's clock.
@@ -245,7 +246,7 @@ class Genesis:
     It must be a version that this software knows (see ``DRAFTS``).
     """
     signatures: tuple[bytes, ...] = field(default=(), compare=False)
-    """Each administrator's signature of the genesis, ordered like ``administrators``. Not part of the network id."""
+    """Each administrator's signature, in the order of ``administrators``. These do not affect the network id."""
 
     @property
     def draft(self) -> int:

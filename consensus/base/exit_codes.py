@@ -152,7 +152,7 @@ class ErrorWithValues(ReportedError):
         return self
 
     def with_values_of(self, cause: ErrorWithValues) -> Self:
-        """Copy the expected and actual values from the error that caused this one, and return this error."""
+        """Copy the expected and actual values from `cause`, whose message this error repeats. Return this error."""
         self.expected, self.got = (None if value == "" else value for value in (cause.expected, cause.got))
         self._is_sentence = cause._is_sentence
         return self

@@ -167,8 +167,8 @@ def anonymize_files(
         decisions: a decisions file with corrections for individual photographs. Earlier results are rewritten
             to match.
         review_folder: a private folder that records the decisions and how each result was made, which also
-            lets `marker` sign earlier results. By default, one is created next to the `decisions` file, if
-            you pass that file.
+            lets `marker` sign earlier results. If you pass `decisions`, this defaults to a folder next to
+            that file. Otherwise, there is no review folder by default.
         workers: the number of worker processes. By default, all cores are used, unless you supply your own
             `detector`.
         engine: `"local"` runs the workers on this machine, and `"ray"` runs them on a Ray cluster.

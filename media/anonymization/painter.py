@@ -102,7 +102,8 @@ class FacePainter:
     def describe(self, crops: Crops, *, blind: bool = False) -> Floats:
         """Estimate each face's ten attributes, such as pose and skin colour, and return them rounded (N, 10).
 
-        With `blind`, they are guessed from the face's surroundings, without reading the face itself.
+        With `blind`, the attributes are guessed from the face's surroundings, without reading the face
+        itself.
         """
         _check_crops(crops)
         values = [self.model.describe(crop, blind=blind) for crop in crops]

@@ -78,7 +78,7 @@ class Origin:
     has_covered_faces: bool = False
     """True if the faces were only covered and nothing was generated. `has_replaced_faces` is then True too."""
     stand_ins: str | None = None
-    """For a photograph whose faces were replaced with generated portraits: the hex digest of that set of portraits."""
+    """The hex digest of the set of generated portraits, if portraits replaced the faces in a photograph."""
 
 
 def describe_registration(

@@ -390,10 +390,12 @@ class AsyncNodeClient:
     ) -> FetchedBatch:
         """Download a published batch as a data set, and check each file against the chain.
 
-        Check the result's `is_complete` to see whether everything arrived. Portraits that the node does not
-        have are generated from the seed, and withdrawn and erased images are left out. The batch's proof file
-        is saved in the folder for use with `verify_data_set` and `restore_batch`. The node and the network
-        are recorded in the data directory, and are used only for later audits of this batch.
+        Check the result's `is_complete` to see whether everything arrived.
+
+        Portraits that the node does not have are generated from the seed, and withdrawn and erased images are
+        left out. The batch's proof file is saved in the folder for use with `verify_data_set` and
+        `restore_batch`. The node and the network are recorded in the data directory, and are used only for
+        later audits of this batch.
 
         Args:
             batch: the id of a batch, group or part (the first 12 or more digits are enough), or a link from

@@ -199,15 +199,15 @@ def open_stand_ins(
 ) -> StandIns:
     """Load generated portraits to use as replacements for large faces in photographs.
 
-    Pass the result to the anonymiser as `stand_ins`. By doing so you declare that the portraits show no real
+    Pass the result to the anonymiser as `stand_ins`. By doing so, you declare that the portraits show no real
     person.
 
     An image is skipped unless it has exactly one face, at least 105 pixels wide and free of hair and
     jewellery. Near-duplicates count once.
 
     Args:
-        path: a folder or zip archive with at most 1,000 images. Each takes about 0.2 MB of memory.
-        detector: from `open_detector`.
+        path: a folder or zip archive with at most 1,000 images. Each image takes about 0.2 MB of memory.
+        detector: a face detector from `open_detector`.
         on_progress: called with the name of the step, the number of the image and the total.
 
     Raises:

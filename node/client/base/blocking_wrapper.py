@@ -34,7 +34,9 @@ class BlockingClient(Generic[ClientT]):
         self._opened_by: int | None = None
 
     def open(self) -> Self:
-        """Start the client's background thread. Use this where `with` is impractical, such as across notebook cells.
+        """Start the client's background thread.
+
+        Use this method where a `with` block is impractical, for example across notebook cells.
 
         A forked process must call this again, or use `with`, to get connections of its own.
         """

@@ -186,12 +186,15 @@ class Checkpoints:
         return 0 if self.in_force is None else self.in_force.height
 
     def approvals(self, height: int) -> frozenset[bytes]:
-        """Return the current administrators who voted for the block at `height`. Empty below the current checkpoint."""
+        """Return the current administrators who voted for the block at `height`.
+
+        The result is empty for blocks below the current checkpoint.
+        """
         block = self.blocks.get(height)
         return frozenset() if block is None else block.approvals & self.administrators
 
     def lacking(self) -> list[tuple[EndorsedBlock, list[bytes]]]:
-        """Return the blocks that some administrators have not voted for, highest first, each with those keys."""
+        """Return the blocks that are still missing votes, highest first, each with the keys that have not voted."""
         found = [(block, sorted(self.administrators - block.approvals)) for block in self.blocks.values()]
         return [(block, keys) for block, keys in found if keys]
 
@@ -199,14 +202,14 @@ class Checkpoints:
         """Return the block heights that the administrator `key` should now vote for as checkpoints, lowest first.
 
         Only blocks with at least `depth` blocks after them qualify. The newest such block whose height is a
-        multiple of `every` is due. So is every such block that changed the set of administrators. The
+        multiple of `every` is due, as is every qualifying block that changed the set of administrators. The
         outgoing administrators must sign that block while they can, because their signatures are how an
         auditor learns to trust their successors. A block below the newest checkpoint is due only if auditors
         still need this vote to follow such a change.
 
-        The `registration_heights` and `removal_heights` among the last `BLOCKS_BETWEEN` are due too. None of those is
-        skipped, so that administrators on the same branch complete a quorum for the lowest, even if the branch
-        then goes stale.
+        The `registration_heights` and `removal_heights` among the last `BLOCKS_BETWEEN` blocks are due too.
+        None of those is skipped, so that administrators on the same branch reach a quorum for the lowest
+        height, even if the branch then goes stale.
         """
         deepest = self.height - depth
         urgent = (*self.registration_heights(), *self.removal_heights())

@@ -85,8 +85,8 @@ class ImageStatus:
     file_state: FileState | None = None
     """The state of the image's file on the nodes, such as published or erased.
 
-    If the file was registered several times, the oldest registration decides. None if the hash is not
-    registered, or if the node runs release 0.2.0, which does not report the state.
+    If the file was registered several times, the oldest registration determines the state. None if the hash
+    is not registered, or if the node runs release 0.2.0, which does not report the state.
     """
     file_author: bytes | None = None
     """The key that first registered the image's file."""

@@ -346,7 +346,7 @@ class NodeApi(NodeSession):
         return tuple(found)
 
     async def evidence(self, digest: bytes, claim: int) -> bytes:
-        """Return a proof that the image with the hash `digest` is registered in the chain up to its newest block.
+        """Return a proof, based on the chain's tip, that the image with the hash `digest` is registered.
 
         An image can be registered several times. `claim` selects the registration; 0 is the oldest.
         """
@@ -488,7 +488,7 @@ class NodeApi(NodeSession):
         return await self._download(f"/v1/batches/{batch.hex()}/labels")
 
     async def check_batch_labels(self, batch: bytes) -> None:
-        """Check that the node serves a batch's labels, without downloading them. Raise a ClientError if it does not."""
+        """Raise a ClientError unless the node serves a batch's labels. The labels are not downloaded."""
         await self._request("HEAD", f"/v1/batches/{batch.hex()}/labels", octets=True)
 
     async def put_batch_labels(self, batch: bytes, data: bytes) -> None:
@@ -626,7 +626,7 @@ class NodeApi(NodeSession):
         return frozenset(missing)
 
     async def put_objects(self, files: Sequence[bytes]) -> None:
-        """Upload several image files of public batches. If one is refused, the node keeps those before it."""
+        """Upload several image files of public batches. If one is refused, the node keeps the earlier files."""
         from facechain.node.wire.length_prefixed_files import join_objects
 
         await self._upload("POST", "/v1/objects", join_objects(files))
@@ -654,11 +654,11 @@ class NodeApi(NodeSession):
         return held
 
     async def role_proof(self, role: str, key: bytes) -> bytes:
-        """Download a proof of the block heights at which `key` held a role, such as producer. It is unverified."""
+        """Download an unverified proof of the block heights at which `key` held a role, such as producer."""
         return await self._download(f"/v1/proofs/roles/{role}/{key.hex()}")
 
     async def checkpoint_proofs(self) -> bytes:
-        """Download the checkpoint chain that the node puts into proof files, unverified."""
+        """Download the checkpoint chain that the node includes in proof files, without verifying it."""
         return await self._download("/v1/proofs/checkpoints")
 
     async def checkpoint_descent(self, height: int) -> bytes:

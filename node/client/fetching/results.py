@@ -101,7 +101,10 @@ class FetchedBatch:
     Nodes do not store shards, so those files are only available from wherever the author hosts them.
     """
     registrations: RegistrationTally = field(default_factory=RegistrationTally, repr=False, compare=False)
-    """Image counts by author, model and review. They cover the images in the folder or, if it has none, all images."""
+    """The number of images in the folder for each author, model and review.
+
+    If the folder has none of the batch's images, all of them are counted.
+    """
 
     @property
     def images(self) -> int:

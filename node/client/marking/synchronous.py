@@ -78,7 +78,10 @@ class MarkingClient(BlockingClient[AsyncMarkingClient]):
             return super().open()
 
     def close(self) -> None:
-        """Try for a few seconds to deliver the queued images, then stop. Any left stay on disk for the next client."""
+        """Try for a few seconds to deliver the queued images, then stop.
+
+        Any images that were not delivered stay on disk for the next client.
+        """
         with self._lock:
             super().close()
 

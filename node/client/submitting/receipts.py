@@ -114,10 +114,13 @@ class SubmissionReceipt:
 
     @property
     def batch(self) -> bytes | None:
-        """The id for fetching, auditing or withdrawing the batch. None until a node has accepted all its statements.
+        """The id for fetching, auditing or withdrawing the batch.
 
-        A large batch is registered in several parts, and `group` is their common id. This is normally the
-        group's id, but it is the first part's id if the batch has only one part or `is_version` is true.
+        The id is None until a node has accepted all of the batch's statements.
+
+        A large batch is registered in several parts, and `group` is their common id. This property normally
+        returns the group's id, but returns the first part's id if the batch has only one part or `is_version`
+        is true.
         """
         if self.missing:
             return None

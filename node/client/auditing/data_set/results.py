@@ -139,7 +139,7 @@ class BatchAudit:
     why_not_exact: str | None = "no files were compared"
     """The first way in which the folder differs from what `fetch` writes, or None if it is exact."""
     added: tuple[str, ...] = ()
-    """The non-image files that facechain did not write."""
+    """The files that facechain did not write, not counting the batch's images."""
     exact_without: tuple[str, ...] = ()
     """The system files, such as `.DS_Store`, that you would have to delete to make the folder exact."""
     is_exact_if_unpacked: bool = False
@@ -159,7 +159,10 @@ class BatchAudit:
     not_at_signed_paths: int = 0
     """The number of files that were moved or copied to a path other than the one in the file list."""
     registrations: RegistrationTally = field(default_factory=RegistrationTally, repr=False, compare=False)
-    """Image counts by author, model and review. They cover the images present or, if none is, the entire batch."""
+    """The number of images present for each author, model and review.
+
+    If none of the batch's images is present, all of them are counted.
+    """
 
     @property
     def is_list_erased(self) -> bool:
@@ -244,7 +247,7 @@ class BatchAudit:
 @short_repr("batch", "present", "excused")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchShare:
-    """How much of a batch is among a data set's loose images."""
+    """How much of a batch was found among a data set's loose images (those outside any batch folder)."""
 
     batch: RegisteredBatch
     """The verified registration. Its `provenance` has the author, the model and the stages."""
@@ -315,7 +318,7 @@ class LooseAudit:
 
     @property
     def lacks_file_list(self) -> bool:
-        """Whether an author signed a file list for these images that was not checked.
+        """Whether an author signed a file list for these images, but the images were not compared with it.
 
         Images outside a batch folder are never compared with a file list.
         """
@@ -340,7 +343,10 @@ class DataSetAudit:
     loose: LooseAudit | None
     """The result for all other files. None if the data set is one batch folder."""
     unknown: Mapping[Path, ExitCode]
-    """The batch folders whose batches the node does not have or has pruned. Their images are audited as loose."""
+    """The batch folders for which the node does not have the batch, or has pruned it.
+
+    Their images are audited one by one, as part of `loose`.
+    """
 
     @property
     def exit_code(self) -> ExitCode:

@@ -132,7 +132,7 @@ class Audit:
 
     @property
     def is_copy(self) -> bool:
-        """Whether the `claims` refer to a registered image that this one matches, rather than to this image itself."""
+        """Whether the `claims` refer to a registered image that this one matches, and not to this image itself."""
         return self.lookup is not None and self.lookup.match is not None
 
     @property

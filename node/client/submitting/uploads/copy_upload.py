@@ -72,7 +72,7 @@ class UploadedBatch:
 
     @property
     def exit_code(self) -> ExitCode:
-        """`OK` if the batch still publishes at least one file, and the node now has all such files."""
+        """`OK` if the batch still publishes at least one file, and the node now has all of its published files."""
         if self.refused is not None:
             return ExitCode.REFUSED
         if self.lacking:

@@ -183,7 +183,10 @@ class UploadResult:
 
     @property
     def labels_state(self) -> UploadState:
-        """The upload status of the labels. It applies only if the batch publishes labels, which a receipt does not say."""
+        """The upload status of the labels.
+
+        This is meaningful only if the batch publishes labels. The receipt does not record whether it does.
+        """
         if self.labels is None:
             return UploadState.KEPT_BACK
         if self.labels_failed:
@@ -205,7 +208,7 @@ class UploadResult:
 
     @property
     def is_refusal_lasting(self) -> bool:
-        """Whether a limit of size or a proxy's rule refused the labels, which waiting does not resolve."""
+        """Whether the labels were refused because of a size limit or a proxy's rule, so waiting will not help."""
         return self.labels_failure in LASTING_REFUSALS
 
     @property
