@@ -64,7 +64,7 @@ def _class(kind: type) -> Iterator[str]:
     if "__init__" in members:
         title = _signature(title, members["__init__"][0])
     yield f"```python\n{title}\n```\n"
-    yield from (f"A kind of [`{base}`](#{base.lower()}).\n" for base in bases)
+    yield from (f"Subclass of [`{base}`](#{base.lower()}).\n" for base in bases)
     yield _docstring(_members(_parsed(kind.__module__))[kind.__name__][1])
     public = {name: member for name, member in members.items() if not name.startswith("_")}
     methods = {name: member for name, member in public.items() if _is_method(member[0])}
