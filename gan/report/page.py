@@ -112,7 +112,7 @@ def present_parts(gathered: ReportData) -> frozenset[str]:
         "privacy": gathered.stage(StageType.PRIVACY),
         "expression": gathered.expressions,
         "mining": gathered.mined,
-        "provenance": gathered.trail,
+        "trail": gathered.trail,
     }
     return frozenset(name for name in PARTS if there.get(name, name in pictures))
 
