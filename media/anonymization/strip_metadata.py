@@ -109,7 +109,7 @@ def read_bare(data: bytes, *, applies_colour_codes: bool = True) -> BareImage:
         if next(frames, None) is not None:
             raise ImageRejected(
                 "image-format",
-                expected="one still image (save each frame or page as a separate file)",
+                expected="one still image (save each as a file of its own)",
                 got="made of several frames or pages",
             )
         header = open_checked(data)

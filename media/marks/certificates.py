@@ -12,7 +12,7 @@ import itertools
 import logging
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -157,26 +157,26 @@ def read_certificates(pem: bytes, source: str) -> Certificates:
     """
     try:
         chain = tuple(x509.load_pem_x509_certificates(pem))
-        missing = [text for text, passes in _RULES if not passes(chain[0])]
+        missing = [rule for rule in _RULES if not rule.passes(chain[0])]
     except ValueError as error:
         raise CertificateError(f"{source} has no valid certificate in PEM format ({error})").with_values(
             expected="certificates in PEM, the signer's own first", got=str(error)
         ) from error
     if len(missing) == 1 and _has_expired(chain[0]):
         raise CertificateExpiredError(
-            f"{source}: {_validity(chain[0])}, so it does not have {missing[0]}", advice=RENEW_ADVICE
-        ).with_values(expected=missing[0], got="one without")
+            f"{source}: {_validity(chain[0])}, so it does not have {missing[0].text}", advice=RENEW_ADVICE
+        ).with_values(expected=missing[0].expected, got="one without")
     if len(missing) == 1 and (start := chain[0].not_valid_before_utc) > (now := dt.datetime.now(dt.UTC)):
         raise CertificateNotYetValidError(
             f"{source}: the certificate of {name_of(chain[0])} is not valid until {time_text(start)}, but this "
             f"machine's clock shows {time_text(now)}",
             advice="correct the clock if it is wrong, or wait until the certificate becomes valid",
-        ).with_values(expected=missing[0], got="one without")
+        ).with_values(expected=missing[0].expected, got="one without")
     if missing:
         raise CertificateError(
-            f"{source}: the certificate of {name_of(chain[0])} cannot sign marks, because it does not have {' and '.join(missing)}",
+            f"{source}: the certificate of {name_of(chain[0])} cannot sign marks, because it does not have {' and '.join(rule.text for rule in missing)}",
             advice="ask the issuer for a certificate that can sign C2PA claims",
-        ).with_values(expected=", ".join(missing), got="one without")
+        ).with_values(expected=", ".join(rule.expected for rule in missing), got="one without")
     _check_order(chain, source)
     return Certificates(chain=chain, algorithm=algorithm_of(chain[0]) or "")
 
@@ -330,24 +330,44 @@ def _is_current(certificate: x509.Certificate) -> bool:
     return certificate.not_valid_before_utc <= now <= certificate.not_valid_after_utc
 
 
-_RULES: Final[Sequence[tuple[str, Callable[[x509.Certificate], bool]]]] = (
-    ("a validity period that covers today", _is_current),
-    ("the Basic Constraints of a signer rather than a certificate authority", _is_end_entity),
-    (
+class _Rule(NamedTuple):
+    """A requirement on a signer's certificate."""
+
+    text: str
+    """How messages describe it."""
+    expected: str
+    """How an error's `expected` field names it. Programs may compare this, so it must not be reworded."""
+    passes: Callable[[x509.Certificate], bool]
+
+
+_RULES: Final = (
+    _Rule("a validity period that covers today", "a validity period that covers today", _is_current),
+    _Rule(
+        "the Basic Constraints of a signer rather than a certificate authority",
+        "the Basic Constraints of a signer, not of an authority",
+        _is_end_entity,
+    ),
+    _Rule(
         "the Authority Key Identifier extension",
+        "the extension Authority Key Identifier",
         lambda own: bool(_extensions(own, x509.AuthorityKeyIdentifier)),
     ),
-    ("the Key Usage extension with digitalSignature and without keyCertSign", _may_sign),
-    (
+    _Rule(
+        "the Key Usage extension with digitalSignature and without keyCertSign",
+        "the extension Key Usage with digitalSignature and without keyCertSign",
+        _may_sign,
+    ),
+    _Rule(
         "the Extended Key Usage extension with emailProtection, documentSigning or C2PA claim signing",
+        "the extension Extended Key Usage with emailProtection, documentSigning or C2PA claim signing",
         _has_purpose,
     ),
-    (
+    _Rule(
         f"a supported key (P-256, P-384, P-521, Ed25519, or RSA with at least {RSA_BITS_MIN} bits)",
+        f"a key of P-256, P-384, P-521, Ed25519, or RSA from {RSA_BITS_MIN} bits",
         lambda own: algorithm_of(own) is not None,
     ),
 )
-"""The requirements on a signer's certificate, as (description for messages, test)."""
 
 
 def _check_order(chain: Sequence[x509.Certificate], source: str) -> None:
