@@ -246,16 +246,16 @@ PRESETS = {
 }
 
 PAPER_DEVIATIONS = (
-    "upsampling: the strides in the text give 28x28; 4x4 kernels, stride 2, padding 1 give 32x32",
-    "generator loss: Algorithm 1 has the wrong sign; the non-saturating loss is minimised",
-    "smoothed labels: Algorithm 1 ignores them; real ~ U(.9, 1), fake ~ U(0, .1) for D, 1 for G",
-    "initialisation: not given; normal(0, .02) as in DCGAN",
-    "attention: no place is given; at 8x8 and 16x16 as in SAGAN, with a learned gate and unscaled scores",
-    "optimiser: no values are given; Adam with learning rate .0002 and betas .5 and .999, as in DCGAN",
-    "noise: Algorithm 1 draws it anew for the generator's update; both updates use the same images here",
-    "clustering: Algorithm 2 clusters the real images; the synthetic ones are clustered here",
-    "mining: Algorithm 3's string omits the previous hash; the header here contains it",
-    "data: the length of an epoch is CelebA's 202,599 images whatever the set at hand",
+    "upsampling: the paper's strides would produce 28x28 images, so we use 4x4 kernels with stride 2 and padding 1 to get 32x32",
+    "generator loss: the loss in Algorithm 1 has the wrong sign, so we minimise the non-saturating loss instead",
+    "smoothed labels: Algorithm 1 defines them but never uses them. We draw the discriminator's labels from U(0.9, 1) for real images and U(0, 0.1) for generated ones; the generator's target is 1",
+    "initialisation: the paper does not specify one, so we draw the weights from normal(0, 0.02), as DCGAN does",
+    "attention: the paper uses several heads, but does not say where the layer goes. We use SAGAN's layer at 8x8 and 16x16, with a single head, a learned gate and unscaled scores",
+    "optimiser: the paper does not specify Adam's parameters, so we use DCGAN's (a learning rate of 0.0002, and betas of 0.5 and 0.999)",
+    "noise: Algorithm 1 draws new noise for the generator's update, whereas we use the same generated images for both updates",
+    "clustering: Algorithm 2 clusters the real images, whereas we cluster the generated ones",
+    "mining: the string that Algorithm 3 hashes omits the previous block's hash, whereas our block header includes it",
+    "data: an epoch is always 202,599 images (the size of CelebA), whichever data set you train on",
 )
 
 
@@ -284,7 +284,7 @@ def slow_start_notice(config: TrainingConfig) -> str:
     return (
         f"{PPSA_PAPER.preset} needs about {PAPER_FIRST_FACES_IMAGES:,} images before rough faces appear"
         f"{too_short if config.total_images < PAPER_FIRST_FACES_IMAGES else ''}. "
-        f"--preset {PPSA_PLUS.preset} learns from far fewer images"
+        f"--preset {PPSA_PLUS.preset} needs far fewer images"
     )
 
 

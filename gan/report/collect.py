@@ -61,7 +61,7 @@ ABLATION_FILE = "ablation.json"
 REAL_FACES = 64
 """Number of held-out faces that are shown next to the generated samples, in a grid of the same size."""
 REAL_COLUMNS = 8
-SAMPLES_CAPTION = "64 faces of the averaged generator, not hand-picked"
+SAMPLES_CAPTION = "64 faces from the averaged generator, not hand-picked"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -352,17 +352,26 @@ def _pictures(sources: Sources, evaluation: Path, parts: Sequence[SubmittedPart]
     run, batch = sources.run, sources.batch
     samples = sorted((run / SAMPLES).glob("*.png"))
     wanted = {
-        "first": (samples[0] if samples else None, "the same 64 latents after the first checkpoint"),
+        "first": (
+            samples[0] if samples else None,
+            "faces from the same 64 latent vectors at the first checkpoint",
+        ),
         "samples": (samples[-1] if samples else None, SAMPLES_CAPTION),
-        "losses": (run / LOSSES_FILE, "losses and scores over images seen"),
-        "roc": (evaluation / ROC_FILE, "the discriminator on held-out people and fresh fakes"),
+        "losses": (run / LOSSES_FILE, "losses and scores, plotted against the number of images seen"),
+        "roc": (
+            evaluation / ROC_FILE,
+            "the discriminator's ROC curve for held-out people and newly generated faces",
+        ),
         "levels": (evaluation / PIXELS_FILE, "colour levels in generated and held-out faces"),
     }
     if batch is not None:
         clusters = batch / CLUSTERING_FOLDER
         wanted |= {
-            "scatter": (clusters / SCATTER_FILE, "generated faces on their first two principal components"),
-            "sizes": (clusters / HISTOGRAM_FILE, "sizes of the clusters"),
+            "scatter": (
+                clusters / SCATTER_FILE,
+                "generated faces, plotted by their first two principal components",
+            ),
+            "sizes": (clusters / HISTOGRAM_FILE, "cluster sizes"),
             "medoids": (clusters / MEDOIDS_FILE, "the face nearest to each centroid"),
         }
     from_files = {

@@ -57,31 +57,34 @@ def rows(mined: MinedBlocks, *, statements: int, heights: Sequence[int]) -> tupl
     paper_hashes = PAPER_IMAGES * HEX**PAPER_ZERO_DIGITS
     slowest = max(mined.block_seconds) * 1000
     lines = [
-        ("search", mined.searcher),
-        ("difficulty", f"{mined.zero_digits} leading zero hex digits: {expected:,} hashes expected a block"),
-        ("blocks mined for this page", f"{len(mined.block_seconds)}, each on the one before"),
-        ("hashes", f"{mined.hashes:,}: {mined.hashes / len(mined.block_seconds):,.0f} a block"),
+        ("mining backend", mined.searcher),
+        (
+            "difficulty",
+            f"{mined.zero_digits} leading zero hex digits, or {expected:,} hashes per block on average",
+        ),
+        ("blocks mined for this report", f"{len(mined.block_seconds)}, each building on the previous one"),
+        ("hashes", f"{mined.hashes:,} in total, {mined.hashes / len(mined.block_seconds):,.0f} per block"),
         (
             "time",
-            f"{mined.seconds:.2f} s: {mined.seconds * 1000 / len(mined.block_seconds):.1f} ms a block, {slowest:.0f} the longest",
+            f"{mined.seconds:.2f} s in total, {mined.seconds * 1000 / len(mined.block_seconds):.1f} ms per block (slowest: {slowest:.0f} ms)",
         ),
-        ("hash rate", f"{rate / 1e6:.2f} million a second of processor time"),
+        ("hash rate", f"{rate / 1e6:.2f} million hashes per second of processor time"),
     ]
     if statements:
         where = f", included in {_heights(heights)}" if heights else ", not on a chain yet"
         lines.append(("this run's batch", f"{statements} statement{'s' * (statements != 1)}{where}"))
     lines += [
         (
-            "as the paper mines, a block for each of 202,599 images",
-            f"{paper_hashes:.3g} hashes: {_duration(paper_hashes / rate)} at the rate above",
+            "202,599 images, one block each (as in the paper)",
+            f"{paper_hashes:.3g} hashes, which would take {_duration(paper_hashes / rate)} at the rate above",
         ),
         (
-            "as registered here, 202,599 images in one batch",
-            f"{-(-PAPER_IMAGES // mined.images_per_statement)} statements, each of at most {mined.images_per_statement:,} images",
+            "202,599 images in one batch (as in facechain)",
+            f"{-(-PAPER_IMAGES // mined.images_per_statement)} statements of up to {mined.images_per_statement:,} images each",
         ),
         (
-            "what 1 h 14 min would take",
-            f"{paper_hashes / PAPER_SECONDS / 1e6:.2f} million hashes a second; the text also says that a subset was mined",
+            "hash rate needed for the paper's 1 h 14 min",
+            f"{paper_hashes / PAPER_SECONDS / 1e6:.2f} million hashes per second, although the paper also says that a subset was mined",
         ),
     ]
     return tuple(lines)

@@ -35,14 +35,14 @@ from .tables import (
 TEMPLATE = "report.html"
 NOT_MEASURED = "not measured"
 SECTIONS = (
-    ("statements", "The paper's statements, and this run"),
-    ("checklist", "The paper's figures and tables, one by one"),
+    ("statements", "The paper's claims compared with this run"),
+    ("checklist", "Checklist of the paper's figures and tables"),
     ("faces", "Faces"),
     ("training", "Training and its cost"),
     ("measured", "Distances in feature space"),
     ("discriminator", "The discriminator's confusion matrix"),
     ("pixels", "Pixels"),
-    ("others", "What others published"),
+    ("others", "Results published by others"),
     ("speed", "Speed"),
     ("clusters", "Clusters"),
     ("ablation", "Ablation"),
@@ -131,26 +131,26 @@ def _figures(pattern: str, gathered: ReportData) -> Iterator[str]:
     match pattern:
         case "discriminator" if results := judgement_of(evaluation):
             yield from (f"{name} {results[name]['value']}" for name in ("accuracy", "precision", "recall"))
-            yield f"F1 {results['f1']}, area {results['auc']['value']}"
+            yield f"F1 {results['f1']}, AUC {results['auc']['value']}"
         case "training" if cost := gathered.cost:
-            yield f"{cost.images:,} images in {cost.hours:.2f} h, {cost.images_per_second:,.0f} a second"
+            yield f"{cost.images:,} images in {cost.hours:.2f} h, {cost.images_per_second:,.0f} per second"
         case "codec" if codec := codec_of(evaluation):
             yield (
-                f"PNG: {codec['png_encode_ms']} ms to encode, {codec['png_decode_ms']} ms to decode; commitment "
-                f"{codec['commit_ms']} ms an image"
+                f"PNG: {codec['png_encode_ms']} ms to encode, {codec['png_decode_ms']} ms to decode; commitment: "
+                f"{codec['commit_ms']} ms per image"
             )
         case "mining" if mined := gathered.mined:
             each = mined.seconds * 1000 / len(mined.block_seconds)
-            yield f"{each:.1f} ms a block at {mined.zero_digits} zeros, {mined.hashes_per_second / 1e6:.2f} million hashes/s"
+            yield f"{each:.1f} ms per block with {mined.zero_digits} leading zeros, {mined.hashes_per_second / 1e6:.2f} million hashes/s"
         case "clustering" if timing := gathered.clustered:
-            yield f"{timing.images:,} images into {timing.clusters} in {timing.seconds:.2f} s ({timing.processor_seconds:.2f} s of processor time)"
+            yield f"{timing.images:,} images into {timing.clusters} clusters in {timing.seconds:.2f} s ({timing.processor_seconds:.2f} s of processor time)"
         case "privacy" if (record := gathered.stage(StageType.PRIVACY)) and record.name:
             yield record.name
         case "expression" if gathered.expressions:
-            yield f"predicted of {gathered.expressions.n} faces: see Expression"
+            yield f"predicted for {gathered.expressions.n} faces; see the Expression section"
         case "speed":
             for item in list_of(evaluation, "speed"):
-                yield f"{item['latency_ms']} ms a call of {item['batch']} ({item['images_per_second']:,} images/s)"
+                yield f"{item['latency_ms']} ms for a batch of {item['batch']} ({item['images_per_second']:,} images/s)"
         case _:
             yield from (
                 show_measure(item) for item in measures_of(evaluation) if fnmatchcase(item["name"], pattern)

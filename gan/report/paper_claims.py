@@ -30,7 +30,7 @@ CLAIMS: Final = (
     ),
     PaperClaim(
         topic="Fréchet distance",
-        paper="35.50, called the state of the art",
+        paper="35.50, described as the state of the art",
         remark="SNGAN scores 5.71 and diffusion GANs 1.69 on CelebA at 64x64. The paper does not state the "
         "number of images, the resizing method or the weights, and its formula is missing a square. "
         "Distances measured with a different feature network are not comparable.",
@@ -46,7 +46,7 @@ CLAIMS: Final = (
     PaperClaim(
         topic="The discriminator's accuracy, precision, recall and F1 (figure 8, table 4)",
         paper="accuracy .947, precision .948, recall .938, F1 .943; matrix 99,120 / 1,240 / 101,359 / 880",
-        remark="The matrix gives .9895, .9879, .9914 and .9897, not what is printed, and adds up to 202,599 "
+        remark="The paper's matrix gives .9895, .9879, .9914 and .9897 rather than the printed values, and adds up to 202,599 "
         "images as if all were real. If a discriminator recognises fakes so well, the generator is "
         "poor. This run's figures all come from one matrix.",
         figures=("discriminator",),
@@ -82,19 +82,19 @@ CLAIMS: Final = (
     ),
     PaperClaim(
         topic="Training",
-        paper="8 h 27 min, 200 images a second on an RTX 3090",
+        paper="8 h 27 min, 200 images per second on an RTX 3090",
         remark="At .77 GFLOP per image, that is 0.4% of the GPU's capacity, so loading the data was the "
         "bottleneck.",
         figures=("training",),
     ),
     PaperClaim(
         topic="Generation",
-        paper="24.8 ms an image",
-        remark="That is for one image at a time. In a larger batch, an image takes a fraction of that.",
+        paper="24.8 ms per image",
+        remark="The paper's figure is for one image at a time. In a larger batch, each image takes a fraction of that time.",
         figures=("speed",),
     ),
     PaperClaim(
-        topic="Clustering into 125",
+        topic="Clustering into 125 clusters",
         paper="32 min for 202,599 images",
         remark="The paper's algorithm clusters the real images; here the generated ones are clustered. "
         "Clusters group similar faces and do not anonymise anyone.",
@@ -102,7 +102,7 @@ CLAIMS: Final = (
     ),
     PaperClaim(
         topic="Mining",
-        paper="1 h 14 min at four zeros",
+        paper="1 h 14 min with four leading zeros",
         remark="For all images, that would be 3 million hashes per second, which the paper's code does not "
         "reach. The hashed string in the paper also omits the previous hash, so its blocks do not "
         "form a chain.",
@@ -116,7 +116,7 @@ CLAIMS: Final = (
     ),
     PaperClaim(
         topic="Seven expressions",
-        paper="described, no result",
+        paper="described, but no result is given",
         remark="CelebA has no expression labels, so accuracy on generated faces cannot be measured.",
         figures=("expression",),
     ),

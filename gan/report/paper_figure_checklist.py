@@ -70,9 +70,7 @@ CHECKLIST: Final = (
         part="beside",
         remark="photographs of real people, shown next to generated faces only if the operator asks for them",
     ),
-    ChecklistItem(
-        number="figure 5", subject="curves of the training losses", section="training", part="losses"
-    ),
+    ChecklistItem(number="figure 5", subject="training loss curves", section="training", part="losses"),
     ChecklistItem(number="figure 6", subject="grid of generated faces", section="faces", part="samples"),
     ChecklistItem(number="figure 7", subject="ROC curve, area .991", section="discriminator", part="roc"),
     ChecklistItem(
@@ -82,10 +80,12 @@ CHECKLIST: Final = (
         part="matrix",
         remark="the paper's matrix adds up to 202,599, as if no image were generated",
     ),
-    ChecklistItem(number="figure 9", subject="scatter of the clusters", section="clusters", part="scatter"),
+    ChecklistItem(
+        number="figure 9", subject="scatter plot of the clusters", section="clusters", part="scatter"
+    ),
     ChecklistItem(
         number="figure 10",
-        subject="blocks with their faces beside height and hash",
+        subject="blocks with their height, hash and faces",
         section="ledger",
         part="sheet",
         remark="also shown on the explorer's block page",
@@ -97,21 +97,21 @@ CHECKLIST: Final = (
         part="trail",
         remark="also shown on the explorer's image page; facechain audit checks it",
     ),
-    ChecklistItem(number="figure 12", subject="histograms of levels", section="pixels", part="levels"),
+    ChecklistItem(number="figure 12", subject="histograms of colour levels", section="pixels", part="levels"),
     ChecklistItem(number="table 3", subject="FID and Inception score", section="measured", part="distances"),
     ChecklistItem(
         number="table 3",
         subject="comparison with other models (StyleGAN 44.11, ProGAN 45.42)",
         section="others",
         part="others",
-        remark="figures that others published, with their source; only this run is measured here",
+        remark="published figures are quoted with their sources; only this run was measured",
     ),
     ChecklistItem(
         number="table 4",
         subject="accuracy, precision, recall and F1",
         section="discriminator",
         part="matrix",
-        remark="all from the one matrix",
+        remark="all computed from the same confusion matrix",
     ),
     ChecklistItem(
         number="table 5", subject="training: 30 epochs, 8 h 27 min", section="training", part="cost"
@@ -125,31 +125,31 @@ CHECKLIST: Final = (
     ),
     ChecklistItem(
         number="table 5",
-        subject="time for an image, 24.8 ms",
+        subject="time per image, 24.8 ms",
         section="speed",
         part="speed",
-        remark="for several batch sizes",
+        remark="measured for several batch sizes",
     ),
     ChecklistItem(
         number="table 5",
         subject="times to encode and decode, 11.6 and 18.2 ms",
         section="speed",
         part="codec",
-        remark="the method has no encoder, so the PNG and commitment times are shown under their own names",
+        remark="the method has no encoder, so the times for PNG coding and the commitment are shown instead",
     ),
     ChecklistItem(
         number="table 5",
         subject="clustering of 202,599 images, 32 min",
         section="clusters",
         part="clustering",
-        remark="for this run's batch, clustered once more",
+        remark="measured by clustering this run's batch again",
     ),
     ChecklistItem(
         number="table 5",
-        subject="mining, four zeros, 1 h 14 min",
+        subject="mining with four leading zeros, 1 h 14 min",
         section="mining",
         part="mining",
-        remark="hash rate, difficulty, blocks and time of this machine",
+        remark="hash rate, difficulty, number of blocks and time, measured on this machine",
     ),
     ChecklistItem(number="table 6", subject="moments of the histograms", section="pixels", part="pixels"),
     ChecklistItem(
@@ -166,13 +166,13 @@ CHECKLIST: Final = (
         section="clusters",
         part="medoids",
     ),
-    ChecklistItem(number="section 4.3", subject="sizes of the clusters", section="clusters", part="sizes"),
+    ChecklistItem(number="section 4.3", subject="cluster sizes", section="clusters", part="sizes"),
     ChecklistItem(
         number="section 6",
-        subject="ablation, in prose",
+        subject="ablation, described only in the text",
         section="ablation",
         part="ablation",
-        remark="trained with several seeds",
+        remark="each variant is trained with several seeds",
     ),
     ChecklistItem(number=BY_SUBJECT, subject="privacy, anonymity", section="privacy", part="privacy"),
     ChecklistItem(
@@ -180,7 +180,7 @@ CHECKLIST: Final = (
         subject="seven expressions",
         section="expression",
         part="expression",
-        remark="shares that a classifier predicts; an accuracy cannot be answered without labels",
+        remark="the share of each expression as predicted by a classifier; accuracy cannot be measured without labels",
     ),
 )
 

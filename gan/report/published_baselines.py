@@ -21,8 +21,12 @@ class PublishedResult:
 
 PUBLISHED: Final = (
     PublishedResult(model="PPSA-GAN", data="CelebA 32", fid="35.50", score="13.99", source="the paper"),
-    PublishedResult(model="StyleGAN", data="as the paper has it", fid="44.11", score="", source="the paper"),
-    PublishedResult(model="ProGAN", data="as the paper has it", fid="45.42", score="", source="the paper"),
+    PublishedResult(
+        model="StyleGAN", data="as reported in the paper", fid="44.11", score="", source="the paper"
+    ),
+    PublishedResult(
+        model="ProGAN", data="as reported in the paper", fid="45.42", score="", source="the paper"
+    ),
     PublishedResult(
         model="SNGAN", data="CelebA 64", fid="5.71 ± .02", score="2.68", source="kwotsin/mimicry, README"
     ),

@@ -117,7 +117,7 @@ def matrix_rows(judgement: Mapping[str, Any]) -> tuple[MatrixRow, ...]:
     rows = []
     for truth, key, of in (
         ("held-out people", "real", "held_out_real"),
-        ("fresh fakes", "fake", "fresh_fakes"),
+        ("newly generated faces", "fake", "fresh_fakes"),
     ):
         counts = judgement["confusion"][key]
         whole = max(int(judgement[of]), 1)

@@ -19,14 +19,12 @@ def test_what_the_papers_hour_would_have_taken_follows_from_its_zeros() -> None:
     assert mined.hashes_per_second == 2_000_000
     told = dict(rows(mined, statements=5, heights=(8, 9, 9)))
     assert told["this run's batch"] == "5 statements, included in 2 blocks, 8 to 9"
-    assert told["as the paper mines, a block for each of 202,599 images"].startswith(
-        "1.33e+10 hashes: 1 h 51 min"
+    assert told["202,599 images, one block each (as in the paper)"].startswith(
+        "1.33e+10 hashes, which would take 1 h 51 min"
     )
-    assert told["what 1 h 14 min would take"].startswith("2.99 million hashes a second")
-    assert told["time"] == "6.00 s: 3000.0 ms a block, 4000 the longest"
-    assert told["as registered here, 202,599 images in one batch"].startswith(
-        "21 statements, each of at most 10,000"
-    )
+    assert told["hash rate needed for the paper's 1 h 14 min"].startswith("2.99 million hashes per second")
+    assert told["time"] == "6.00 s in total, 3000.0 ms per block (slowest: 4000 ms)"
+    assert told["202,599 images in one batch (as in facechain)"].startswith("21 statements of up to 10,000")
 
 
 def test_a_batch_without_a_receipt_has_no_blocks() -> None:

@@ -102,7 +102,7 @@ def test_the_page_holds_everything_and_fetches_nothing(everything: dict[str, Pat
     assert STATEMENTS["training"] in page.text
     assert f"{STATEMENTS['part']}, block 9 (confirmed)" in page.text
     assert "fd_some_network" in page.text
-    assert "2, each on the one before" in page.text
+    assert "2, each building on" in page.text
     assert HOSTILE_NAME in page.text  # escaped in the file, and so a word and not a tag
     assert "uaci" in page.text
     measured = json.loads((everything["evaluation"] / "evaluation.json").read_text())
