@@ -144,7 +144,7 @@ def _unseen_gpu_error() -> GpuUnavailableError:
 
 @cache
 def _warn_once_of_unseen_gpu() -> None:
-    _log.warning("warning: computing on the CPU, because %s", _unseen_gpu_error())
+    _log.warning("warning: running on the CPU, because %s", _unseen_gpu_error())
 
 
 def _first_working_gpu(first: int) -> torch.device | None:

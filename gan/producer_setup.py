@@ -76,7 +76,9 @@ class ProducerSetup:
         if self.options.publish_model and not description.options.publish_model:
             self.on_message("--publish-model has no effect, because this generator is built in")
         if description.options.first != self.options.first:
-            self.on_message(f"using --first {description.options.first}, where the next person begins")
+            self.on_message(
+                f"using --first {description.options.first}, which is where the next person's images begin"
+            )
         stopped = stopped_description(out)
         description = description.with_filter_rules_of(stopped)
         return description.with_fitted_micro_batch(stopped) if self.fits_micro_batch else description

@@ -183,7 +183,7 @@ def read_attributes(data: Path, faces: FaceSet) -> Floats:
     if np.isnan(attributes).all(axis=0).any():
         raise DatasetError(
             f"{data} is missing attribute labels for its faces",
-            advice=f"add a {LABELS_NAME} with the columns file, {', '.join(COLUMNS)}, and fill in 0 or 1 for "
+            advice=f"add a {LABELS_NAME} with the columns file, {', '.join(COLUMNS)}, then fill in 0 or 1 for "
             "some of the faces",
         )
     return attributes

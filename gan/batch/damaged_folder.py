@@ -95,7 +95,9 @@ class DamagedFolder:
         whether the batch is public.
         """
         if marks:
-            raise self._refusal("--mark produces different files on every run", "restore it from a backup")
+            raise self._refusal(
+                "--mark produces different files on every run", "restore the folder from a backup"
+            )
         was_public = (self.path / PERCEPTUAL_FILE).exists()
         if was_public != public:
             raise self._refusal(
@@ -109,7 +111,7 @@ class DamagedFolder:
             return self.seed
         if self.seed_commitment is not None and (kept := seeds.private_seed(self.seed_commitment)):
             return kept
-        raise self._refusal("its seed was not found", "pass the original --seed")
+        raise self._refusal("the batch's seed was not found", "pass the original --seed")
 
     @contextmanager
     def repairing(self, store: ImageStore | None) -> Iterator[Path]:

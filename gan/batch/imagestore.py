@@ -92,7 +92,7 @@ class ImageStore:
         except Exception as error:  # each storage library has its own errors for credentials and connections
             raise ImageStoreError(
                 f"cannot reach the image store {self.url}: {error}",
-                advice="check its address and credentials",
+                advice="check the store's URL and your credentials",
             ).with_values(got=f"{self.url}: {error}") from error
 
     def put(self, data: bytes) -> bytes:

@@ -56,7 +56,7 @@ from .unfinished_run import UnfinishedRun, open_run, stopped_description, unfini
 
 NAMES_SHOWN: Final = 10
 PRIVATE_SEED: Final = (
-    "a private batch has this seed. A public batch would reveal it, allowing anyone to generate the "
+    "a private batch has this seed. A public batch would reveal the seed, allowing anyone to generate the "
     "private images"
 )
 
@@ -311,7 +311,7 @@ class BatchProducer:
         except OSError as error:
             self.warn(
                 f"{omitted}. They cannot be kept in {self.names_folder} ({error.strerror}), so keep "
-                f"{folder.path}, which has them"
+                f"{folder.path}, which contains them"
             )
             return None
         self.on_message(f"{omitted}. They are saved in {path}")

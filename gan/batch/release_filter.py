@@ -389,7 +389,7 @@ def check_calibration_faces(
     shared = (set(training.identities) & set(held_out.identities)) - {""}
     if shared:
         raise FilterError(
-            f"{len(shared)} people appear in both the training faces and the held-out faces"
+            f"some people appear in both the training faces and the held-out faces ({len(shared)} in total)"
         ).with_values(expected="none", got=str(len(shared)))
     pairs = len(training) * len(held_out) if pairs is None else pairs
     if pairs * rate < 1:

@@ -101,7 +101,7 @@ class RoundsFolder:
             except BlockingIOError:
                 raise BatchFolderError(
                     f"another producer is already using {self.path}",
-                    advice="stop it, or choose another --out",
+                    advice="stop that producer, or choose another --out",
                 ) from None
             if not state.exists():
                 self.save_delivered(0)

@@ -192,11 +192,11 @@ class _Collector:
         remain = f"only {len(self.indices)} of {self.candidates} candidates remain"
         expected = f"{count} of at most {self.candidates} candidates"
         if len(self.blank) == self.candidates:
-            return FilterError("every image is blank", advice="check the program that made them")
+            return FilterError("every image is blank", advice="check the program that made the images")
         if self.duplicates > self.rejected:
             return FilterError(
                 f"the generator produces too many duplicates: {remain} after removing them",
-                advice="check that its images depend on its input, or train it further",
+                advice="check that the generator's output depends on its input, or train it further",
             ).with_values(expected=expected, got=str(len(self.indices)))
         advice = "the generator may have memorised its training set: do not release it"
         if self._per_person > 1:

@@ -65,7 +65,7 @@ class ClusteringOptions(FeatureOptions):
         """Raise `ConfigError` if there are fewer images than clusters."""
         if images < self.clusters:
             raise ConfigError(
-                f"there are more clusters than images ({self.clusters} for {images})",
+                f"there are more clusters than images ({self.clusters} versus {images})",
                 advice="lower --clusters or generate more images",
             ).with_values(expected=f"at most {images} clusters", got=str(self.clusters))
 
@@ -188,7 +188,7 @@ def cluster_features(
     labels, centroids = treat_small(labels, centroids, least=options.k_min_cluster_size)
     if not len(centroids):
         raise ConfigError(
-            f"every cluster is withheld, because none of the {count} has at least "
+            f"every cluster is withheld, because none of the {count} clusters has at least "
             f"{options.k_min_cluster_size} faces",
             advice="lower --k-min-cluster-size or --clusters",
         ).with_values(

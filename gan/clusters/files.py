@@ -116,7 +116,7 @@ def _umap(points: Floats, random_state: int) -> Floats:
         import umap
     except ImportError as error:
         raise MissingPackageError(
-            f"UMAP is not installed ({error})", advice=Step("leave --umap out, or ", install_advice("umap"))
+            f"UMAP is not installed ({error})", advice=Step("omit --umap, or ", install_advice("umap"))
         ) from error
     neighbours = max(2, min(UMAP_NEIGHBOURS, len(points) - 1))
     embedding = umap.UMAP(n_neighbors=neighbours, random_state=random_state, n_jobs=1)

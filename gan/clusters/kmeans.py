@@ -88,7 +88,7 @@ def _faiss(points: Floats, clusters: int, random_state: int) -> Floats:
     except ImportError as error:
         raise MissingPackageError(
             f"the faiss backend is not installed ({error})",
-            advice=Step("leave --cluster-backend out, or ", install_advice("faiss")),
+            advice=Step("omit --cluster-backend, or ", install_advice("faiss")),
         ) from error
     draw = np.random.Generator(np.random.Philox(random_state))
     most = min(len(points), clusters * FAISS_POINTS_PER_CLUSTER)

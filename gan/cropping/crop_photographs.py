@@ -178,7 +178,7 @@ class _Cropper:
             if self._folder.has(crop.name):
                 raise TargetExistsError(
                     f"{self._folder.path / crop.name} was cropped from a different photograph with the same name",
-                    advice="delete it, rename the photograph, or choose another --out",
+                    advice="delete that crop, rename the photograph, or choose another --out",
                 )
         # This is logged first, so that no line refers to the old crops once their names are used again.
         self._folder.add(replace(earlier, sha256="", crops=(), dropped=(), originals=()))
@@ -318,7 +318,7 @@ def _warnings(
     crops, names = folder.crops(), set(listed.names)
     if made_again:
         yield (
-            "some crops that you had deleted were created again because the photograph has changed: "
+            "some crops that you had deleted were created again because their source photograph has changed: "
             f"{', '.join(made_again)}. Check their names, or delete them again if they must not be used for training"
         )
     if listed.people_source is PeopleSource.GUESS and any(listed.identities):

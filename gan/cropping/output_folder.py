@@ -177,7 +177,7 @@ class CropFolder(ResultFolder):
         if table is None:
             raise TargetExistsError(
                 f"{self.path / LABELS_NAME} no longer has its `file` and `identity` columns",
-                advice="restore them, or delete the table so that it is created again",
+                advice="restore those columns, or delete the table so that it is created again",
             )
         rows = list(table)
         if split := split_cell_lines(rows, COLUMNS[1:2]):  # writing the table again would hide the mistake

@@ -156,8 +156,8 @@ class IdentityResolver:
             )
         if disputed:
             self._census.remarks.append(
-                f"{file.path} assigns a different person to an already listed image in {len(disputed):,} of "
-                f"its rows, starting at line {disputed[0]}; the last row for each image is used"
+                f"in {len(disputed):,} of its rows, starting at line {disputed[0]}, {file.path} lists an image "
+                "again with a different person; the last row for each image is used"
             )
         return {image: who for image, who in identities.items() if who}
 

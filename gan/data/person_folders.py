@@ -186,4 +186,4 @@ def _evidence(folders: list[PurePosixPath], *, is_guess: bool) -> Iterator[str]:
     branches = {tuple(filter(may_be_person, folder.parent.parts)): folder for folder in folders}
     if not is_guess and len(branches) > 1:
         first, second, *_ = branches.values()
-        yield f"{first} and {second} have different parent folders, which may be the actual people"
+        yield f"{first} and {second} have different parent folders, and those parent folders may be the ones that represent people"

@@ -29,7 +29,7 @@ from .reading_rules import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - part 
 LIST_FILE: Final = Path("operator-only", "training-images.bin")
 _FORMAT: Final = b"facechain-training-images-1\n"
 _HASH_BYTES: Final = 16
-_ADVICE: Final = "Resized and re-encoded copies are not recognised. Pass --reference the same files that you used for `train`"
+_ADVICE: Final = "Resized and re-encoded copies are not recognised. For --reference, use the same files that you used for `train`"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

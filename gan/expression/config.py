@@ -65,13 +65,13 @@ class ClassifierConfig:
     def __post_init__(self) -> None:
         if not self.crop <= self.view <= MAX_ENLARGED:
             raise ConfigError(
-                f"enlarged must be 0 or from {self.crop} to {MAX_ENLARGED}, not {self.enlarged}"
+                f"enlarged must be 0 or between {self.crop} and {MAX_ENLARGED}, not {self.enlarged}"
             ).with_values(expected=f"0, or crop..{MAX_ENLARGED}", got=str(self.enlarged))
         if self.trunk is Trunk.RESNET18 and (
             self.stem != RESNET_WIDTHS[0] or self.widths != RESNET_WIDTHS[: len(self.widths)]
         ):
             raise ConfigError(
-                f"ResNet-18 needs stem {RESNET_WIDTHS[0]} and widths that start like {RESNET_WIDTHS}, not "
+                f"ResNet-18 requires a stem of {RESNET_WIDTHS[0]} and widths that are a prefix of {RESNET_WIDTHS}, not "
                 f"{self.stem} and {self.widths}"
             ).with_values(
                 expected=f"{RESNET_WIDTHS[0]} and the first of {RESNET_WIDTHS}",
@@ -79,7 +79,7 @@ class ClassifierConfig:
             )
         if not MIN_CROP <= self.crop <= self.resolution <= MAX_RESOLUTION:
             raise ConfigError(
-                f"the sides must satisfy {MIN_CROP} <= crop ({self.crop}) <= resolution ({self.resolution}) "
+                f"the image sizes must satisfy {MIN_CROP} <= crop ({self.crop}) <= resolution ({self.resolution}) "
                 f"<= {MAX_RESOLUTION}"
             ).with_values(
                 expected=f"{MIN_CROP} <= crop <= resolution <= {MAX_RESOLUTION}",
@@ -88,7 +88,7 @@ class ClassifierConfig:
         channels = (self.stem, *self.widths, self.features, self.module, self.hidden)
         if not self.widths or not all(1 <= width <= MAX_WIDTH for width in channels):
             raise ConfigError(
-                f"the widths of the classifier must be from 1 to {MAX_WIDTH}, not {channels}"
+                f"the classifier's layer widths must be between 1 and {MAX_WIDTH}, not {channels}"
             ).with_values(expected=f"1..{MAX_WIDTH}", got=str(channels))
         if not 0.0 <= self.dropout < 1.0:
             raise ConfigError(f"dropout must be at least 0 and below 1, not {self.dropout}").with_values(
@@ -96,7 +96,7 @@ class ClassifierConfig:
             )
         if self.last_side < 2:
             raise ConfigError(
-                f"the widths {self.widths} need too many halvings for an input side of {self.view}"
+                f"an input size of {self.view} is too small for the widths {self.widths}, which halve it too many times"
             ).with_values(expected="a side of at least 2 before the pooling", got=str(self.widths))
 
     @property

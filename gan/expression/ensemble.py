@@ -25,12 +25,15 @@ def join_classifiers(paths: Sequence[Path], out: Path, *, small: bool = False) -
             `out` is one of the inputs.
     """
     if len(paths) < 2:
-        raise ConfigError(f"at least 2 classifiers are needed to join, not {len(paths)}").with_values(
+        raise ConfigError(f"joining requires at least 2 classifiers, not {len(paths)}").with_values(
             expected="at least 2", got=str(len(paths))
         )
     first, *others = parts = [load_classifier(path) for path in paths]
     if out.exists() and any(out.samefile(part.path) for part in parts):
-        raise ConfigError(f"{out} is one of the classifiers to join", advice="choose another --out")
+        raise ConfigError(
+            f"the output file {out} is also one of the classifiers being joined",
+            advice="choose another --out",
+        )
     for other in others:
         other.require_data(first.training_digest, of=str(first.path))
         first.module.join(other.module)

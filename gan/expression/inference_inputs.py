@@ -65,7 +65,7 @@ def framing_warning(faces: LabelledFaces) -> str | None:
         return None
     which = "the image" if len(faces.images) == 1 else f"about {share:.0%} of the images"
     return (
-        f"a face does not seem to fill the frame in {which}, so the predictions may be meaningless. The "
+        f"no face seems to fill the frame in {which}, so the predictions may be meaningless. The "
         "classifier does not detect faces, so crop the photographs first with `facechain crop PHOTOS --out FACES`"
     )
 

@@ -177,7 +177,7 @@ class LabelResolver:
             if rows is None:
                 raise DatasetError(
                     f"{file.path} is not a table of expressions: it starts with {first_line(file)[:80]!r}",
-                    advice="it needs a `file` column and a `name` or `label` column",
+                    advice="the table needs a `file` column and a `name` or `label` column",
                 ).with_values(expected="columns file and name or label", got=first_line(file))
             values = {row.value(FILE_COLUMNS): row_label(file, row) for row in rows}
             self._tables.append(TableValues(folder=file.path[: -len(name)], values=values))

@@ -91,7 +91,7 @@ class ExpressionClassifier(nn.Module):
         count = len(self.members) + len(other.members)
         if count > MAX_MEMBERS:
             raise ConfigError(
-                f"one classifier can have at most {MAX_MEMBERS} networks, not {count}"
+                f"a classifier can contain at most {MAX_MEMBERS} networks, not {count}"
             ).with_values(expected=f"at most {MAX_MEMBERS}", got=str(count))
         self.partners.extend(other.members)
         other.partners = nn.ModuleList()

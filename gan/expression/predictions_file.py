@@ -197,7 +197,7 @@ def _check_images(path: Path, images: Sequence[ImageExpression], file_hashes: Se
     for image, expected in zip(images, file_hashes, strict=True):
         if image.file_hash != expected:
             raise DatasetError(
-                f"{path} describes a different {image.name}: its SHA-256 does not match"
+                f"{path} describes a different {image.name}: the recorded SHA-256 does not match the image"
             ).with_values(expected=expected.hex(), got=image.file_hash.hex())
 
 

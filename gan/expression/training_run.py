@@ -95,8 +95,8 @@ class ExpressionRun:
         for part, usage in ((self.training, TRAINING), (self.selection, SELECTION)):
             if len(part) == 0:
                 raise DatasetError(
-                    f"the data set has no images for {usage}, only {faces.usage_counts()}",
-                    advice=f"add a labels.csv with the usages {TRAINING} and {SELECTION}",
+                    f"the data set has no images with the usage {usage}; it has only {faces.usage_counts()}",
+                    advice=f"add a labels.csv whose `usage` column includes both {TRAINING} and {SELECTION}",
                 ).with_values(
                     expected=f"a labels.csv with usage {TRAINING} and {SELECTION}",
                     got=str(faces.usage_counts()),

@@ -221,7 +221,7 @@ def portrait_options_for(loaded: object, given: PortraitOptions | None) -> Portr
         return given or PortraitOptions()
     if given not in {None, PortraitOptions()}:
         raise ConfigError(
-            "only a portrait generator can generate a specific kind of person, or several images of the "
+            "only a portrait generator can produce a specific kind of person, or several images of the "
             "same person",
             advice="use --generator portraits, or omit --with, --per-person and --variety",
         )

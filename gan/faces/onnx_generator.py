@@ -72,7 +72,7 @@ _CUDA_TOO_NEW: Final = {
     ),
     "no kernel image is available": (
         "this build's CUDA version does not support the GPU",
-        "install a build that does (CUDA 13 needs Turing or later)",
+        "install a build that supports this GPU (CUDA 13 needs Turing or later)",
     ),
 }
 """What CUDA says about a driver or a card that is older than it supports, with a plain reason and advice."""

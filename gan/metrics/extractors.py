@@ -296,7 +296,7 @@ def _cached_inception() -> Path:
         raise ConfigError(
             f"the canonical Inception weights are not at {path}, and facechain does not download them",
             advice=f"download {INCEPTION_URL} and pass it with --inception-weights PATH, or use --network "
-            f"{INCEPTION_TORCHVISION}, whose figures are reported under their own names",
+            f"{INCEPTION_TORCHVISION}, whose results are reported under different metric names",
         )
     return path
 

@@ -96,7 +96,7 @@ def check_out_folder(folder: Path, loaded: AnyGenerator) -> None:
     """Raise `ReportError` if an evaluation of `loaded` in `folder` would replace the records of another generator."""
     if (folder / SAFETENSORS_FILE).is_file() and file_digest(find_generator(folder)) != loaded.digest:
         raise ReportError(
-            f"{folder} contains a different generator from {loaded.path}, and the evaluation would replace "
+            f"{folder} contains a generator other than {loaded.path}, and the evaluation would replace "
             "its records",
             advice="choose another --out",
         )

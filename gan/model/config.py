@@ -232,9 +232,9 @@ class PrivacyConfig:
     def __post_init__(self) -> None:
         if not self.active:
             if self.epsilon:
-                raise ConfigError("a privacy budget needs privacy.unit to be image or identity").with_values(
-                    expected="image or identity for a budget", got="none"
-                )
+                raise ConfigError(
+                    "a privacy budget requires privacy.unit to be image or identity"
+                ).with_values(expected="image or identity for a budget", got="none")
             return
         for name, least, most in PRIVACY_RANGES:
             value = getattr(self, name)
@@ -331,13 +331,15 @@ class TrainingConfig:
             ).with_values(expected="loss.single_pass=true, and both penalties 0", got=str(self.loss))
         if self.generator.resolution != self.discriminator.resolution:
             raise ConfigError(
-                f"generator and discriminator differ in resolution: {self.generator.resolution} and "
+                f"the generator and the discriminator have different resolutions: {self.generator.resolution} and "
                 f"{self.discriminator.resolution}"
             ).with_values(expected=str(self.generator.resolution), got=str(self.discriminator.resolution))
 
     def _check_matching(self) -> None:
         if self.grey and not self.adapt:
-            raise ConfigError("grey=true works only in an adaptation", advice="use --preset ppsa-adapt")
+            raise ConfigError(
+                "grey=true can be used only when adapting a generator", advice="use --preset ppsa-adapt"
+            )
         if not self.matching_side and not self.adapt:
             return
         if not MIN_MATCHING_SIDE <= self.matching_side <= MAX_MATCHING_SIDE:
@@ -349,7 +351,7 @@ class TrainingConfig:
                 got=str(self.matching_side),
             )
         if self.shift:
-            raise ConfigError(f"shift must be 0 with a matching_side, not {self.shift}").with_values(
+            raise ConfigError(f"shift must be 0 when matching_side is set, not {self.shift}").with_values(
                 expected="0", got=str(self.shift)
             )
         if self.adapt and self.flip:

@@ -84,7 +84,7 @@ class PortraitRun(TrainingRun):
     def _make_trainer(self, config: TrainingConfig, device: Device, *, compiled: bool) -> Trainer:
         if len(self.training) < max(config.batch, FACES_MIN):
             raise DatasetError(
-                f"only {len(self.training)} usable photographs are left for training, fewer than a batch of "
+                f"only {len(self.training)} usable photographs are left for training, which is fewer than the batch size of "
                 f"{config.batch}"
             )
         labels, rows = self._labels, self._labels.rows_of(self.training)

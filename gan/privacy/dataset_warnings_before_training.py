@@ -59,7 +59,7 @@ def later_steps(run: TrainingRun, faces: FaceSet) -> Iterator[str]:
     )
     yield (
         f"do not change the data set ({faces.source}): "
-        f"privacy-report and produce --reference read it again{share}"
+        f"privacy-report and produce --reference will read it again{share}"
     )
     training, held_out = (len(np.unique(people_of(side))) for side in (run.training, run.held_out))
     if min(training, held_out) < MIN_PEOPLE:

@@ -335,7 +335,7 @@ def _chosen_portraits(folder: Path, about: Mapping[str, str], faces: FaceSet) ->
     if labels is None:
         raise PrivacyError(
             f"{folder} does not record which photographs it was trained on: {LABELS_FILE} is missing",
-            advice="run `facechain train --resume` on it to create that file again",
+            advice="run `facechain train --resume` on that folder to create that file again",
         )
     return labels.portraits(faces)
 

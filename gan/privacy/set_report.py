@@ -140,7 +140,7 @@ def open_set(path: Path, data: Path, sheet: Path, *, folders_are_people: bool | 
     ):
         if sheet.resolve().is_relative_to(place):
             raise ConfigError(
-                f"the sheet {sheet} shows real people, and in {place} it {harm}",
+                f"the sheet {sheet} shows real people, and if it were saved in {place}, it {harm}",
                 advice="choose another --sheet",
             )
     if real in images.parents or images in real.parents:

@@ -132,7 +132,7 @@ class StartingWeights:
 
 def _check_overlap(generator: LoadedGenerator, faces: FaceSet) -> Iterator[str]:
     unchecked = (
-        "could not check for overlap with the training images of {}, because {}. ε does not protect any "
+        "could not check for overlap with the training images of {}, because {}. The stated ε does not protect any "
         "image that is among them"
     )
     if (built_in := built_in_generator(generator.digest)) is not None:

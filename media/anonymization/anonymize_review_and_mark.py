@@ -67,7 +67,7 @@ if TYPE_CHECKING:
 
 OTHER_ORIGINAL: Final = "The decisions were made for a different file with the same name. Their covers were applied, but no face was kept."
 HIDDEN_AGAIN: Final = (
-    "Faces that were kept or dropped in an earlier result are now hidden again. Review them again."
+    "Faces that were kept or dropped in an earlier result are now hidden again. Review those faces once more."
 )
 OTHER_FORMAT: Final = (
     "A reviewed result has the same name but a different extension. Any covers from that review were applied."

@@ -18,7 +18,7 @@ from .anonymization_json import ResultEntry
 from .cover_reasons import explain_fills
 from .review.folder_check import FolderCheck
 
-LIMITS: Final = "Hair, ears, body, clothes, text and the place stay recognisable, and so do file names."
+LIMITS: Final = "Hair, ears, body, clothes, text and the location stay recognisable, and so do file names."
 
 _HEAD: Final = """<!doctype html>
 <html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">

@@ -51,7 +51,7 @@ class ReviewSession:
     def __init__(self, run: FolderRun) -> None:
         """Begin to review the photographs of a finished anonymisation run, which must have a review folder."""
         if run.review is None:
-            raise ValueError("a review needs a review folder")
+            raise ValueError("a review requires a review folder")
         self._run, self.folder, self._lock = run, run.review, threading.Lock()
         self._images: dict[str, FoundImage] = {}
         for image in run.images:

@@ -28,9 +28,12 @@ PORTRAITS: Final = replace(
             "0.53%",
         ),
         ("Accuracy on LFW of a recogniser trained on 16,000 portraits of high variety", "87.6%"),
-        ("Images of all varieties that closely match one of the 19,316 real faces behind it", "1 of 8,000"),
         (
-            "AUC of three membership attacks on its last training run, which is no better than guessing",
+            "Images of all varieties that closely match one of the 19,316 real faces used to build the generator",
+            "1 of 8,000",
+        ),
+        (
+            "AUC of three membership attacks on the last training run (no better than guessing)",
             "0.48 to 0.51",
         ),
     ),

@@ -25,8 +25,8 @@ MODEL_FILES: Final = ("generator.onnx", "generator.safetensors")
 """The only names that the file can have in a batch folder."""
 NAME_DETAIL: Final = f"{AttachmentKind.MODEL}_name"
 RISKS: Final = (
-    "the generator's file becomes public. A model trained without differential privacy can reveal its training "
-    "faces, and anyone who has it could regenerate erased images and those that the release filter rejected"
+    "the generator's file will become public. A model trained without differential privacy can reveal its training "
+    "faces, and anyone who has the model could regenerate erased images and those that the release filter rejected"
 )
 NOT_FOR_PRIVATE: Final = (
     "--publish-model makes the generator public, so it cannot be used for a private or encrypted batch"

@@ -72,7 +72,7 @@ class ResultFolder:
             make_folders(target.parent)
         except (FileExistsError, NotADirectoryError) as error:
             raise TargetExistsError(
-                f"cannot write {target}: a file has the same name as its folder",
+                f"cannot write {target}: a file already exists where its parent folder should be",
                 advice="choose another --out",
             ) from error
         write_file(target, data, durability=durability)

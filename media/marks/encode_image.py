@@ -50,7 +50,7 @@ class Encoding:
         if quality is not None and image_format is PNG:
             raise MarkError(
                 "PNG is lossless, so it has no quality setting",
-                advice="leave out the quality, or choose jpeg or webp",
+                advice="omit the quality, or choose jpeg or webp",
             )
         if quality is not None and quality not in QUALITIES:
             raise MarkError(

@@ -48,6 +48,6 @@ def is_record(opened: IO[bytes]) -> bool:
 def anonymized_image_error(reason: str) -> MarkError:
     """Return the error for an attempt to mark an anonymised photograph as a generated image."""
     return MarkError(
-        f"{reason}, and this mark would let it be published as AI-generated",
+        f"{reason}, and this mark would allow it to be published as AI-generated",
         advice="to mark photographs with replaced faces, run `facechain anonymize --mark` on the originals",
     )

@@ -13,7 +13,7 @@ TRIAL_KEY: Final = "producer"
 QUICK_WAY: Final = Step(
     "to try facechain on a test network, run ",
     Command("facechain testnet up --mine --keep"),
-    " and then the `export` line that it prints",
+    " and then run the `export` line that it prints",
     kind=StepKind.CHANGES_NODE,
 )
 

@@ -62,7 +62,7 @@ def add_watermark(
         raise WatermarkImpossibleError("the watermark could not be read from the re-encoded file")
     if not edit.frames_without:
         return written
-    note = f"{edit.frames_without} of its later frames or pages cannot carry a watermark and were left without one."
+    note = f"The watermark is missing from {edit.frames_without} of its later frames or pages, which cannot carry one."
     return written.noting(note)
 
 

@@ -83,8 +83,8 @@ def records_of(faces: FaceSet, unit: PrivacyUnit) -> list[Indices]:
     unnamed = faces.identities.count("")
     if unnamed:
         raise PrivacyError(
-            f"a per-person guarantee requires an identity for every image, but {unnamed} images have none",
-            advice="add their identities to labels.csv, or give each person a folder and add --folders-are-people",
+            f"a per-person guarantee requires an identity for every image, but it is missing for {unnamed} of them",
+            advice="add the missing identities to labels.csv, or give each person a folder and add --folders-are-people",
         ).with_values(expected="an identity for each image in labels.csv", got=f"{unnamed} images without")
     people = faces.images_by_person()
     return [np.array(people[who]) for who in sorted(people)]
@@ -153,7 +153,7 @@ class PrivateTrainer(Trainer):
             raise PrivacyError(
                 f"a privacy budget of ε = {config.privacy.epsilon:g} is too small for one step, which costs "
                 f"{spending(self.mechanism, 1).prv:.3f}",
-                advice="raise the noise or the budget",
+                advice="raise the noise multiplier or the privacy budget",
             ).with_values(
                 expected=f"at least {spending(self.mechanism, 1).prv:.3f}", got=f"{config.privacy.epsilon:g}"
             )

@@ -198,5 +198,5 @@ def _pickled(anonymizer: Anonymizer) -> bytes:
     except (AttributeError, TypeError, pickle.PicklingError) as error:
         raise ConfigError(
             f"the detector cannot be sent to worker processes ({error})",
-            advice="make it picklable, or leave out `workers` and `engine`",
+            advice="make the detector picklable, or omit `workers` and `engine`",
         ) from error

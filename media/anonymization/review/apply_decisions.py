@@ -180,7 +180,7 @@ def decided_areas(areas: Sequence[Area], decisions: PhotographDecisions, size: S
     for item in unmatched:
         if item.action == Action.KEEP and decisions.photograph_hash is None:
             raise ConfigError(
-                f"the decisions keep a face at {list(item.box)}, but none was detected there",
+                f"the decisions keep a face at {list(item.box)}, but no face was detected there",
                 advice='use the box that --json prints, or list a missed face under "boxes"',
             )
     drawn = (_clipped(item, size) for item in (*unmatched, *decisions.boxes) if item.action != DROP)

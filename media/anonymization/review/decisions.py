@@ -165,7 +165,7 @@ def decode_decisions(data: bytes, what: str) -> dict[str, PhotographDecisions]:
     except (RecursionError, ValueError) as problem:
         raise FileRejected(
             f"{what} is not a valid decisions file: {place}{problem}",
-            advice="correct it, or run --review with a new file to create a valid one",
+            advice="correct the file, or pass a new file name to --review to create a valid one",
         ) from problem
     return photographs
 

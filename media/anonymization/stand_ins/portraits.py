@@ -221,7 +221,7 @@ def open_stand_ins(
         if len(images) > STAND_INS_MAX:
             raise ConfigError(
                 f"{path} has {len(images):,} images, but at most {STAND_INS_MAX:,} can be used as stand-ins",
-                advice="copy some of them into another folder",
+                advice="copy some of them into a separate folder, and use that folder instead",
             )
         for number, image in enumerate(images, 1):
             on_progress("stand-ins", number, len(images))

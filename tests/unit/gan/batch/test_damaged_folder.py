@@ -42,7 +42,7 @@ def test_the_same_command_repairs_the_folder_and_the_store(capsys, options):
     empty_unsynced(folder, keeps_description="--seed" not in options)
     for number, (path, data) in enumerate(whole[1].items()):
         path.write_bytes(bytes(len(data) if number else 0))
-    with pytest.raises(BatchRejected, match="as after a power cut"):
+    with pytest.raises(BatchRejected, match="after a power cut"):
         read_batch(folder)
     assert run([*COMMAND, *options]) == 0
     assert (contents(BATCH), contents(STORE)) == whole

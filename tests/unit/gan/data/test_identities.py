@@ -207,7 +207,4 @@ def test_conflicting_identities_for_one_image_are_reported(tmp_path):
     table = "file,identity\n0.png,Ann\n0.png,ANN\n0.png,Bo\n"
     faces = opened(tmp_path, pictures("0.png") | {"labels.csv": table})
     assert faces.identities == ("Bo",)
-    assert (
-        "a different person to an already listed image in 1 of its rows, starting at line 4"
-        in faces.census.remarks[0]
-    )
+    assert "1 of its rows, starting at line 4, labels.csv lists an image again" in faces.census.remarks[0]

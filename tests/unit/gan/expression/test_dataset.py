@@ -94,7 +94,7 @@ def test_without_need_of_labels_none_are_looked_for(tmp_path: Path) -> None:
         ),
         (
             {"happy/a.png": grey_png(GREY), "labels.csv": b"file,identity\nhappy/a.png,x\n"},
-            "not a table of expressions: it starts with 'file,identity'; it needs a `file` column",
+            "not a table of expressions: it starts with 'file,identity'; the table needs a `file` column",
         ),
         (
             {"happy/a.png": grey_png(GREY), "labels.csv": b"file,name\n\xff\xfe,sad\n"},

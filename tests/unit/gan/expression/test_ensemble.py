@@ -80,7 +80,7 @@ def test_what_does_not_belong_together_is_not_joined(expression_run, expression_
         with pytest.raises(ConfigError, match=told):
             join_classifiers([expression_run, *others], tmp_path / "out")
     assert not (tmp_path / "out").exists()
-    with pytest.raises(ConfigError, match="one of the classifiers to join"):
+    with pytest.raises(ConfigError, match="also one of the classifiers"):
         join_classifiers([tmp_path / "a"] * 2, tmp_path / "a")
 
 

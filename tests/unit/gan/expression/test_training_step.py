@@ -122,7 +122,7 @@ def test_data_that_cannot_be_trained_on_is_refused(
     tmp_path: Path, expression_faces: LabelledFaces, cpu: Device
 ) -> None:
     chosen = expression_faces.of_usage("Training")
-    with pytest.raises(DatasetError, match="no images for PublicTest"):
+    with pytest.raises(DatasetError, match="no images with the usage PublicTest"):
         start(tmp_path / "run", chosen, cpu)
     with pytest.raises(DatasetError, match="\\(14 images\\) is smaller than a batch of 32"):
         ExpressionTrainer(SHORT, expression_faces.of_usage("PublicTest"), cpu)
@@ -177,10 +177,10 @@ def test_values_out_of_range_are_refused(changes: dict[str, float], told: str) -
     "changes, told",
     [
         ({"crop": 25}, r"crop \(25\) <= resolution"),
-        ({"widths": ()}, "widths of the classifier"),
-        ({"hidden": 4096}, "widths of the classifier"),
+        ({"widths": ()}, "layer widths"),
+        ({"hidden": 4096}, "layer widths"),
         ({"dropout": 1.0}, "dropout"),
-        ({"widths": (8, 8, 8, 8, 8, 8)}, "too many halvings"),
+        ({"widths": (8, 8, 8, 8, 8, 8)}, "too small for the widths"),
     ],
 )
 def test_networks_that_cannot_be_are_refused(changes: dict[str, object], told: str) -> None:

@@ -164,7 +164,7 @@ def test_people_are_records_and_one_of_their_images_is_in_a_step(make: Make) -> 
     chosen = len(SECRET.sample(0, records=40, rate=TINY.batch / 40))
     assert len(trainer._real_batch(torch.Generator())) == chosen
     nameless = replace(FACES, identities=("", *FACES.identities[1:]))
-    with pytest.raises(PrivacyError, match="1 images have none"):
+    with pytest.raises(PrivacyError, match="missing for 1 of them"):
         records_of(nameless, PrivacyUnit.IDENTITY)
 
 

@@ -78,7 +78,7 @@ def test_settings_that_cannot_work_are_refused(cpu):
     for changes, told in (({"matching_side": 0}, "from 32 to 512"), ({"flip": True}, "mirror")):
         with pytest.raises(ConfigError, match=told):
             replace(PLAIN, **changes)
-    with pytest.raises(ConfigError, match="only in an adaptation"):
+    with pytest.raises(ConfigError, match="grey=true"):
         replace(TINY, grey=True)
 
 

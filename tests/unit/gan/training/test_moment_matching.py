@@ -83,7 +83,7 @@ def test_a_resumed_run_takes_the_same_steps(stopped_at, cpu, tmp_path):
     [
         ({"matching_side": 31}, "from 32 to 512"),
         ({"matching_side": 513}, "from 32 to 512"),
-        ({"shift": 1}, "shift must be 0 with"),
+        ({"shift": 1}, "shift must be 0 when"),
         ({"privacy": PrivacyConfig(unit=PrivacyUnit.IMAGE, epsilon=10)}, "without noise"),
     ],
 )

@@ -262,7 +262,7 @@ def test_an_interrupted_rewrite_is_accepted_unless_it_uncovers(folders, monkeypa
 @pytest.mark.parametrize(
     "decisions, message",
     [
-        ({"faces": [{"box": PLATE, "action": "keep"}]}, "none was detected there"),
+        ({"faces": [{"box": PLATE, "action": "keep"}]}, "no face was detected there"),
         (
             {"boxes": [{"box": [320, 0, 400, 9], "action": "blur"}]},
             "outside the photograph, which is 320 x 180",

@@ -69,7 +69,7 @@ def test_new_decisions_take_the_place_of_all_earlier_ones():
 
 def test_a_face_that_was_not_detected_is_covered_but_kept_only_in_the_named_photograph():
     assert actions(decided_areas([], decisions([(FIRST, "blur")]), SIZE)) == [("box", FIRST, "blur")]
-    with pytest.raises(ConfigError, match=r"keep a face at \[10, 20, 20, 40\], but none was detected"):
+    with pytest.raises(ConfigError, match=r"keep a face at \[10, 20, 20, 40\], but no face was detected"):
         decided_areas([], decisions([(FIRST, "keep")]), SIZE)
     named = decisions([(FIRST, "keep")], photograph_hash="00" * 32)
     assert actions(decided_areas([], named, SIZE)) == [("box", FIRST, "keep")]
