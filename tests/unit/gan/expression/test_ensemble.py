@@ -71,7 +71,7 @@ def test_whole_numbers_without_their_steps_are_refused(steps):
 
 def test_what_does_not_belong_together_is_not_joined(expression_run, expression_faces, tmp_path):
     refused = {
-        "at least 2 classifiers .* not 1": [],
+        "at least 2 classifiers, not 1": [],
         "at most 8 networks, not 9": [expression_run] * 8,
         "not trained on the same data": [untrained(tmp_path / "a", "11" * 32)],
         "image sizes.*24 and 26": [untrained(tmp_path / "b", expression_faces.digest, resolution=26)],
