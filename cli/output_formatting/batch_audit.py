@@ -252,16 +252,17 @@ def _completeness(found: BatchAudit) -> str:
 
 
 def _headline(found: BatchAudit) -> str:
+    """Return the one-line summary. It is also the JSON `headline`, so its released wording must not change."""
     counts = {problem: len(names) for problem, names in found.problems.items()}
     faults = []
     if count := counts.pop(ImageProblem.NOT_REPRODUCED, 0):
-        faults.append(f"the registered model does not reproduce {images_text(count)} of this batch")
+        faults.append(f"the registered model does not give {images_text(count)} of this batch")
     unchecked = counts.pop(ImageProblem.UNPROVEN, 0)
     if found.labels is not None and found.labels.problems:
         counts.pop(ImageProblem.RELABELLED, 0)
         faults.append("the labels are not the registered ones")
     if found.card is not None and found.card.problems:
-        faults.append("the card points to data that was not checked")
+        faults.append("the card leads to data that was not checked")
     if found.is_list_removed:
         faults.append(LIST_REMOVED)
     is_unvouched = counts.pop(ImageProblem.UNVOUCHED, 0) or found.batch.result is Result.UNVOUCHED
@@ -286,7 +287,7 @@ def _headline(found: BatchAudit) -> str:
         what = f"part {header.part_index + 1} of {header.part_count} of a batch, with"
     if found.folder is not None and found.missing:
         here = found.present + found.moved
-        what = f"{here:,} from {what}" if here else f"no images are here, only other files from {what}"
+        what = f"{here:,} from {what}" if here else f"no image is here, only other files of {what}"
     claims = dict.fromkeys(part.provenance.claimed_as for part in found.batch.parts)
     return f"{what} {images_text(found.registered)}, registered as {' or '.join(claims)}"
 

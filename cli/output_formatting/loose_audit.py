@@ -176,6 +176,7 @@ def _result(found: LooseAudit) -> str:
 
 
 def _headline(found: LooseAudit) -> str:
+    """Return the one-line summary. It is also the JSON `headline`, so its released wording must not change."""
     faults = [
         f"{images_text(len(names))} {'is' if len(names) == 1 else 'are'} {result.replace('-', ' ')}"
         for result, names in found.failures.items()
@@ -184,7 +185,7 @@ def _headline(found: LooseAudit) -> str:
     if found.labels.problems:
         faults.append("the labels are not the registered ones")
     if found.card.problems:
-        faults.append("the card points to data that was not checked")
+        faults.append("the card leads to data that was not checked")
     if found.is_list_removed:
         faults.append(LIST_REMOVED)
     if unchecked := found.failures.get("unproven"):

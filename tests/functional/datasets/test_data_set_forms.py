@@ -472,7 +472,7 @@ def test_answer_names_the_file_its_cause_and_the_next_step(check, name, make, co
     written(OUT / name, make(shard.read_bytes()))
     for text in check(OUT, code=code):
         assert cause in text.partition(f" {name}:")[2]
-        assert "card points" not in text
+        assert "card leads" not in text
 
 
 @pytest.mark.parametrize("data,cause", [(POINTER, "Git LFS"), (tarred({"a": b""}, "w:bz2"), "unpack it")])
