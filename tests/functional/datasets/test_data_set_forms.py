@@ -192,6 +192,14 @@ def test_card_above_batch_folders_is_followed_into_them(check):
         check(OUT, code=code)
 
 
+def test_json_headline_about_a_misleading_card_keeps_its_released_wording(check, capsys):
+    written(FACES / "notes.json", b'{"image": "/photo.png"}')
+    written(FACES / "README.md", card("configs: [{config_name: default, data_files: notes.json}]"))
+    assert run(["audit", str(FACES), "--json", "--out", "lines.csv", *check.trust]) == 2
+    (batch,) = json.loads(capsys.readouterr().out)["batches"]
+    assert batch["headline"] == "the card leads to data that was not checked"
+
+
 def test_card_with_features_and_no_patterns_names_the_tables_in_batch_folders(check):
     shutil.copytree(FACES, OUT / "a")
     written(OUT / "a/train/rows.json", b'{"image": "/photo.png"}')
@@ -340,7 +348,7 @@ def test_authors_own_labels_are_compared_where_their_hashes_are_at_hand(
     shutil.copy("batch/label-hashes.json", OUT)
     assert labels()["not_checked"] == []
     (OUT / "labels.csv").write_bytes((OUT / "labels.csv").read_bytes().replace(b"170", b"171"))
-    assert "is not the registered one" in labels(code=2)["problems"][0]
+    assert "does not match the registered one" in labels(code=2)["problems"][0]
 
 
 SAVE = """
