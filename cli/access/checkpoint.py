@@ -110,7 +110,7 @@ def create(*, height: int | None, signing: Signing) -> None:
     default=MARGIN_BLOCKS,
     show_default=True,
     metavar="BLOCKS",
-    help="Wait until this many blocks follow a block before signing it. Lower this only if a single "
+    help="Wait until this many blocks follow a block before signing it. Lower this number only if a single "
     "producer is mining.",
 )
 @key_option
@@ -176,7 +176,7 @@ async def _witness(api: str, author: Author, data_dir: DataDir, **how: Any) -> N
 def show(*, api: str, data_dir: DataDir, as_json: bool) -> None:
     """Show the newest checkpoint and any missing votes.
 
-    The output also shows up to which block proof files can be verified on other machines.
+    The output also shows the latest block whose proof files can be verified on other machines.
     """
     from facechain.node.client.administering.proof_reach import check_proof_reach
     from facechain.node.client.base.api_tokens import ask_node

@@ -71,7 +71,7 @@ def view() -> None:
 def key(*, out: Path, no_passphrase: bool, passphrase_file: Path | None, as_json: bool) -> None:
     """Create a viewer's key for decrypting private images.
 
-    The command prints the public key. Administrators need it to grant you the viewer role.
+    The command prints the public key, which administrators need in order to grant you the viewer role.
     """
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 

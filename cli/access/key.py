@@ -159,7 +159,7 @@ def export(
     """Copy a key to an encrypted file (PKCS#8 PEM, mode 0600).
 
     The copy keeps the key's passphrase unless you choose a new one. If the key is not encrypted, you must
-    choose a passphrase for the copy. The command says whether it checked the passphrase.
+    choose a passphrase for the copy. The output says whether the passphrase was checked.
     """
     from facechain.node.keys.keystore import Keystore, inspect_key_file, write_key_file
 
@@ -210,7 +210,11 @@ def _check_passphrase(keystore: Keystore, name: str, passphrases: Passphrases, *
 @NAME_ARGUMENT
 @click.argument("file", type=PathType(exists=True, dir_okay=False))
 @passphrase_file_option
-@click.option("--no-passphrase", is_flag=True, help="If the key is unencrypted, store it unencrypted.")
+@click.option(
+    "--no-passphrase",
+    is_flag=True,
+    help="If the key file is not encrypted, import it without adding a passphrase.",
+)
 @data_dir_option
 @json_option
 def import_key(
@@ -243,7 +247,7 @@ def import_key(
     "--sign-command",
     metavar="COMMAND",
     required=True,
-    help="Program that reads bytes on standard input and writes their 64-byte Ed25519 signature.",
+    help="Program that reads data from standard input and writes its 64-byte Ed25519 signature to standard output.",
 )
 @data_dir_option
 @json_option
@@ -283,10 +287,10 @@ def rotate(
 ) -> None:
     """Transfer all roles from --key to another key, NEW.
 
-    NEW must be one of your keys that has no role yet. Afterwards, the old key can no longer sign statements,
+    NEW must be one of your own keys and must not have a role yet. Afterwards, the old key can no longer sign statements,
     but its registrations stay under its name. Grant viewers access to the old key's private batches first,
-    because NEW cannot do so. If a node mines with the old key, make NEW its mining key. Restart any marking
-    clients with NEW, which then registers the images that are still queued under the old key.
+    because NEW cannot grant that access. If a node mines with the old key, make NEW its mining key. Restart any marking
+    clients with NEW, and they will register the images that are still queued under the old key.
     """
     from facechain.consensus.base.signing import Purpose
     from facechain.consensus.payloads import KeyRotate

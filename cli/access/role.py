@@ -92,7 +92,7 @@ role.add_command(trace)
     "--name",
     metavar="TEXT",
     help="With --grant producer or submitter: the name that audits and pages show for the key. If the key "
-    "is already a producer, it is granted the submitter role to carry the name.",
+    "is already a producer, the name is attached to a new grant of the submitter role.",
 )
 @statement_options
 def propose(

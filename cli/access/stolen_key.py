@@ -57,10 +57,10 @@ def revoke_stolen(*, subject: str, suspect_since: int, note: str, signing: Signi
     and their attestations no longer count. If another administrator has already made the same proposal, the
     command approves it.
 
-    A quorum of administrators must each run the command, repeating it until it reports that the key is
-    revoked. In the JSON output, `revoked` shows this, and `final` shows whether a checkpoint covers the
-    revocation. The exit code is 0 even while approvals or a block are pending, and 2 if the thief has already
-    rotated to another key.
+    A quorum of administrators must run the command, and repeat it until it reports that the key is revoked.
+    In the JSON output, `revoked` shows whether the key is revoked, and `final` shows whether a checkpoint
+    covers the revocation. The exit code is 0 even while approvals or a block are pending, and 2 if the thief
+    has already rotated to another key.
     """
     from facechain.node.client.administering.revoking import revoke_stolen_key
     from facechain.node.client.administering.role_checks import check_stolen_roles
@@ -111,7 +111,11 @@ def _say_what_remains(done: Revocation) -> None:
 
     theft = done.theft
     held = ", ".join(f"{entry.role} of {entry.key.hex()}" for entry in theft.roles if entry.held)
-    say(f"NOT FINISHED. Still held: {held}." if held else "NOT FINISHED. Not every key is disputed yet.")
+    say(
+        f"NOT FINISHED. Still held: {held}."
+        if held
+        else "NOT FINISHED. Some of the keys are not marked as disputed yet."
+    )
     command = revoke_stolen_command(theft.keys[0].hex(), theft.since)
     if done.is_outrun and done.stops_rotations:
         say("The thief's key rotations are being mined before this node sees them.")
@@ -123,8 +127,12 @@ def _say_what_remains(done: Revocation) -> None:
     if done.stops_rotations:
         advise(step)
         return
-    say("Under protocol version 1, a proposal does not stop a key from rotating.")
-    advise(Plan(step, Step("if the thief keeps rotating, switch to a later version with ", UPGRADE)))
+    say("Under protocol version 1, a proposal does not stop a key from being rotated.")
+    advise(
+        Plan(
+            step, Step("if the thief keeps rotating keys, switch to a later protocol version with ", UPGRADE)
+        )
+    )
 
 
 @click.command(epilog=examples("facechain role trace 6f1c…9a --suspect-since 1200"))
@@ -178,7 +186,7 @@ def trace(*, subject: str, suspect_since: int, api: str, data_dir: DataDir, as_j
     )
     emit(content, as_json=as_json, lines=[*columns(("KEY", "ROLE", "STATUS"), roles), "", *signed])
     if theft.batches():
-        say("Revoking does not remove the files of these batches from the nodes.")
+        say("Revoking the key does not remove the files of these batches from the nodes.")
         erase = Command("facechain erase BATCH --key ADMIN --wait 1")
         retract = Command("facechain retract BATCH --reason 'Stolen key' --key ADMIN --wait 1")
         advise(

@@ -90,14 +90,14 @@ class _PathOrUrl(PathType):
 @click.option(
     "--weights",
     type=PathType(exists=True, file_okay=False),
-    help="Folder of a face-painting model that you trained.  [default: the built-in model]",
+    help="Folder containing a face replacement model that you trained.  [default: the built-in model]",
 )
 @click.option(
     "--stand-ins",
     type=PathType(exists=True),
     metavar="FOLDER|ZIP",
-    help="A set of 20 to 1,000 generated portraits. Each large face is replaced with a suitable one, chosen at "
-    "random. By using them, you declare that none shows a real person.",
+    help="A set of 20 to 1,000 generated portraits. Each large face is replaced with a suitable portrait, chosen at "
+    "random. By using these portraits, you declare that none shows a real person.",
 )
 @click.option(
     "--keep-credit",

@@ -86,5 +86,9 @@ def face_options(command: Callable[..., object]) -> Callable[..., object]:
             help="How to hide a face that is not replaced. 'fill' draws a grey oval, which reveals nothing of the "
             "face.",
         ),
-        click.option("--no-replace", is_flag=True, help="Cover every face instead of painting a new one."),
+        click.option(
+            "--no-replace",
+            is_flag=True,
+            help="Cover every face instead of replacing it with a synthetic one.",
+        ),
     )

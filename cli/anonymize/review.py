@@ -36,7 +36,8 @@ def review_options(command: Command) -> Command:
         "--decisions",
         callback=_existing_unless_reviewed,
         help="JSON file of decisions to keep, drop, redraw or cover individual faces, or to cover areas such as "
-        "number plates. Results are rewritten to match it. With --review, it is created if it does not exist.",
+        "number plates. Results are rewritten to match the decisions. With --review, the file is created "
+        "if it does not exist.",
     )(command)
     return click.option(
         "--review",
@@ -131,7 +132,7 @@ async def _serve(session: ReviewSession) -> None:
     call_on_signals(INTERRUPTS, server.finished.set)
     async with server.listening(), AsyncExitStack() as stack:
         say(f"Review the results at {server.url}")
-        say("Anyone who has this address can see the originals. Press Ctrl-C to end the review.")
+        say("Anyone who has this URL can see the originals. Press Ctrl-C to end the review.")
         say(f"Each decision is saved immediately in {session.folder.path}")
         has_desktop = HAS_BUILT_IN_DESKTOP or {"DISPLAY", "WAYLAND_DISPLAY"} & os.environ.keys()
         if has_desktop and sys.stderr.isatty():

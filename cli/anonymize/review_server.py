@@ -100,7 +100,7 @@ class ReviewServer:
             raise web.HTTPForbidden(text=f"The review page is available only at {HOST} or localhost.")
         token = request.raw_path.split("/")[1] if request.raw_path.startswith("/") else ""
         if not _is_same(token, self._token):
-            raise web.HTTPForbidden(text="Open the full address that `facechain anonymize --review` printed.")
+            raise web.HTTPForbidden(text="Open the full URL that `facechain anonymize --review` printed.")
         site = request.headers.get("Sec-Fetch-Site", "none")
         is_foreign = site not in {"none", "same-origin"} or request.headers.get("Origin") not in {
             None,

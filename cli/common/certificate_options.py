@@ -167,7 +167,7 @@ def _files(options: MarkSigner, data_dir: DataDir) -> tuple[Path, Path | None]:
         )
     if not (folder / CHAIN_FILE).exists():
         raise UsageError(
-            "there is no certificate to sign marks with",
+            "there is no certificate for signing Content Credentials",
             advice=(
                 Step(
                     "pass --certificate and its key, or create a trial certificate with ",

@@ -64,7 +64,7 @@ folders_are_people_option = click.option(
     "--folders-are-people",
     is_flag=True,
     help="Treat each folder as the images of a different person. A labels.csv file overrides this. [default: "
-    "guessed from the names]",
+    "guessed from the folder names]",
 )
 checkpoint_images_option = click.option(
     "--checkpoint-images",
@@ -128,7 +128,7 @@ def warn_if_unfinished(loaded: "LoadedGenerator", checkpoint: Path | None) -> No
         say(f"the generator is an earlier checkpoint: it has seen {seen:,} of {all_images:,} images")
         return
     say(
-        f"the generator is unfinished: it has seen {seen:,} of {all_images:,} images (continue with "
+        f"the generator's training is unfinished: it has seen {seen:,} of {all_images:,} images (continue with "
         "`facechain train --resume`)"
     )
 

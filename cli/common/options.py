@@ -309,8 +309,8 @@ def wait_options(command: Command) -> Command:
             default=0,
             is_eager=True,  # the default of --timeout depends on it
             metavar="N|final",
-            help="Wait for N confirmations, or with `final`, until proofs can be verified on other machines. 0 "
-            "waits only for the node to accept it.",
+            help="Wait for N confirmations (0: until the node accepts the request), or with `final`, until "
+            "proofs verify on other machines.",
         ),
         click.option(
             "--timeout",

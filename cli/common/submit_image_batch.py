@@ -315,6 +315,6 @@ class SubmissionReporter:
             )
         if upload.not_shared:
             say(
-                f"note: only this node and its mirrors will serve {upload.not_shared} of the files, because they exceed 4 MiB"
+                f"note: only this node and its mirrors will serve {upload.not_shared} of the files, because those files exceed 4 MiB"
             )
         return receipt

@@ -16,7 +16,7 @@ title_option = click.option(
     "--title",
     metavar="TEXT",
     callback=_title,
-    help=f"Title of the batch, up to {TITLE_CHARACTERS_MAX} characters. It is permanently public, even if the "
+    help=f"Title of the batch, up to {TITLE_CHARACTERS_MAX} characters. The title is permanently public, even if the "
     "batch is private.",
 )
 replaces_option = click.option(

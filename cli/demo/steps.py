@@ -199,7 +199,7 @@ class Demonstration:
         batches = asyncio.run(self._registered_everywhere(face))
         registered = batches[0]
         if any(other != registered for other in batches):
-            raise CheckFailedError("the nodes have the batch in different blocks")
+            raise CheckFailedError("the nodes disagree about which block contains the batch")
         views = self._wait_for_one_tip(registered.height)
         self.outcome.same_tip = have_one_tip(views)
         self.outcome.images, self.outcome.clusters = len(registered.records), registered.clusters

@@ -38,7 +38,7 @@ def new(*, name: str, days: int, data_dir: DataDir, as_json: bool) -> None:
     """Create a trial certificate for the organisation NAME.
 
     The certificate signs the Content Credentials (C2PA manifests) of your images. Other people's software
-    will report them as valid, but their signer as unknown. For real use, get a certificate from an authority
+    will report the credentials as valid, but their signer as unknown. For real use, get a certificate from an authority
     on the C2PA trust list.
     """
     from facechain.media.marks.trial_certificates import make_trial_chain

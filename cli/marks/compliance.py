@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     "--originals",
     exists=True,
     metavar="FOLDER",
-    help="The same images before marking, to check that their manifests were kept. Needs --images.",
+    help="The same images as they were before marking, used to check that their manifests were kept. Needs --images.",
 )
 @click.option(
     "--look-at",

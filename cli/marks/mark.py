@@ -141,9 +141,7 @@ def mark(
     To register the copies, run `facechain submit --batch` on their folder.
 
     The command writes a copy of each image with a signed C2PA manifest. The pixels stay the same unless you
-    ask for a watermark, and existing manifests are kept. If you run it again, it continues where it stopped.
-
-
+    ask for a watermark, and existing manifests are kept. If you run the command again, it continues where it stopped.
 
     If you mark an edited version of one of your own images, --watermark replaces the old watermark. If your data
     directory has no record of that watermark, the command asks the node at --api whether it belongs to --author.

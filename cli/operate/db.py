@@ -234,7 +234,7 @@ def backup(*, out: Path, data_dir: DataDir, as_json: bool, with_keys: bool = Fal
 
     Uploads that the node has lost are copied from a backup named `latest` or `previous` next to --out, unless
     they were erased or discarded. If that backup contains final blocks that the node has lost, the command
-    fails, so that the backup timer does not rotate it out.
+    fails, so that the backup timer does not rotate that backup out.
     """
     from facechain.node.maintenance.backups.backup import back_up
     from facechain.node.maintenance.unique_reader_pid import take_free_id
@@ -300,7 +300,7 @@ def _emit_copy(headline: str, place: dict[str, str], done: Backup, *, others: st
     "--abandon-final-blocks",
     is_flag=True,
     help="Abandon the final blocks that are missing from the chain, so that the node can mine and your "
-    "keys can vote again. Use this only if no other node has them. BACKUP is optional. Without "
+    "keys can vote again. Use this only if no other node has those blocks. BACKUP is optional. Without "
     "--replace, an earlier restore of BACKUP is kept.",
 )
 @yes_option
@@ -326,10 +326,10 @@ def restore(
     If the backup is unfinished or damaged, nothing is changed and the exit code is 2.
 
     Before dropping final blocks, the command counts them and, if interactive, asks you to confirm. The node
-    then waits to get them back, unless you pass --abandon-final-blocks. A miner that had peers also waits
+    then waits for those blocks, unless you pass --abandon-final-blocks. A miner that had peers also waits
     until it has caught up.
 
-    Without BACKUP, --abandon-final-blocks leaves the chain as it is. It lists the blocks and votes, and
+    Without BACKUP, --abandon-final-blocks leaves the chain as it is. The command lists the blocks and votes, and
     requires confirmation or --yes. It fails if it finds a backup with some of the blocks, unless you removed
     them with `db rollback --refuse`. In a witness's own data directory, it compares the votes with the
     running node that your other commands use.
@@ -390,7 +390,7 @@ def _give_up(data_dir: DataDir, *, is_waived: bool, as_json: bool) -> None:
             condition = "you do not want to undo your rollback"
         if not is_waived and not confirm(f"Continue only if {condition}. Abandon the blocks permanently?"):
             raise RefusedError(
-                "not confirmed, so nothing was abandoned",
+                "not confirmed; nothing was abandoned",
                 advice=Step(f"if {condition}, ", changed_command({"--yes": None})),
             )
 
@@ -492,11 +492,13 @@ def _say_what_follows_a_refusal(height: int) -> None:
         f"at height {height} until a producer mines another one"
     )
     say(
-        "note: peers that have the refused block are not banned; they switch when the new chain has more "
+        "note: peers that have the refused block are not banned; they will switch once the new chain has more "
         f"work, unless they have a checkpoint above height {height} or would undo more than max_reorg "
         "blocks; in those cases their operators must run this command too"
     )
-    say("note: if the same key mines this height again, peers list it in `facechain peers equivocations`")
+    say(
+        "note: if the same key mines this height again, peers will list the key in `facechain peers equivocations`"
+    )
 
 
 @db.command(epilog=examples("facechain db reindex"))
@@ -583,7 +585,7 @@ def prune(*, keep: int, compact: bool, data_dir: DataDir, as_json: bool, yes: bo
 
 @db.group()
 def snapshot() -> None:
-    """Copy a chain to a new node as one file."""
+    """Copy a chain to a new node using a single file."""
 
 
 @snapshot.command(name="export", epilog=examples("facechain db snapshot export --out chain.snapshot"))

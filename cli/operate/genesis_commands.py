@@ -68,7 +68,7 @@ def network() -> None:
     """Create a network, or upgrade its protocol.
 
     A genesis file defines a network: its parameters and its initial administrators, producers and submitters.
-    Every administrator signs it, and its hash is the network's id.
+    Every administrator signs the file, and its hash is the network's id.
     """
 
 
@@ -119,7 +119,7 @@ network.add_command(upgrade)
     multiple=True,
     metavar="KEY",
     type=PATH_OR_TEXT,
-    help="An initial administrator: the name of one of your keys, which signs the file immediately, or "
+    help="An initial administrator: the name of one of your keys (used to sign the file immediately), or "
     "someone else's public key. Repeatable.",
 )
 @click.option(
@@ -175,7 +175,7 @@ network.add_command(upgrade)
     help="Unix time of block 0 in milliseconds.  [default: now]",
 )
 @file_option("--out", help="File to write; must not exist.")
-@click.option("--dry-run", is_flag=True, help="Print the genesis without signing or writing it.")
+@click.option("--dry-run", is_flag=True, help="Print the genesis file without signing or writing it.")
 @passphrase_file_option
 @click.option("--no-passphrase", is_flag=True, help="With --single-server: store the new keys unencrypted.")
 @data_dir_option
@@ -209,7 +209,7 @@ def init(
     of them cannot decide differently. Use --param quorum=N to require more. With fewer than three
     administrators, losing one key permanently blocks all such decisions.
 
-    The --reserve-producer key can restart the chain when no other producer is left. Keep it and its
+    The --reserve-producer key can restart the chain when no other producer is left. Keep that key and its
     passphrase offline.
     """
     from facechain.node.settings.network_presets import DEFAULT_VERSION, RECOMMENDED_VERSION
@@ -382,7 +382,7 @@ def show(file: Path, *, as_json: bool) -> None:
         raise CheckFailedError(
             f"{file} is signed by only {len(document.signatures)} of {len(document.genesis.administrators)} "
             "administrators",
-            advice=Step("each of the others must run ", Command("facechain network sign")),
+            advice=Step("each of the other administrators must run ", Command("facechain network sign")),
         )
 
 
@@ -434,7 +434,7 @@ def _params(
     if params.quorum < majority:
         raise UsageError(
             f"a quorum of {params.quorum} is not more than half of {administrators} administrators",
-            advice="raise it, or two halves of the network could each make a different chain final",
+            advice="raise the quorum; otherwise, two halves of the network could each make a different chain final",
         )
     return params
 

@@ -53,7 +53,7 @@ def hide_command(*, image: str, api: str, data_dir: DataDir, delete: bool = Fals
 
     target = _find_with_hidden(image, api, data_dir)
     _warn_of_other_sets(target, api, data_dir)
-    confirm_loss("This node may have the only copy. Delete it?", is_waived=yes or not delete)
+    confirm_loss("This node may have the only copy. Delete it anyway?", is_waived=yes or not delete)
     for digest in target.files:
         hide(data_dir.hidden_pictures, digest)
     for statement in target.statements:

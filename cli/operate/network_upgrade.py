@@ -25,7 +25,7 @@ def upgrade() -> None:
     """Schedule a new protocol version.
 
     An upgrade is scheduled once a quorum of administrators has proposed the same version and height. Nodes
-    that do not support the version warn from then on, and stop before that height.
+    that do not support the version will show a warning from then on, and stop before that height.
     """
 
 
@@ -33,7 +33,9 @@ def upgrade() -> None:
     epilog=examples("facechain network upgrade propose --version 3 --height 120000 --key alice --wait 1")
 )
 @click.option("--version", type=VERSIONS, required=True, help="The new protocol version.")
-@click.option("--height", type=HEIGHTS, required=True, help="Height of the first block with that version.")
+@click.option(
+    "--height", type=HEIGHTS, required=True, help="Height of the first block that uses the new version."
+)
 @statement_options
 def propose(*, version: int, height: int, signing: Signing) -> None:
     """Propose to switch to VERSION at HEIGHT.

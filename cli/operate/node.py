@@ -66,7 +66,7 @@ node.add_command(picture)
     "--genesis",
     type=PATH_OR_TEXT,
     metavar="FILE|URL",
-    help="The network's genesis file, or the URL of one of its nodes. It is copied into the data directory "
+    help="The network's genesis file, or the URL of one of its nodes. The file is copied into the data directory "
     "on the first start.  [default: fetched from --peers]",
 )
 @click.option(
@@ -84,7 +84,7 @@ node.add_command(picture)
     "--mirror/--no-mirror",
     default=None,
     help="Whether to keep every published file, so that data sets outlive their authors' servers.  "
-    "[default: as last time, initially no]",
+    "[default: the previous setting, initially off]",
 )
 @click.option(
     "--listen", metavar="HOST:PORT", help="Address on which to accept peers.  [default: 0.0.0.0:7440]"
@@ -117,9 +117,9 @@ node.add_command(picture)
 def start(*, config: Path | None, passphrase_file: Path | None, print_config: bool, **options: Any) -> None:
     """Start a node, and run it until Ctrl-C or SIGTERM.
 
-    To join a network, pass one of its nodes to --peers. On its first start, the node fetches the genesis from
+    To join a network, pass one of its nodes to --peers. On its first start, the node fetches the genesis file from
     that peer and asks you to confirm the network, unless you pass --network-id. If the peer is on localhost
-    and uses the default ports, the node picks different ones.
+    and uses the default ports, your node picks different ports.
 
     After `facechain network init --single-server`, no options are needed. To try things out, `facechain
     testnet up` is quicker.
@@ -196,15 +196,17 @@ def _approves(genesis: Genesis) -> bool:
     network_id = genesis.network_id.hex()
     if not can_ask():
         raise UsageError(
-            f"the peers are on the network {genesis.name!r} with the id {network_id}; audits with this data "
-            "directory would trust it, so joining requires confirmation, but there is no terminal to ask on",
+            f"the peers are on the network {genesis.name!r} with the id {network_id}; joining requires "
+            "confirmation because your audits would trust that network, but there is no terminal",
             advice=Step(
                 "if a member you trust confirms that id, ", changed_command({"--network-id": network_id})
             ),
         )
     say(f"The peers are on the network {genesis.name!r}, with this id:")
     say(f"  {network_id}")
-    say("Audits with this data directory will trust it. Anyone can choose any name, so check the id.")
+    say(
+        "Audits that use this data directory will trust this network. Anyone can choose any name, so check the id."
+    )
     return confirm("Join this network?")
 
 

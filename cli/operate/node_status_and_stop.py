@@ -83,7 +83,7 @@ def status_problems(content: dict[str, Any]) -> list[tuple[str, str]]:
     problems = []
     store, clock, upgrade = content["store"], content.get("clock"), content.get("upgrade")
     if store["state"] != "ok":
-        remedy = "free some disk space; the node retries automatically"
+        remedy = "free some disk space; the node will retry automatically"
         problems.append((f"the node cannot write to its store: {store['reason']}", remedy))
     if clock is not None and clock["state"] != "ok":
         problems.append((clock["reason"], clock["cure"]))
@@ -184,6 +184,6 @@ def stop(*, timeout: float, data_dir: DataDir) -> None:
     if not ended:
         raise CheckFailedError(
             f"the node in {data_dir.root} is still running after {timeout:g} s",
-            advice="wait longer, or see its node.log",
+            advice="wait longer, or see the node's log file, node.log",
         )
     say("stopped")

@@ -141,7 +141,7 @@ def unban(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
 @data_dir_option
 @json_option
 def bans(*, api: str, data_dir: DataDir, as_json: bool) -> None:
-    """List the bans, with their reasons and when they end."""
+    """List the bans, with their reasons and expiry times."""
     answer = _call_api(api, data_dir, "GET", "/v1/bans")
     rows = [
         (ban["peer"], time_text(ban["until_ms"]), "operator" if ban["by_operator"] else "node", ban["reason"])
@@ -160,8 +160,8 @@ def bans(*, api: str, data_dir: DataDir, as_json: bool) -> None:
 def equivocations(*, api: str, data_dir: DataDir, as_json: bool) -> None:
     """List keys that signed two different blocks or statements for the same position.
 
-    The list covers the time since the node started. Nobody is banned for this. Ask the key's owner, because
-    the key may have been stolen.
+    The list covers the time since the node started. These keys are not banned. If a key is listed, contact
+    its owner, because the key may have been stolen.
     """
     answer = _call_api(api, data_dir, "GET", "/v1/equivocations")
     rows = [

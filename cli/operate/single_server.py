@@ -56,9 +56,11 @@ def init_single_server(
             "Copy keys/ and genesis.json from that directory to a safe place offline. The keys have no passphrase."
         )
     else:
-        say("Copy keys/ and genesis.json from that directory, and the passphrase, to a safe place offline.")
+        say(
+            "Copy keys/ and genesis.json from that directory to a safe place offline, along with the passphrase."
+        )
     say(
-        "This server holds the only administrator key, so anyone who compromises it controls the whole network."
+        "This server holds the only administrator key, so anyone who compromises the server controls the whole network."
     )
     if not config.public_url or is_local_link(config.public_url):
         say(

@@ -189,7 +189,7 @@ def completeness(*, present: int, registered: int, excused: int, is_signed: bool
         return "Complete: every registered image is here."
     if is_signed:
         return f"Complete: {here}, and the others were withdrawn or erased."
-    return f"Not known to be complete: {here}. Only an unsigned list says that the others were withdrawn or erased."
+    return f"Not known to be complete: {here}. The list that reports the others as withdrawn or erased is not signed."
 
 
 def set_step(

@@ -248,7 +248,7 @@ class DetectedSet:
         if 0 < (count := self._registrations.images) < self._results.total():
             yield f"The details below describe only the {images_text(count)} with a match in the registry."
         if self._copies:
-            yield f"For {images_text(self._copies)}, the details below describe the registered image that it matches."
+            yield f"For {images_text(self._copies)}, the details below describe the matching registered image."
 
 
 def _rows(tally: RegistrationTally, *, is_trusted: bool) -> list[Row]:

@@ -61,7 +61,7 @@ def _notes(fetched: FetchedBatch, *, is_offline: bool, is_sample: bool) -> Itera
     if is_sample and fetched.attachments:
         yield "--count limits only the images. To skip the attachments, add --only with the images' folder or a file pattern."
     if fetched.is_complete and fetched.is_model_published and fetched.model_file is None:
-        yield "The author has published the model. To get it too, add --include-model."
+        yield "The author has published the model. To download the model too, add --include-model."
     yield from newer_version_lines(fetched.newer_version)
 
 

@@ -23,7 +23,7 @@ from facechain.cli.common.stop_signals import stop_on_signals
 )
 @path_option("--data", exists=True, required=True, help="Data set of real faces, labelled by identity.")
 @path_option(
-    "--out", required=True, help="Folder for the training runs. Unfinished runs in it are continued."
+    "--out", required=True, help="Folder for the training runs. Any unfinished runs in it are resumed."
 )
 @click.option(
     "--preset",

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     "--min-face",
     type=click.IntRange(0),
     default=32,
-    help="Drop faces that are narrower than this many pixels, from cheek to cheek.",
+    help="Drop faces that measure fewer than this many pixels from cheek to cheek.",
 )
 @click.option(
     "--min-sharpness",

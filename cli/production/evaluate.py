@@ -107,14 +107,14 @@ def _generator_options(command: Callable[..., object]) -> Callable[..., object]:
 @click.option(
     "--distances/--no-distances",
     default=True,
-    help="Whether to measure distances in a feature network. Without them you get only the discriminator's "
+    help="Whether to measure distances in a feature network. With --no-distances, you get only the discriminator's "
     "accuracy, pixel statistics and speed.",
 )
 @folder_option(
     "--beside",
     exists=True,
-    help="Output folder of an earlier evaluation of this generator. Its figures are kept unless they are "
-    "measured again.",
+    help="Output folder of an earlier evaluation of this generator. Any figures that are not measured again are "
+    "carried over.",
 )
 @path_option("--out", help="Folder for evaluation.json and its charts.")
 @resnet_weights_option
@@ -241,7 +241,7 @@ def _lines(result: "Evaluation") -> list[str]:
         lines.append(
             "fd_inception_torchvision and is_inception_torchvision are the FID and the Inception score "
             "with torchvision's weights. Published figures usually use TensorFlow's weights, so they will "
-            "differ."
+            "differ from these."
         )
     if result.judgement is not None:
         matrix = result.judgement

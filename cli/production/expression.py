@@ -348,7 +348,7 @@ def predict(
 ) -> None:
     """Predict the expressions in IMAGES, and print their distribution.
 
-    IMAGES are image files, folders, zip archives or batch folders. Labels are not needed or used. The command
+    IMAGES are image files, folders, zip archives or batch folders. Any labels are ignored. The command
     prints each class's share and confidence with 95% intervals.
     """
     from facechain.gan.expression.annotate_batch_folder import check_matches_manifest

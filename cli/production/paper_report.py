@@ -44,8 +44,7 @@ SEARCHER = "facechain.node.mining.hashlib_nonce_search on one core"
 @file_option(
     "--receipt",
     exists=True,
-    help="File with the output of 'submit --json' or 'produce --json', which locates the stages on the "
-    "chain.",
+    help="File with the output of 'submit --json' or 'produce --json', used to find the stages on the chain.",
 )
 @folder_option("--ablation", exists=True, help="Output folder of 'ablation --out'.")
 @path_option(

@@ -127,7 +127,7 @@ def made_private(config: "TrainingConfig", *, lists_changes: bool = True) -> "Tr
     "--data",
     exists=True,
     required=True,
-    help="The real faces. For a run, the data set it was trained on; its held-out people are the non-members.",
+    help="The real faces. For a run, pass its training data set; the held-out people serve as non-members.",
 )
 @file_option(
     "--recognizer",
@@ -292,7 +292,7 @@ def _lines(report: "PrivacyReport") -> list[str]:
         ),
         report.outcome,
         "",
-        f"With this many generated images, a generator that only copies may get an AUC as low as {report.copier_auc:.2f}.",
+        f"With this many generated images, a generator that only copies its training images may get an AUC as low as {report.copier_auc:.2f}.",
         copies,
         *_verifier_lines(report),
         "",

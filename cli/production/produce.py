@@ -317,8 +317,8 @@ class _ProducerOptions:
     "--images",
     exists=True,
     default=None,
-    help="Use the faces in this folder or zip archive, made by --model, instead of generating any. They "
-    "must all be the same size.",
+    help="Use the faces in this folder or zip archive, made by --model, instead of generating any. The "
+    "images must all be the same size.",
 )
 @click.option(
     "--folders-are-people/--no-folders-are-people",
@@ -330,7 +330,7 @@ class _ProducerOptions:
 @click.option(
     "--terms",
     metavar="TEXT",
-    help="Terms of use for your own model's images. They are recorded on the chain.",
+    help="Terms of use for your own model's images. The terms are recorded on the chain.",
 )
 @clustering_options
 @path_option(
@@ -339,7 +339,7 @@ class _ProducerOptions:
     exists=True,
     cls=LongNameOption,
     default=None,
-    help="The generator's training data set. It turns on the release filter, which drops faces that are too "
+    help="The generator's training data set. Specifying it turns on the release filter, which drops faces that are too "
     "close to a training face. No face or embedding is saved.",
 )
 @click.option(
@@ -384,7 +384,8 @@ class _ProducerOptions:
 @click.option(
     "--expression",
     is_flag=True,
-    help="Write each face's predicted expression into the batch folder (expressions.jsonl). It stays off the chain.",
+    help="Write each face's predicted expression into the batch folder (expressions.jsonl). The predictions "
+    "are not recorded on the chain.",
 )
 @click.option(
     "--mark",
@@ -401,7 +402,7 @@ class _ProducerOptions:
 @engine_options(
     "Number of micro-batches to generate at once. [default: based on the CPUs or GPUs of this machine or "
     "the Ray cluster]",
-    note=" They use GPUs only with --device cuda.",
+    note=" The workers use GPUs only with --device cuda.",
 )
 @click.option(
     "--private",

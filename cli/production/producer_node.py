@@ -247,7 +247,7 @@ def run_rounds(
     for finished in node.run():
         with suppress(OSError):  # the log may be on a disk that is full
             _print_round(finished, as_json=as_json, verbose=verbose)
-    _log(f"finished: {out} has reached --batches {schedule.batches}. Raise that number to make more")
+    _log(f"finished: {out} has reached --batches {schedule.batches}. Raise that number to make more batches")
 
 
 def _print_round(finished: Round[SubmissionReceipt], *, as_json: bool, verbose: bool) -> None:

@@ -139,7 +139,7 @@ class _RecipeOptions:
     "--preset",
     type=click.Choice(PRESETS),
     default=PRESETS[0],
-    help="Networks and training recipe. --dry-run shows its fields.",
+    help="Networks and training recipe. Use --dry-run to see the preset's fields.",
 )
 @click.option(
     "--images",
@@ -229,8 +229,8 @@ def train(
     once a minute.
 
     Ctrl-C and SIGTERM finish the current step, write a checkpoint and exit with code 130. Use --resume to
-    continue; on a CPU, the result is exactly the same as without the interruption. For several GPUs, start it
-    as `torchrun --nproc-per-node 4 -m facechain.cli train …`.
+    continue; on a CPU, the result is exactly the same as without the interruption. To use several GPUs, start training
+    with `torchrun --nproc-per-node 4 -m facechain.cli train …`.
     """
     from facechain.gan.model.config import override
     from facechain.gan.training.resumed_settings import read_resumed_settings
@@ -533,7 +533,7 @@ def _announce(run: "TrainingRun") -> None:
     if run.has_discarded_attempt:
         say(
             f"removed the statistics and samples of an earlier attempt in {run.folder}. The ε of this run "
-            "does not count them, so delete any copies too"
+            "does not account for them, so delete any copies too"
         )
 
 

@@ -82,8 +82,8 @@ def train_anonymizer(
     `file` and `identity` columns and, for at least some faces, a 0 or 1 in the Smiling, Male, Eyeglasses and
     Young columns.
 
-    The default run takes about three and a half hours on one core and requires the 'onnx' extra. Every 500
-    steps it writes a checkpoint, and samples.png shows the progress.
+    The default run takes about three and a half hours on one core and requires the 'onnx' extra. A checkpoint
+    is written every 500 steps, and samples.png shows the progress.
     """
     from facechain.gan.anonymizer_training import train_and_export
     from facechain.media.anonymization import open_detector

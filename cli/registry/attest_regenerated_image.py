@@ -50,10 +50,10 @@ if TYPE_CHECKING:
     type=click.IntRange(min=0),
     default=0,
     metavar="N",
-    help="Which registration to attest, if there are several. The oldest is 0.",
+    help="Which registration to attest if there are several, counting from 0 for the oldest.",
 )
 @click.option(
-    "--note", default="", help="A note on how you regenerated the image. It is public on the chain."
+    "--note", default="", help="A note on how you regenerated the image. The note is public on the chain."
 )
 @regeneration_options
 @statement_options

@@ -143,8 +143,8 @@ def audit(
 
     Exit codes: 0 verified, 1 not found or missing, 2 altered copy or failed check, 3 wrong usage, 4 no node
     responds, 7 withdrawn or disputed, 8 inconclusive (you have no trust anchor, the node may be missing
-    registrations, or --regenerate could not check an image). Using --regenerate on a private image without --seed
-    exits with 3.
+    registrations, or --regenerate could not check an image). The exit code is 3 if you use --regenerate on a
+    private image without --seed.
     """
     choice = regenerate_choice(regenerate=regenerate, no_regenerate=no_regenerate)
     policy = regeneration_policy(regeneration, regenerate=exact_choice(choice, exact=exact))

@@ -165,7 +165,7 @@ class SetListener(NotePrinter):
         if 0 < len(found.exact_without) <= SHOWN_MAX:
             return Step(f"to make the folder exact, delete {join_names(found.exact_without)}")
         if found.is_exact_if_unpacked:
-            return Step("to get an exact folder, unpack the archive into a new folder, and check that")
+            return Step("to get an exact folder, unpack the archive into a new folder, and check that folder")
         return self._commands.fetch_exact(found.batch, found.source, found.folder)
 
     def _loose_answer(self, found: LooseAudit) -> Answer:

@@ -19,7 +19,7 @@ subset_option = click.option(
 exact_option = click.option(
     "--exact",
     is_flag=True,
-    help="Exit with 2 unless the data set is a folder containing only what `fetch` writes, and none of its images "
+    help="Exit with code 2 unless the data set is a folder containing only what `fetch` writes, and none of its images "
     "is a photograph. Implies --regenerate.",
 )
 

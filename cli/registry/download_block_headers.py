@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 def headers() -> None:
     """Download block headers to verify proofs offline.
 
-    `facechain verify --headers` can use them as a trust anchor for a proof that no checkpoint covers. Each header
+    `facechain verify --headers` can use the headers as a trust anchor for a proof that no checkpoint covers. Each header
     is checked, starting from the network's genesis, so you do not have to trust the node that sends them.
     """
 
@@ -60,8 +60,8 @@ def headers() -> None:
 def sync(*, out: Path, network: str | None, api: str, data_dir: DataDir, as_json: bool) -> None:
     """Download block headers from a node into a new or existing file.
 
-    Each header must be signed by a producer, or the command exits with 2. If two chains compete, the command keeps
-    the one with the newest checkpoint and, beyond that checkpoint, the one with more work. It exits with 8 if the
+    Each header must be signed by a producer, or the command exits with code 2. If two chains compete, the command keeps
+    the one with the newest checkpoint and, beyond that checkpoint, the one with more work. It exits with code 8 if the
     node's chain conflicts with the checkpoint in your data directory.
     """
     from facechain.node.client.base.api_tokens import ask_node

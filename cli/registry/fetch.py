@@ -93,7 +93,7 @@ def fetch(
 ) -> int:
     """Download a published batch as a data set, with its labels and card.
 
-    LINK is the address of the batch's page. Its node and network are remembered for this batch alone. If that node
+    LINK is the URL of the batch's page. The link's node and network are remembered for this batch only. If that node
     is unavailable or is missing files, the command tries the link's mirrors and your own node. ID is at least the
     first 12 digits of a batch or part id.
 

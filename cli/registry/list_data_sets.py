@@ -57,7 +57,7 @@ def list_command(
     """
     if len(words) == 1 and is_web_address(words[0]) and not is_typed("api"):
         say(
-            "note: the address is being used as a search term. To list the data sets on that node, run: "
+            "note: the URL is being used as a search term. To list the data sets on that node, run: "
             f"{_list_node(words[0])}"
         )
     with node_client(api, data_dir) as node:

@@ -122,7 +122,7 @@ T = TypeVar("T")
     "--terms",
     cls=LongNameOption,
     metavar="TEXT",
-    help="Terms of use for the images, on one line. They are recorded on the chain.",
+    help="Terms of use for the images, on one line. The terms are recorded on the chain.",
 )
 @click.option(
     "--resume",

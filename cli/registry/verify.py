@@ -88,7 +88,7 @@ def _path_or_hash(context: click.Context, argument: click.Parameter, path: Path 
     "--headers",
     exists=True,
     metavar="FILE",
-    help="File from `facechain headers sync`. The proof must be on that chain.",
+    help="File from `facechain headers sync`. The proof must match those headers.",
 )
 @click.option(
     "--height",

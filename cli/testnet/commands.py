@@ -92,7 +92,7 @@ def testnet() -> None:
     type=click.Choice([str(item) for item in Topology]),
     default=str(Topology.GOSSIP),
     show_default=True,
-    help="How the nodes are connected. With gossip they discover each other. The other layouts are fixed.",
+    help="How the nodes are connected. With gossip, they discover each other. The other layouts are fixed.",
 )
 @click.option(
     "--degree",
@@ -265,7 +265,7 @@ def heal(*, root: Path) -> None:
 @click.argument("names", nargs=-1, required=True, metavar="NAME…")
 @dir_option
 def kill(*, names: Sequence[str], root: Path) -> None:
-    """Kill nodes with SIGKILL, as a crash would. `testnet restart` starts them again."""
+    """Kill nodes with SIGKILL, to simulate a crash. `testnet restart` starts them again."""
     network = _open_with_nodes(root, names)
     for name in names:
         network.kill(name)

@@ -82,7 +82,7 @@ def require(programs: Mapping[str, str] = PROGRAMS) -> None:
     if made.returncode:
         raise RefusedError(
             f"cannot create network namespaces, veth pairs or packet filters: {made.stderr.strip()[:200]}",
-            advice="run it outside the container, or give the container CAP_SYS_ADMIN and CAP_NET_ADMIN",
+            advice="run the command outside the container, or give the container CAP_SYS_ADMIN and CAP_NET_ADMIN",
         )
 
 

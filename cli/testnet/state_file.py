@@ -295,5 +295,5 @@ def _no_network(root: Path) -> NotFoundError:
 def _invalid_record(path: Path, problem: str) -> UsageError:
     return UsageError(
         f"{path} is not a valid {FORMAT} file: {problem}",
-        advice="stop its nodes by hand and remove the folder",
+        advice="stop the network's nodes by hand and remove the folder",
     )
