@@ -121,9 +121,7 @@ def _check_gap(rooted: RootedRun, gap: Gap, pixel_hash: bytes) -> None:
         raise ProofError(what, expected=f"{size} hashes", got=f"{len(gap.leaf)} bytes")
     hashes = split_fixed(gap.leaf, what, size=HASH_BYTES, max_items=size)
     if pixel_hash in hashes:
-        raise ProofError(
-            what, expected=f"no {pixel_hash.hex()}", got="that hash, so these pixels are registered"
-        )
+        raise ProofError(what, expected=f"no {pixel_hash.hex()}", got="it: these pixels are registered")
     starts_late = gap.index > 0 and pixel_hash < hashes[0]
     if starts_late or (gap.index < count - 1 and pixel_hash > hashes[-1]):
         raise ProofError(

@@ -94,7 +94,7 @@ def check_public_key(key: bytes) -> None:
     """
     problem = _point_problem(key)
     if problem is None and not _is_on_curve(key):
-        problem = "not a point on the curve"
+        problem = "no point of the curve"
     if problem is not None:
         raise DecodeError("public key", expected="a canonical Ed25519 point, not of small order", got=problem)
 

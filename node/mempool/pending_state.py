@@ -94,7 +94,7 @@ def apply_statement(transition: Transition, checked: CheckedStatement) -> None:
         raise RuleViolation(
             OWN_SEALER,
             expected="another active producer, whose block can include this",
-            got="only blocks mined by that key; let another producer mine, then try again",
+            got="blocks of that key alone; let another producer mine, then ask again",
         ) from error
 
 

@@ -165,7 +165,5 @@ def _unpack(body: bytes) -> Sequence[RecordedFile]:
         )
     files = [RecordedFile.unpack(body[at : at + PACKED_BYTES]) for at in range(0, len(body), PACKED_BYTES)]
     if (total := sum(file.size_bytes for file in files)) > ATTACHMENT_BYTES_MAX:
-        raise bad_request(
-            "body", expected=f"files of at most {ATTACHMENT_BYTES_MAX} bytes in total", got=total
-        )
+        raise bad_request("body", expected=f"files of at most {ATTACHMENT_BYTES_MAX} bytes in all", got=total)
     return files

@@ -61,7 +61,7 @@ async def post_objects(request: web.Request) -> web.Response:
     context, objects = context_of(request), held_objects(request)
     data = await read_body(request, context.config.read_body_seconds)
     if not data:
-        raise bad_request("body", expected="at least one image", got="nothing")
+        raise bad_request("body", expected="one image or more", got="nothing")
     waiting = waiting_batches(context)
     try:
         files = split_objects(data, max_objects=OBJECTS_PER_REQUEST_MAX, max_bytes=objects.max_file_bytes)

@@ -160,9 +160,7 @@ def _read_filter(request: web.Request) -> FaceFilter:
             try:
                 PortraitOptions.parse([restriction])
             except ConfigError:
-                raise bad_request(
-                    name, expected=f"one or more of {_values_of(name)}", got=values[:80]
-                ) from None
+                raise bad_request(name, expected=f"among {_values_of(name)}", got=values[:80]) from None
             restrictions.append(restriction)
     text = _single(request, CLUSTER)
     cluster = read_uint(text, CLUSTER, maximum=NO_CLUSTER - 1) if text else None

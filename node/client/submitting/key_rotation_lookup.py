@@ -60,7 +60,7 @@ async def advice_without_role(client: NodeApi, key: bytes, role: str = "submitte
             Command("facechain key new NAME"),
         )
     if role == "admin":
-        return Step("specify an administrator's key with --key, or ", grant_advice(role, key))
+        return Step("specify an administrator's key with --key; alternatively, ", grant_advice(role, key))
     return grant_advice(role, key)
 
 

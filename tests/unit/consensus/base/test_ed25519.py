@@ -179,7 +179,7 @@ def test_points_are_told_from_other_coordinates() -> None:
             if y in on_curve:
                 ed25519.check_public_key(_encoded(y, sign))
             else:
-                with pytest.raises(DecodeError, match="on the curve"):
+                with pytest.raises(DecodeError, match="no point"):
                     ed25519.check_public_key(_encoded(y, sign))
 
 
@@ -195,7 +195,7 @@ def test_public_keys_of_roles_are_points() -> None:
         assert told(encoding) == (*wanted, "a point of small order")
     assert told(GOOD.public_key[:-1]) == (*wanted, "31 bytes")
     assert told(_encoded(ed25519.FIELD_PRIME + 3)) == (*wanted, "a coordinate that is not below p")
-    assert told(_encoded(2)) == (*wanted, "not a point on the curve")
+    assert told(_encoded(2)) == (*wanted, "no point of the curve")
 
 
 def test_scalar_of_the_group_order_is_refused_whatever_the_library_says(
