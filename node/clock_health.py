@@ -113,7 +113,7 @@ class ClockHealth:
         set_back = f", which was set back by {_seconds(-jump)}" if jump < 0 else ""
         waiting = (
             f"the network's blocks are {_seconds(blocks_ahead_ms)} ahead of this machine's clock{set_back}, "
-            "so they have to wait"
+            "so the node cannot accept them yet"
         )
         peers_agree = peers_ahead_ms is not None and peers_ahead_ms <= self._limit_ms // 2
         if blocks_ahead_ms and not peers_agree:
@@ -134,7 +134,7 @@ class ClockHealth:
             return ClockTrouble(
                 reason=f"this machine's clock was set {way} by {_seconds(abs(jump))}",
                 cure=(
-                    f"if that was a mistake, {CLOCK_ADVICE}; otherwise the node accepts the new time after "
+                    f"if that was a mistake, {CLOCK_ADVICE}; otherwise the node will accept the new time after "
                     "a minute"
                 ),
                 pauses_mining=True,

@@ -257,7 +257,7 @@ class ApiServer:
         except OSError as error:
             raise ApiListenError(
                 f"the API cannot listen on {host_and_port(host, port)}: {error.strerror}",
-                advice="choose another --api",
+                advice="use --api to choose another address or port",
             ) from error
 
     async def __aexit__(self, *_: object) -> None:

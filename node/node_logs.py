@@ -137,7 +137,10 @@ class NonBlockingHandler(logging.Handler):
             self._lines.clear()
             self._is_writing, self._dropped = True, 0
         if dropped:
-            text = f"{dropped} lines were dropped because standard error was not read; node.log has them"
+            text = (
+                f"{dropped} lines were dropped because nothing was reading standard error; you can find them "
+                "in node.log"
+            )
             lines.insert(
                 0, self.format(logging.LogRecord(__name__, logging.WARNING, "", 0, text, None, None))
             )

@@ -232,7 +232,7 @@ def _loss_of_witness(layout: DataDir) -> Loss:
         raise UnreachableError(
             f"nothing was changed, because the witness's node is unavailable: {error.without_advice()}",
             advice=Step(
-                "start that node, or set FACECHAIN_API to its address, then run this command again",
+                "start that node or set FACECHAIN_API to its address, then run this command again",
                 kind=StepKind.REPEATS,
             ),
         ) from error
@@ -325,7 +325,7 @@ def _waits(layout: DataDir, *, has_old_votes: bool) -> list[Notice]:
     if has_old_votes:
         found = (
             "votes/ dates from the backup, so this server cannot tell whether its keys made blocks above "
-            f"{height} final. If they did, and it mines without those blocks, different blocks will become "
+            f"{height} final. If they did, and the server mines without those blocks, different blocks will become "
             "final in their place"
         )
         advice = Plan(

@@ -62,11 +62,11 @@ FULL_STORE: Final = Step(
 )
 PRUNED_SETS: Final = Plan(
     "send readers to a node that was never pruned",
-    "to serve them from this node again, stop the node",
+    "to serve those data sets from this node again, stop the node",
     FROM_A_PEER,
 )
 COPIED_NODE: Final = Plan(
-    "stop the copy and remove `mine` and `witness_key` from its settings, because a key must never mine or "
+    "stop the copied node and remove `mine` and `witness_key` from its settings, because a key must never mine or "
     "vote in two places",
     "then remove its node-key.pem and start it again",
 )
@@ -119,7 +119,7 @@ def lost_vote(data_dir: Path | None, *, has_node: bool = True) -> Plan:
     first = "stop the node and run " if has_node else "keep the node running, and run "
     return Plan(
         _from_a_node("that block", data_dir if has_node else None),
-        Step("if no node has it, release the key: ", first, abandon_command(data_dir)),
+        Step("if no node has that block, release the key from its vote: ", first, abandon_command(data_dir)),
     )
 
 
@@ -169,7 +169,7 @@ def damaged_key(path: Path) -> Step:
     if path.name == "node-key.pem":
         return Plan(
             copy_from_backup(path, path.name),
-            "if you have no backup, rename the file; the node then gets a new identity",
+            "if you have no backup, rename the file; the node will then get a new identity",
         )
     return copy_from_backup(path, f"keys/{path.name}")
 
@@ -178,5 +178,5 @@ def damaged_vote(path: str, line: int) -> Step:
     """Return the advice for one line of a vote file. A backup's copy would lack all later votes."""
     command = Command(join_words(["sed", "-i.damaged", f"{line}d", path]))
     return Step(
-        "remove only that line, with ", command, "; the witness recovers its missing votes from the node"
+        "remove only that line, with ", command, "; the witness will recover its missing votes from the node"
     )

@@ -391,7 +391,8 @@ def _write_archive(content: bytes, file: Path) -> None:
         ).with_values(expected="images", got="an archive in it")
     if sum(member.file_size for _, member in members) > UNPACKED_BYTES_MAX:
         raise UsageError(
-            f"the archive unpacks to more than {UNPACKED_BYTES_MAX} bytes", advice="split it"
+            f"the archive unpacks to more than {UNPACKED_BYTES_MAX} bytes",
+            advice="split it into smaller archives",
         ).with_values(expected=f"at most {UNPACKED_BYTES_MAX} bytes unpacked", got="more")
     file.write_bytes(content)
 

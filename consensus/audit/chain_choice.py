@@ -239,7 +239,7 @@ def other_branch(seen: SeenLink) -> Reason:
 def behind(height: int, seen: SeenLink) -> Reason:
     """Return the caution for an answer from a node whose chain ends at `height`, below the checkpoint."""
     text = (
-        f"the node is behind: its response only covers blocks up to {height}, but you have seen block "
+        f"the node is behind: its response only covers the chain up to block {height}, but you have seen block "
         f"{seen.height} as final"
     )
     return Reason(cause=Cause.NODE_BEHIND, severity=Severity.CAUTION, text=text)
@@ -309,14 +309,15 @@ def _two_checkpoints(own: TrustAnchors, seen: SeenLink, other: CheckpointLink, *
     text = f"this chain's checkpoint at block {other.sealed.height} conflicts with block {seen.height}, which you have seen as final"
     if not is_signed:
         text += (
-            "; it was not signed by the administrators you know, so it may have been made with revoked keys"
+            "; the conflicting checkpoint was not signed by the administrators you know, so it may have "
+            "been made with revoked keys"
         )
         return _unvouched(text, "ask another node, and tell the network's operator")
     return _unvouched(
         f"{text}; the administrators signed both, so their keys were stolen, their server was restored from "
         "a backup, or their quorum is not a majority",
-        "ask the network's operator which chain is right. If, and only if, it is this one, accept it: "
-        f"delete {own.saved_files} and check again",
+        "ask the network's operator which chain is right. Only if they confirm this chain should you "
+        f"accept it: delete {own.saved_files} and check again",
     )
 
 
@@ -352,7 +353,7 @@ def _no_anchor(evidence: Anchored, own: TrustAnchors) -> Reason:
             "specify the genesis file or the id of the network you trust",
         )
     return _unvouched(
-        "no checkpoint covers the proof's newest block, and you have no block headers to compare it with",
+        "no checkpoint covers the proof's newest block, and you have no block headers to compare that block with",
         newer,
     )
 

@@ -197,7 +197,7 @@ class ChainWriter:
             self._works.clear()
             self.store_error_since_ms = self._clock_ms()
             _log.critical(
-                "the store has failed, and the node cannot accept new data until it recovers: %s", error
+                "the store has failed, so the node cannot accept new data until the store recovers: %s", error
             )
             self.store_error_changed.notify()
 

@@ -63,7 +63,7 @@ class LostBlock(FinalBlock):
     def describe_loss(self) -> str:
         instead = ", and has other blocks in their place" if self.is_replaced else ""
         return (
-            f"the store has lost final blocks up to {self.height}{instead}, so this node does not mine, "
+            f"the store has lost final blocks up to {self.height}{instead}, so this node will not mine, "
             "accept new statements or delete unregistered uploads"
         )
 

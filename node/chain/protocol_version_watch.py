@@ -95,7 +95,7 @@ class VersionWatch:
         tree = self._chain.tree
         patience = min(GRACE_SPACINGS * self._chain.params.spacing_ms / 1_000, GRACE_SECONDS_MAX)
         _log.warning(
-            "the next block follows rules that this software does not know: stopping in %g s unless the network "
+            "the next block follows rules that this release does not support; stopping in %g s unless the network "
             "is on another branch",
             patience,
         )

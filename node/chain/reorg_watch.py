@@ -147,7 +147,8 @@ class ReorgWatch:
         )
         if reason == DEEP:
             _log.critical(
-                "deep reorganisation: %d blocks above height %d were replaced; tip was %s, is %s; until you know the cause, "
+                "deep reorganisation: %d blocks above height %d were replaced; the tip was %s and is now %s; "
+                "until you know the cause, "
                 "such as a partition or a stolen producer key, wait for at least that many confirmations",
                 depth,
                 fork_height,
@@ -157,8 +158,9 @@ class ReorgWatch:
         else:
             _log.critical(
                 "refused a fork that other nodes may follow: it branches off at height %d, %d blocks below "
-                "the tip; tip is %s, theirs %s; unless this node has just left that chain for a "
-                "checkpoint, ask other operators which chain is right; if it is the fork, stop the node "
+                "the tip; this node's tip is %s and the fork's is %s; unless this node has just left that "
+                "chain for a "
+                "checkpoint, ask other operators which chain is right; if the fork is right, stop the node "
                 "and run: facechain db rollback --to %d --refuse",
                 fork_height,
                 depth,

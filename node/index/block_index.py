@@ -295,7 +295,7 @@ class BlockIndex:
                     self._upgrade()
                     self._rows(f"PRAGMA user_version = {FORMAT}")
             elif found not in {0, FORMAT}:
-                raise _OtherFormatError(f"it has format {found}, and this release writes {FORMAT}")
+                raise _OtherFormatError(f"it has format {found}, but this release writes {FORMAT}")
             if not found:
                 schema = "".join(vars(kind).get("SCHEMA", "") for kind in type(self).__mro__)
                 database.executescript(f"BEGIN; {_SCHEMA} {schema} PRAGMA user_version = {FORMAT}; COMMIT;")

@@ -123,7 +123,9 @@ def write_key_file(path: Path, key: LedgerKey | NodeKey, passphrase: bytes | Non
         else pkcs8.encode_pem(private, passphrase)
     )
     if len(text) > MAX_FILE_BYTES:
-        raise KeyFileInvalid("the signing command is too long for a key file", advice="put it in a script")
+        raise KeyFileInvalid(
+            "the signing command is too long for a key file", advice="put the command in a script"
+        )
     _create(path, text.encode())
 
 

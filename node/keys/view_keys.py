@@ -59,7 +59,7 @@ class WrappedKeyInvalid(ReportedError):
     """A private batch's encrypted key was made for another viewer key, batch or network, or was modified."""
 
     exit_code = ExitCode.FAILED
-    advice = "check that this view key matches the public key on the chain"
+    advice = "check that this view key matches the viewer's public key on the chain"
 
     def __str__(self) -> str:
         return f"cannot decrypt the batch's key: it was not encrypted for this viewer, batch and network; {self.advice}"

@@ -196,7 +196,7 @@ def examine_peers(
             "peers",
             "none, although another node was connected in the last two weeks",
             "if that was your second node or a member's node, check that it is running; if it was a "
-            "visitor's, you can ignore this",
+            "visitor's node, you can ignore this warning",
         )
         return
     if bans and not connected:
@@ -214,8 +214,11 @@ def examine_peers(
         yield warning("peers", found, Step(advice, ", or add another peer"))
     for peer in named:
         if not peer["connected"]:
-            found = f"{peer['peer']}: {peer['failures']} connection attempts failed"
-            yield warning("peer", found, "contact its operator, or add another peer")
+            found = (
+                f"{peer['peer']}: {peer['failures']} connection attempt{'' if peer['failures'] == 1 else 's'} "
+                "failed"
+            )
+            yield warning("peer", found, "contact that peer's operator, or add another peer")
     if not connected and not bans:
         found = "none, so the node receives no blocks from the network"
         yield warning("peers", found, Step("add one with ", add_peer_command(data_dir)))
@@ -231,12 +234,14 @@ def examine_uploads(uploads: Mapping[str, Any]) -> Iterator[DoctorFinding]:
         yield good("uploads", found)
     elif uploads["capacity_bytes"] < uploads["quota_bytes"]:
         yield warning(
-            "uploads", f"{found}, limited by free disk space", "free disk space, or set image_store"
+            "uploads",
+            f"{found}, limited by free disk space",
+            "free up disk space, or set image_store to keep uploads in a bucket",
         )
     else:
         yield warning("uploads", found, "raise the uploaded_images_mib setting and restart the node")
     if not uploads["available"]:
-        advice = "check the server, the bucket and the AWS_* variables; node.log has the error"
+        advice = "check the S3 server, the bucket and the AWS_* variables; node.log has the error"
         yield problem("image store", "not available, so images cannot be uploaded or served", advice)
 
 
@@ -247,7 +252,7 @@ def _folder(config: NodeConfig) -> DoctorFinding:
         return problem("data directory", f"no node has run in {root}", advice)
     if not root.is_dir():
         advice = (
-            "if the node runs as a service, pass its data directory with --data-dir; otherwise start the "
+            "if the node runs as a service, pass the service's data directory with --data-dir; otherwise start the "
             "node once"
         )
         return problem("data directory", f"{root} does not exist", advice)
@@ -382,7 +387,7 @@ def _port(name: str, endpoint: Endpoint) -> DoctorFinding:
         socket.create_server((endpoint.host, endpoint.port), family=family).close()
     except OSError as error:
         advice = (
-            "if your node is using the port, pass its data directory with --data-dir; otherwise stop the "
+            "if your node is using the port, pass the node's data directory with --data-dir; otherwise stop the "
             "other program, or choose another port"
         )
         if error.errno != errno.EADDRINUSE:
@@ -396,5 +401,5 @@ def _peer(peer: Endpoint) -> DoctorFinding:
         socket.create_connection((peer.host, peer.port), CONNECT_SECONDS).close()
     except OSError as error:
         reason = "connection timed out" if isinstance(error, TimeoutError) else error.strerror or str(error)
-        return warning("peer", f"{peer}: {reason}", "contact its operator, or add another peer")
+        return warning("peer", f"{peer}: {reason}", "contact that peer's operator, or add another peer")
     return good("peer", f"{peer} is reachable")

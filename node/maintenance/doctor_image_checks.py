@@ -29,7 +29,7 @@ def examine_image_files(layout: DataDir) -> Iterator[DoctorFinding]:
         if (example := next(files, None)) is not None:
             count = 1 + sum(1 for _ in files)
             found = (
-                f"{folder.name}/ contains empty or truncated files, which a power cut can cause: {count:,}, "
-                f"such as {example.name}"
+                f"{folder.name}/ contains files that are empty or truncated, possibly because of a power cut: "
+                f"{count:,}, such as {example.name}"
             )
             yield warning("short files", found, advice)

@@ -70,7 +70,7 @@ def examine_installation() -> Iterator[DoctorFinding]:
     """Check that the packages load. No connection is made."""
     yield good("Python", platform.python_version())
     broken = list(_broken_packages())
-    yield from broken or [good("packages", "everything needed to fetch and verify can be loaded")]
+    yield from broken or [good("packages", "all packages needed to fetch and verify data sets can be loaded")]
     yield from examine_opencv()
     if not broken:
         yield from list(examine_onnx_runtime()) or [_onnx_runtime()]

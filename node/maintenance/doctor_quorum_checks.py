@@ -37,7 +37,8 @@ WAITING_BLOCKS: Final = CHECKPOINT_LAG_BLOCKS
 """`facechain doctor` warns about a proposal that still lacks enough administrators' approvals after this many blocks."""
 
 _IF_LOST: Final = Step(
-    "if a key is lost, a quorum of the others can grant the role to a new key", kind=StepKind.GRANTS_ROLE
+    "if a key is lost, a quorum of the other administrators can grant the admin role to a new key",
+    kind=StepKind.GRANTS_ROLE,
 )
 
 
@@ -45,7 +46,7 @@ def examine_protocol(version: int, scheduled: tuple[int, int] | None) -> DoctorF
     """Check that the recommended protocol version is in force, or `scheduled` as (version, height)."""
     found, newest = f"version {version}", version
     if scheduled is not None:
-        found, newest = f"{found}, and {scheduled[0]} from block {scheduled[1]} on", scheduled[0]
+        found, newest = f"{found}, changing to version {scheduled[0]} at block {scheduled[1]}", scheduled[0]
     if newest >= RECOMMENDED_VERSION:
         return good("protocol", found)
     return warning(
@@ -73,10 +74,10 @@ def examine_producers(administrators: int, producers: int) -> Iterator[DoctorFin
     if administrators > 1 and producers == 1:
         yield warning(
             "producers",
-            f"the network has {administrators} administrators but only one producer, so the chain stops if "
-            "that key is lost",
+            f"the network has {administrators} administrators but only one producer, so the chain will "
+            "stop if that producer's key is lost",
             Step(
-                "let a second organisation mine, and grant its key the role with ",
+                "let a second organisation mine, and grant its key the producer role with ",
                 Command("facechain role propose producer NEW_KEY --grant --key ADMIN --wait 1"),
                 kind=StepKind.GRANTS_ROLE,
             ),
@@ -119,7 +120,9 @@ def examine_splits(
         rollback = command_in(data_dir, "db", "rollback", "--to", height, "--refuse", *force)
         advice = Plan(
             "agree with the peer's operator on which chain is right",
-            Step(Command("facechain doctor"), " on the peer shows the height") if fork is None else None,
+            Step(Command("facechain doctor"), ", run on the peer, shows the height of the fork")
+            if fork is None
+            else None,
             Step("if this node has the wrong chain, stop it and run ", rollback),
             "if the peer has the wrong chain, its operator should do the same with the peer's data directory",
         )
@@ -148,7 +151,10 @@ def examine_decisions(
 
     def waiting(what: str, item: Mapping[str, Any], first: str) -> DoctorFinding:
         blocks, missing = checkpoints["height"] - item["height"], administrators - set(item["approvals"])
-        found = f"{what}: {len(administrators - missing)} of {quorum} approvals after {blocks} blocks"
+        found = (
+            f"{what}: {len(administrators - missing)} of {quorum} approvals after {blocks} "
+            f"block{'' if blocks == 1 else 's'}"
+        )
         if blocks <= WAITING_BLOCKS:
             return good("proposal", found)
         keys = ", ".join(sorted(missing))
@@ -188,7 +194,8 @@ def _examine_suspects(proposals: list[Mapping[str, Any]]) -> Iterator[DoctorFind
             f"there are open proposals from keys that were reported stolen: {', '.join(sorted(reported))}",
             Plan(
                 "do not approve them",
-                "ask the owners which key was stolen, because a thief can report other keys too",
+                "ask the keys' owners which key was really stolen, because a thief can also report other "
+                "keys as stolen",
                 Step("revoke that key with ", revoke_stolen_command("STOLEN_KEY", "HEIGHT")),
             ),
         )

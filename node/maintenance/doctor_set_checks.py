@@ -33,7 +33,7 @@ _ADVICE_BY_STATE: Final = {
         "deletes files to make room"
     ),
     "oversized": "raise max_image_mib, and restart the node",
-    "waiting": "if this persists, add a peer that has them, or ask the author to list this node in mirror_peers",
+    "waiting": "if this persists, add a peer that has the files, or ask the author to list this node in mirror_peers",
     "no-peer": "add a peer that has the files; peers running 0.9.0 or earlier only serve images of up to 4 MiB",
     "pruned": PRUNED_SETS,
 }
@@ -64,7 +64,8 @@ def _advice_for(state: str, put_back: Step, data_dir: Path | None) -> str | None
         return lost_files(data_dir, put_back=put_back)
     if state == "unavailable":
         from_peer = (
-            "add a peer that has them; if that peer's API is closed to visitors, it must list this node in "
+            "add a peer that has the files; if that peer's API is closed to visitors, its operator must "
+            "list this node in "
             "mirror_peers"
         )
         return Plan(from_peer, Step("otherwise ", put_back))

@@ -58,7 +58,7 @@ def examine_status(status: Mapping[str, Any], data_dir: Path | None = None) -> I
                 Plan(
                     "check the disk, unless a power cut explains the damage",
                     lost_files(data_dir),
-                    "to abandon a file, move it out of that folder",
+                    "to abandon a file, move it out of objects/damaged",
                 ),
             )
 
@@ -94,7 +94,7 @@ def _labels(
 def _labels_advice(batches: list[str], sets: Mapping[str, Any], data_dir: Path | None) -> Plan:
     marker = given_up_marker(bytes.fromhex(batches[0])).hex()
     return Plan(
-        "start the node with --mirror if they were uploaded to a peer",
+        "if the files were uploaded to a peer, start the node with --mirror",
         lost_files(data_dir, put_back=put_back_step(sets, batches)),
         Step(
             "to abandon the missing files of the first batch, run ",
@@ -127,5 +127,5 @@ def _published_files(
         )
         return warning(name, f"{found}, and its cache is full", advice)
     return warning(
-        name, found, "the node fetches them from its peers; if the number does not fall, add a peer"
+        name, found, "the node is fetching them from its peers; if the number does not decrease, add a peer"
     )

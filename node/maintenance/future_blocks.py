@@ -43,7 +43,7 @@ def examine_clock(config: NodeConfig, now_ms: int) -> DoctorFinding:
         with reading_store(config.layout.store) as reader:
             found = _diagnose(config, reader, now_ms=now_ms)
     except MaintenanceRefused:
-        return good("clock", "no blocks to compare it with yet")
+        return good("clock", "there are no blocks to compare it with yet")
     except UNREADABLE:
         return good("clock", "not compared with the newest block, which cannot be read")
     return found or good("clock", "not behind the newest block")
@@ -58,7 +58,7 @@ def _diagnose(config: NodeConfig, reader: Reader, *, now_ms: int) -> DoctorFindi
         return None
     wait = (
         f"if the clock is right, you can wait about {duration_text((tip_ms - latest_ms) / 1_000)}, until "
-        f"{time_text(now_ms + tip_ms - latest_ms)}; nothing is lost, but no blocks are added in the meantime"
+        f"{time_text(now_ms + tip_ms - latest_ms)}; nothing will be lost, but no blocks will be added in the meantime"
     )
     if genesis.time_ms > latest_ms:
         repair = Plan(
@@ -110,7 +110,7 @@ def _rollback_plan(config: NodeConfig, reader: Reader, removed: range, network_i
         removal,
         "start the node",
         Step(
-            "before you publish anything else from here, run ",
+            "before you publish anything else from this machine, run ",
             resume,
             ", and repeat any lost decisions that it lists",
             kind=StepKind.RESUMES,
@@ -131,7 +131,7 @@ def _links_in(config: NodeConfig, chain: ChainReader, heights: range, network_id
     node = config.link_address or own_api(config.layout) or f"http://{config.api}"
     shown = list(batches.values())[:LINKS_SHOWN_MAX]
     links = " ".join(str(BatchLink(node=node, batch=batch, network=network_id)) for batch in shown)
-    more = f" and {len(batches) - len(shown):,} later ones" if len(batches) > len(shown) else ""
+    more = f" and {len(batches) - len(shown):,} more" if len(batches) > len(shown) else ""
     return f"these links would stop working until their batches are in a block again: {links}{more}"
 
 

@@ -182,4 +182,6 @@ def _databases(folder: Path, environment: lmdb.Environment, oldest: int) -> dict
 
 def no_chain_error(folder: Path | str) -> MaintenanceRefused:
     """Return the error for a store that has no chain, because the node's first start was interrupted."""
-    return MaintenanceRefused(f"the store in {folder} has no chain yet", advice="start the node once")
+    return MaintenanceRefused(
+        f"the store in {folder} has no chain yet", advice="start the node once to create the chain"
+    )

@@ -22,7 +22,8 @@ class NewerReleaseNeeded(CodedError):
 
     def __init__(self, source: object, *, version: int, height: int) -> None:
         super().__init__(
-            f"nothing was changed, because {source} has protocol version {version} from block {height} on, but this release supports only "
+            f"nothing was changed, because {source} uses protocol version {version} from block {height} "
+            "onwards, but this release supports only "
             f"{', '.join(map(str, sorted(SUPPORTED_VERSIONS)))}",
             advice="install a newer release",
         )

@@ -57,7 +57,7 @@ def check_not_a_mirror(data_dir: DataDir) -> None:
     deciding = (path for path in files if path in {newest, data_dir.config_file})
     if any(load_config(overrides={"data_dir": data_dir.root}, config_file=path).mirror for path in deciding):
         raise MaintenanceRefused(
-            "this node is a mirror, and needs the records of old batches to serve them",
+            "this node is a mirror, so it needs the records of old batches to serve their files",
             advice=f"to prune it anyway, set `mirror = false` in {data_dir.config_file}",
         )
 

@@ -248,7 +248,7 @@ def _begin(frames: Iterator[tuple[SnapshotFrame, bytes]], expected: bytes, netwo
     GenesisDocument.of(genesis).complete()  # the network's id does not cover the signatures
     if network is not None and genesis.network_id != network:
         raise MaintenanceRefused(
-            f"the snapshot is of network {genesis.network_id.hex()}, but this data directory belongs to "
+            f"the snapshot comes from network {genesis.network_id.hex()}, but this data directory belongs to "
             f"{network.hex()}",
             advice="check --data-dir",
         )
@@ -259,7 +259,7 @@ def _begin(frames: Iterator[tuple[SnapshotFrame, bytes]], expected: bytes, netwo
     if target != expected:
         raise MaintenanceRefused(
             f"the snapshot ends at block {target.hex()}, not {expected.hex()}",
-            advice="check the file and the hash",
+            advice="check that you have the right snapshot file and block hash",
         )
     sealed = genesis_block(genesis)[0].sealed
     return _Import(genesis, BlockTree(sealed, genesis.params), height, target, root, [sealed])

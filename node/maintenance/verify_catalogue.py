@@ -47,7 +47,7 @@ class CatalogueDamage(StoreDamage):
     def __init__(self, place: str, *, expected: str, got: str) -> None:
         super().__init__(place, expected=expected, got=got)
         self.advice = Step(
-            "the chain is intact; to have the node rebuild the catalogue when it next starts, run ",
+            "the chain is intact; to have the catalogue rebuilt when the node next starts, run ",
             Command(f"rm {shlex.quote(place)}*"),
         )
 

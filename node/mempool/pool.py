@@ -380,7 +380,12 @@ class Mempool:
             entry = queue.pop_first()
             self._forget(entry)
             if entry.statement.id not in confirmed:
-                yield self._drop(entry.statement, tip, "sequence-taken", "a block used this sequence number")
+                yield self._drop(
+                    entry.statement,
+                    tip,
+                    "sequence-taken",
+                    "a statement in a block has already used this sequence number",
+                )
 
     def _rebuild(self, returned: list[Statement], tip: TipState) -> tuple[Drop, ...]:
         """Refill the mempool after a reorganisation, and return a record for each statement that is no longer valid.
@@ -491,7 +496,7 @@ class Mempool:
         self._forget(entry)
         if not self._authors[author]:
             del self._authors[author]
-        return self._drop(entry.statement, tip, "evicted", "the mempool was full; submit it again")
+        return self._drop(entry.statement, tip, "evicted", "the mempool was full; submit the statement again")
 
     def _forget(self, entry: PoolEntry) -> None:
         """Remove an entry from the pool's indexes and totals, after it was taken off its author's queue."""

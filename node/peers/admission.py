@@ -141,8 +141,8 @@ class PeerAdmission:
         return self.refusal_of(host, node_key) or (
             DisconnectReason.BANNED,
             (
-                "it is closed to visitors, so get the genesis file from its operator and pass it with "
-                "--genesis FILE, or ask to have your node added to its mirror_peers"
+                "it is closed to visitors; get the genesis file from its operator and pass it with --genesis "
+                "FILE, or ask the operator to add your node to mirror_peers"
             ),
         )
 

@@ -53,7 +53,9 @@ class WrongNetworkPeers(ReportedError):
 
     def __init__(self, refusals: Sequence[WireError]) -> None:
         super().__init__(
-            refusals, advice="list peers of this network, or pass their genesis file with --genesis"
+            refusals,
+            advice="specify peers on this network, or use --genesis to pass the genesis file of the network "
+            "that those peers are on",
         )
         self.refusals = tuple(refusals)
 
@@ -179,7 +181,7 @@ class Dialer:
             self._on_failure(dial, error)
             return
         except Exception:  # noqa: BLE001 - an odd address must not stop the dialer
-            _log.exception("internal error while dialing %s", host_and_port(host, port))
+            _log.exception("internal error while dialling %s", host_and_port(host, port))
             self._book.on_failure(host, port)
             return
         finally:
@@ -189,7 +191,7 @@ class Dialer:
         self._door.note_key(dial.endpoint, connection.peer.node_key)
         before = self._book.failures(host, port)
         self._book.on_success(host, port, self._clock_ms())
-        _log.debug("dialed %s in %.0f ms", host_and_port(host, port), 1000 * (time.monotonic() - started))
+        _log.debug("dialled %s in %.0f ms", host_and_port(host, port), 1000 * (time.monotonic() - started))
         if dial.kind is DialKind.FEELER:
             self._door.counts.feelers_worked += 1
             await connection.close(DisconnectReason.DONE, "this connection only tested the address")

@@ -135,8 +135,9 @@ class EquivocationWatch:
 
     def _on_found(self, evidence: Equivocation) -> None:
         _log.warning(
-            "key %s signed two conflicting items for the same position (%s %d): %s and %s; ask the key's "
-            "owner: two machines may share the key, or it may have been stolen, in which case its roles "
+            "key %s signed two conflicting items for the same position (%s %d): %s and %s; contact the "
+            "key's owner: two machines may be sharing the key, or it may have been stolen, in which case "
+            "its roles "
             "should be revoked",
             evidence.key.hex(),
             evidence.kind,

@@ -60,7 +60,7 @@ def _log_addresses(named: Endpoint, hosts: Sequence[str]) -> None:
     if all(reach_of(host) is Reach.LOOPBACK for host in hosts):
         _log.warning(
             "%s resolves to %s on this machine, so it is not advertised to other machines; set advertise "
-            "to the address at which they reach this node",
+            "to the address at which other machines can reach this node",
             *(named.host, ", ".join(hosts)),
         )
     else:

@@ -138,32 +138,32 @@ class NodeConfig:
     public_url: str = _setting(
         "",
         PUBLIC_URL,
-        "the explorer's public address, for example behind a proxy, used in links to batches; default: "
+        "the explorer's public URL, which is used in links to batches; set it if the node is behind "
+        "a proxy, for example; default: "
         "`detector_url`",
     )
     mirror_urls: tuple[str, ...] = _setting(
         (),
         MIRROR_URLS,
-        "the addresses of up to three nodes that mirror this one; links include them, so that the links "
-        "still work if this node goes away",
+        "the URLs of up to three nodes that mirror this one; they are included in links, so that the "
+        "links still work if this node becomes unavailable",
     )
     operator_url: str = _setting(
         "",
         URL,
-        "a page that tells visitors where to get facechain and who to contact; batch pages show it as "
-        "information from the operator",
+        "a page that tells visitors where to get facechain and who to contact; batch pages show this "
+        "link as information from the operator",
     )
     downloads_at_once: int = _setting(
         DOWNLOADS_AT_ONCE,
         whole(0, DOWNLOADS_AT_ONCE_MAX),
-        "the maximum number of batch downloads (zip files or tables) served at the same time; 0 disables "
-        "them",
+        "the maximum number of batch downloads (zip files or tables) served at the same time; 0 disables downloads",
     )
     download_portraits_max: int = _setting(
         DOWNLOAD_PORTRAITS_MAX,
         whole(0, 2**32),
         "the maximum number of portraits that the node regenerates for one zip file when it does not have "
-        "the images; all downloads share one core",
+        "the images; all downloads share one CPU core",
     )
     api_token_file: Path | None = _setting(
         None,
@@ -179,7 +179,7 @@ class NodeConfig:
     api_admin: tuple[PeerPattern, ...] = _setting(
         (),
         listed(PATTERN),
-        "addresses, besides this machine's own, that are allowed to change peers and bans",
+        "the addresses from which peers and bans may be changed, in addition to this machine's own",
     )
     api_read_token: bool = _setting(
         default=False, kind=FLAG, about="whether read-only requests also require a token"
@@ -205,9 +205,13 @@ class NodeConfig:
         8, whole(0, CONNECTIONS_MAX), "the maximum number of outgoing connections to discovered peers"
     )
     allow: tuple[PeerPattern, ...] = _setting(
-        (), listed(PATTERN), "if this list is not empty, the node connects only with these peers"
+        (),
+        listed(PATTERN),
+        "if this list is not empty, the node connects to and accepts connections from these peers only",
     )
-    deny: tuple[PeerPattern, ...] = _setting((), listed(PATTERN), "peers that the node never connects with")
+    deny: tuple[PeerPattern, ...] = _setting(
+        (), listed(PATTERN), "peers that the node never connects to or accepts connections from"
+    )
     wire_version: int = _setting(
         PROTOCOL_VERSIONS[1],
         whole(*PROTOCOL_VERSIONS),
@@ -224,12 +228,12 @@ class NodeConfig:
     mirror_authors: tuple[str, ...] = _setting(
         (),
         listed(PUBLIC_KEY),
-        "if this list is not empty, `mirror` covers only these keys and their successors",
+        "if this list is not empty, the node mirrors only files published by these keys and their successors",
     )
     mirror_peers: tuple[PeerPattern, ...] = _setting(
         (),
         listed(PATTERN),
-        "mirrors that may download this node's files at full speed, even if its API is closed to visitors; "
+        "mirrors that may download this node's files at full speed, even if this node's API is closed to visitors; "
         "nodes in `peers` and `allow` have the same access",
     )
     fetched_images_mib: int = _setting(
@@ -248,14 +252,14 @@ class NodeConfig:
     image_store: str = _setting(
         "",
         BUCKET,
-        "where to store uploaded images, as s3://BUCKET/PREFIX; if empty, they are kept in the data "
+        "where to store uploaded images, as s3://BUCKET/PREFIX; if this is empty, images are kept in the data "
         "directory",
     )
     references_mib: int = _setting(
         10_240,
         whole(0, 2**30),
-        "the space, in MiB, for small copies of unpublished images, which are used to confirm matches and "
-        "are never shown; the oldest are deleted first, and 0 keeps none",
+        "the space, in MiB, for small copies of unpublished images, which are used to confirm visual "
+        "matches and are never shown; the oldest copies are deleted first, and 0 disables them",
     )
     mine: bool = _setting(
         default=False, kind=FLAG, about="whether to mine blocks; requires a key with the producer role"
@@ -283,15 +287,15 @@ class NodeConfig:
         kind=FLAG,
         about=(
             "whether a miner whose store was restored or lost waits until it has caught up with one of its "
-            "`peers`; `false` also ends the wait for lost final blocks, but only `db restore "
-            "--abandon-final-blocks` releases the votes for them"
+            "`peers`; `false` also stops the miner from waiting for lost final blocks, but only `db "
+            "restore --abandon-final-blocks` releases keys from their votes for those blocks"
         ),
     )
     witness_key: str | None = _setting(
         None,
         KEY,
-        "an administrator key that the node itself uses to vote for checkpoints; anyone who compromises "
-        "the server then has this key too",
+        "an administrator key that the node itself uses to vote for checkpoints; if you set this, "
+        "anyone who compromises the server also gets that key",
     )
     witness_depth: int = _setting(
         6,
@@ -301,7 +305,9 @@ class NodeConfig:
     author_name: str = _setting(
         "",
         KEY_NAME,
-        "the name under which this machine publishes. `produce` and `submit` then sign with `mining_key` by default, and `witness_key` proposes the name for that key if it has none",
+        "the name under which this machine publishes. If it is set, `produce` and `submit` sign with "
+        "`mining_key` by default. If that key has no name yet, the node proposes this one, using "
+        "`witness_key`",
     )
     minimum_chainwork: int = _setting(
         0, CHAINWORK, "the minimum total work that a chain of headers must have before the node stores it"
@@ -313,7 +319,7 @@ class NodeConfig:
         "the maximum number of blocks that a reorganisation may replace; deeper ones are refused",
     )
     deep_reorg: int = _setting(
-        6, whole(1, HEIGHT_MAX), "a reorganisation of at least this many blocks raises an alarm"
+        6, whole(1, HEIGHT_MAX), "the number of blocks that a reorganisation must replace to raise an alarm"
     )
     c2pa_trust: Path | None = _setting(
         None,
@@ -331,12 +337,13 @@ class NodeConfig:
     mark_certificate_key: Path | None = _setting(
         None,
         PATH,
-        "the private key for that certificate, in a file with mode 0600; default: certificate/key.pem",
+        "the private key for `mark_certificate`, in a file with mode 0600; default: certificate/key.pem",
     )
     mark_sign_command: str = _setting(
         "",
         COMMAND,
-        "a program that signs marked images, for example in an HSM; replaces mark_certificate_key",
+        "a program that signs marked images, for example with a key in an HSM; use it instead of "
+        "mark_certificate_key",
     )
     mark_time_stamp: str = _setting(
         "",
@@ -344,17 +351,15 @@ class NodeConfig:
         "the RFC 3161 authority that timestamps each marked image, followed by any fallbacks; if empty, "
         "images are not timestamped",
     )
-    detector_url: str = _setting(
-        "", URL, "the node's public address, as stated in its signed detection results"
-    )
+    detector_url: str = _setting("", URL, "the node's public URL, as stated in its signed detection results")
     detector_certificate: Path | None = _setting(
         None,
         PATH,
-        "a PEM file of the certificate chain used to sign detection results; default: they are signed with "
-        "the node key",
+        "a PEM file of the certificate chain used to sign detection results; by default, results are "
+        "signed with the node key",
     )
     detector_certificate_key: Path | None = _setting(
-        None, PATH, "the private key for that certificate, in a file with mode 0600"
+        None, PATH, "the private key for `detector_certificate`, in a file with mode 0600"
     )
     log_level: str = _setting(
         "info", choice("debug", "info", "warning", "error"), "the lowest level that is written to the log"

@@ -41,7 +41,8 @@ def open_port_warning(config: NodeConfig) -> tuple[str, str] | None:
     setting = "api_read_token" if config.api_read_token else "api_detect_only"
     return (
         (
-            f"{setting} only restricts the API: any node on this network that can reach the peer port can still "
+            f"{setting} only restricts the API: any node on this facechain network that can reach the "
+            "peer port can still "
             "download the published images"
         ),
         "list your peers in the allow setting, or set max_inbound = 0 if you have none",

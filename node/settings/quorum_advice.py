@@ -78,8 +78,8 @@ def quorum_concern(quorum: int, administrators: int, version: int) -> Concern | 
         return None
     can_lower = majority < administrators and has_v2_rules(version)
     return Concern(
-        f"{share} leaves no key to spare, so losing one key would permanently stop all role grants and "
-        "checkpoints",
+        f"{share} leaves no key to spare, so losing one key would permanently prevent any further "
+        "role grants and checkpoints",
         Step("lower the quorum with ", _quorum_command(majority)) if can_lower else ADD_ADMINISTRATOR,
     )
 

@@ -94,8 +94,8 @@ def acting_for_owner(root: Path, *, switch: bool = False, everywhere: bool = Fal
     link = _foreign_link(root, skip)
     if link is not None and not _can_reach(owner, root):
         raise DataDirError(
-            f"{link} is a symbolic link that root does not own, so it is not followed when running as root",
-            advice=f"remove it, or run the command as user {owner.uid}",
+            f"{link} is a symbolic link that root does not own, so facechain will not follow it when running as root",
+            advice=f"remove the link, or run the command as user {owner.uid}",
         )
     if link is not None or (switch and _can_reach(owner, root) and not any(unusable_by(owner, root, skip))):
         with _as_user(owner):

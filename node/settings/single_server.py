@@ -113,7 +113,7 @@ def _check_unused(data_dir: DataDir) -> None:
     leftovers = _leftovers(data_dir)
     for path in (data_dir.config_file, *keys):
         if os.path.lexists(path) and path not in leftovers:
-            raise _taken(path, "move that file elsewhere if no network uses it")
+            raise _taken(path, "if no network uses that file, move it elsewhere")
 
 
 def _taken(path: Path, other_way: str) -> DataDirError:

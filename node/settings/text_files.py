@@ -16,7 +16,7 @@ _LINE_CHARACTERS_MAX: Final = 300
 _CAUSES: Final = (
     (
         re.compile(r'"[^"]*\\'),
-        "a backslash has a special meaning in double quotes, so put a path in single quotes, or write it with /",
+        "a backslash has a special meaning in double quotes, so put a path in single quotes, or use forward slashes",
     ),
     (
         re.compile(r"=\s*(?:True|False|TRUE|FALSE|(?i:yes|no|on|off))\s*(?:#|$)"),

@@ -285,7 +285,7 @@ def _path_or_url(value: object) -> Path | str:
 def _path_fault(text: str) -> str:
     """Recognise a Windows path whose backslashes TOML has read as escapes, such as those for a tab."""
     is_mangled = re.match(r"[A-Za-z]:.*?[\b\t\n\f\r]", text)
-    return "put a Windows path in single quotes, or write it with /" if is_mangled else ""
+    return "put a Windows path in single quotes, or use forward slashes" if is_mangled else ""
 
 
 def _chainwork(text: str) -> int:

@@ -46,7 +46,9 @@ class InstanceLock:
             os.close(descriptor)
             if error.errno in _HELD_ELSEWHERE:
                 raise StoreLocked(folder, holder=holder) from error
-            raise StoreError(f"cannot lock {path}: {error.strerror}", advice="use a local disk") from error
+            raise StoreError(
+                f"cannot lock {path}: {error.strerror}", advice="put the data directory on a local disk"
+            ) from error
         os.ftruncate(descriptor, 0)
         os.write(descriptor, b"%d\n" % os.getpid())
         return cls(descriptor)

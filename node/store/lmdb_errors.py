@@ -52,7 +52,7 @@ def store_error(error: lmdb.Error, folder: Path) -> StoreError:
         return StoreBusy(
             f"{folder}: another process with the same process id is reading this store, which can happen "
             "with containers",
-            advice="try again when it has finished",
+            advice="try again when that process has finished",
         )
     if isinstance(error, lmdb.MapFullError):
         return StoreFull(f"{folder}: the store has reached its maximum size", advice=FULL_STORE)

@@ -365,7 +365,7 @@ class PeerConnection:
             if self.session.awaits_pong:
                 waited = self._waited_seconds - self._waited_before_ping
                 if waited >= self._timeouts.pong_seconds:
-                    text = f"the peer did not answer a ping within {self._timeouts.pong_seconds:g} s"
+                    text = f"the peer did not respond to a ping within {self._timeouts.pong_seconds:g} s"
                     self._fail(PeerTimeout(DisconnectReason.PING_TIMEOUT, text))
                     return
                 continue

@@ -60,7 +60,7 @@ def open_identity(directory: Path) -> TlsIdentity:
     except ValueError as error:
         raise TlsError(
             f"{path} is not a TLS certificate ({error})",
-            advice="delete it, and the node will create a new one",
+            advice="delete the file, and the node will create a new one",
         ) from error
     return TlsIdentity(
         path=path, certificate_hash=sha256(certificate.public_bytes(serialization.Encoding.DER))
@@ -77,7 +77,7 @@ def server_context(identity: TlsIdentity) -> ssl.SSLContext:
     except (ssl.SSLError, OSError) as error:
         raise TlsError(
             f"{identity.path} has no matching TLS key and certificate ({error})",
-            advice="delete it, and the node will create a new one",
+            advice="delete the file, and the node will create a new one",
         ) from error
     return context
 

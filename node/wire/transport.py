@@ -485,7 +485,7 @@ async def _listen(host: str, port: int) -> socket.socket:
         raise ListenFailed(
             DisconnectReason.CANNOT_LISTEN,
             f"cannot listen for peers on {host_and_port(host, port)}: {error.strerror}",
-            advice="choose another --listen",
+            advice="use --listen to choose another address or port",
         ) from error
 
 
@@ -505,7 +505,7 @@ async def _upgrade(
     except TimeoutError:
         raise ConnectFailed(
             DisconnectReason.UNREACHABLE,
-            f"{host_and_port(host, port)} did not answer within {timeouts.connect_seconds:g} s",
+            f"{host_and_port(host, port)} did not respond within {timeouts.connect_seconds:g} s",
         ) from None
     except (aiohttp.ClientError, OSError, ValueError) as error:
         raise ConnectFailed(

@@ -328,7 +328,7 @@ class ImageUpkeep:
         ]
         if len(lasting) > self._logged_unavailable:
             _log.warning(
-                "this node and its peers are all missing %d of the published files, such as %s",
+                "neither this node nor any of its peers has a copy of %d of the published files, such as %s",
                 len(lasting),
                 lasting[0].hex(),
             )

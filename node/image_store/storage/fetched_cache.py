@@ -93,7 +93,8 @@ class FetchedImages:
             self._fit(0, None)
             if self.count < before and self._allowed() < self._quota_bytes:
                 _log.warning(
-                    "the disk is nearly full, so %d cached images were deleted; a node with --mirror keeps its files",
+                    "the disk is nearly full, so %d cached images were deleted; to keep all files, start the "
+                    "node with --mirror",
                     before - self.count,
                 )
 

@@ -235,7 +235,9 @@ class BucketIndex:
     def _open(self) -> sqlite3.Connection:
         self._connection = database = connect(self._path)
         if (version := version_of(database)) > VERSION:
-            raise sqlite3.NotSupportedError("a newer release wrote it; stop the node and delete it")
+            raise sqlite3.NotSupportedError(
+                "it was written by a newer release; stop the node and delete the file"
+            )
         start_writing(database, is_durable=True)
         if version < VERSION:
             database.execute(f"PRAGMA user_version = {VERSION}")

@@ -307,7 +307,7 @@ class UploadList:
         weakref.finalize(self, database.close)  # a caller without a list file need not close its store
         version = version_of(database)
         if version > VERSION:
-            raise sqlite3.NotSupportedError("a newer release wrote it")
+            raise sqlite3.NotSupportedError("it was written by a newer release")
         start_writing(database)
         if replaces_damaged:
             database.execute(f"CREATE TABLE IF NOT EXISTS {REPLACEMENT_TABLE} (unused INTEGER)")

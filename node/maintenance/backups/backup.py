@@ -154,8 +154,8 @@ def _check_lost_blocks(layout: DataDir, out: Path) -> list[str]:
         plan = plan_for_loss(layout, lost, own)
         if folder := find_backup(lost, own, (out.absolute().parent / name for name in TIMER_BACKUPS)):
             raise MaintenanceRefused(
-                f"no backup was made: {folder} contains blocks that the store has lost, so it must not be "
-                "replaced",
+                f"no backup was made: {folder} must not be overwritten, because it contains blocks that the "
+                "store has lost",
                 advice=plan if lost.is_replaced else restore_store(folder, layout.root),
             )
     return [Notice(lost.describe_loss(), plan)]
@@ -233,7 +233,10 @@ def _fill(copy: DataDir, layout: DataDir, reading: Access, progress: Progress, *
     lost = LostUploads.find(copy, taken=earlier.taken, damaged=damaged, node=layout.root)
     warnings: list[str] = [Notice(lost.describe(), lost.advice())] if lost else []
     if damaged:
-        note = f"{len(damaged):,} images were already damaged in {layout.root}, and were copied as they are"
+        note = (
+            f"these images ({len(damaged):,} in total) were already damaged in {layout.root}, and were "
+            "copied unchanged"
+        )
         warnings.insert(0, f"{note}: {join_names(damaged)}")
     return replace(done, warnings=tuple(warnings))
 

@@ -74,7 +74,7 @@ class LostUploads:
 
     def advice(self) -> Plan:
         """Return the steps for recovering the lost uploads, or for accepting their loss."""
-        give_up = Step(DOCTOR, " explains how to abandon them instead")
+        give_up = Step(DOCTOR, " explains how to abandon the lost files instead")
         if self.is_list_replaced:
             give_up = Step("to abandon the images instead, stop the node and delete its uploads.sqlite")
         if self.taken:
@@ -82,7 +82,7 @@ class LostUploads:
         put_back = PUT_BACK
         if self.lacks_list:
             put_back = Step(PUT_LIST_BACK, ", and run ", DOCTOR, " to see what is still missing")
-        from_backup = Step("if another backup has them, ", restore_uploads(data_dir=self.node))
+        from_backup = Step("if another backup has the lost files, ", restore_uploads(data_dir=self.node))
         return Plan(from_backup, Step("otherwise ", put_back), give_up)
 
     def _lasting_folder(self) -> Path:

@@ -276,7 +276,7 @@ def _added_keys(layout: DataDir, before: set[str]) -> list[str]:
     return [
         Notice(
             f"{path} was restored from the backup",
-            "if that key is now used and backed up elsewhere, delete this file",
+            "delete that key file if the key is now used and backed up on another machine",
         )
         for path in added
     ]

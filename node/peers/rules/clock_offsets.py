@@ -53,7 +53,7 @@ class ClockOffsets:
         way = "behind" if offset > 0 else "ahead of"
         return (
             f"the local time is {abs(offset) / 1_000:g} s {way} the median of {len(self._offsets)} peers, "
-            f"and should be within {self._warn_ms / 1_000:g} s; check this machine's clock"
+            f"but should be within {self._warn_ms / 1_000:g} s; check this machine's clock"
         )
 
 

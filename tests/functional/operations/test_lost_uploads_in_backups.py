@@ -232,7 +232,7 @@ def test_verify_names_missing_uploads_and_fails_only_on_request(server, capsys):
     assert run(["db", "verify", "--data-dir", str(server.root / "backups/new"), "--require-uploads"]) == 2
     printed = capsys.readouterr()
     assert f"missing upload: {names[0]}" in printed.out
-    assert "either; if another backup has them" in joined(printed.err)
+    assert "either; if another backup has" in joined(printed.err)
     assert read_tree(server.root / "backups/new").keys() == before.keys()
 
 

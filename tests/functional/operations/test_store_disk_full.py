@@ -53,6 +53,6 @@ def test_store_disk_full(tmp_path: Path, limit_bytes: int) -> None:
     assert len(errors) == 3
     for line in errors:
         assert line.startswith(f"store-full: cannot write to {tmp_path}: ")
-        assert "free disk space" in line
+        assert "disk space" in line
     assert between == "[b'kept']"
     assert after == "[b'big', b'kept', b'small']"

@@ -150,7 +150,7 @@ async def test_a_listener_that_never_speaks_is_given_up(tmp_path: Path) -> None:
 
     server = await asyncio.start_server(mute, "127.0.0.1", 0)
     async with server:
-        with pytest.raises(ConnectFailed, match=r"did not answer within 0\.5 s"):
+        with pytest.raises(ConnectFailed, match=r"did not respond within 0\.5 s"):
             await connect(
                 "127.0.0.1", server.sockets[0].getsockname()[1], local=local_node(2), timeouts=HASTY
             )

@@ -89,7 +89,7 @@ async def test_silent_listener_is_given_up_after_ten_seconds(clock):
         await clock.advance(3)
         clock.resume()
         writer.close()
-        with pytest.raises(WireError, match="did not answer within 10 s"):
+        with pytest.raises(WireError, match="did not respond within 10 s"):
             await dialing
     assert was_waiting
 

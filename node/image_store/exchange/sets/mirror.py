@@ -155,7 +155,7 @@ class SetMirror:
             try:
                 pause_seconds = await self._step()
             except Exception as error:  # noqa: BLE001 - a failure with files must not stop the node
-                _log.warning("fetching published sets is paused for %g s: %r", FAILURE_PAUSE_SECONDS, error)
+                _log.warning("fetching data sets is paused for %g s: %r", FAILURE_PAUSE_SECONDS, error)
                 await asyncio.sleep(FAILURE_PAUSE_SECONDS)
                 continue
             with suppress(TimeoutError):
@@ -225,7 +225,8 @@ class SetMirror:
         self.changes += progress.obstacle is not before
         if progress.obstacle is Obstacle.NO_ROOM and before is not Obstacle.NO_ROOM:
             _log.warning(
-                "no room for data set %s, so this node has stopped fetching it; nothing was deleted; raise "
+                "there is no room for data set %s, so this node has stopped fetching it, but has not deleted "
+                "anything; raise "
                 "uploaded_images_mib or free up disk space (the node always leaves 1 GiB free)",
                 job.item.id.hex(),
             )

@@ -106,7 +106,7 @@ def test_a_proof_without_links_needs_headers() -> None:
     found = judge(old, SUBJECT, NETWORK)
     assert found.result is Result.UNVOUCHED
     assert found.reasons[0].text.endswith(
-        "no checkpoint covers the proof's newest block, and you have no block headers to compare it with"
+        "no checkpoint covers the proof's newest block, and you have no block headers to compare that block with"
     )
     blocks = active_blocks(plain().builder)
     headers = headers_of(plain(), len(blocks))

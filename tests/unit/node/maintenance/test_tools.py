@@ -348,7 +348,7 @@ def test_a_snapshot_of_another_block_or_network_or_with_a_flipped_bit_is_refused
     done = export_snapshot(folder, file)
     with pytest.raises(MaintenanceRefused, match="the snapshot ends at block"):
         import_snapshot(other, file, expected=bytes(32))
-    with pytest.raises(MaintenanceRefused, match="the snapshot is of network"):
+    with pytest.raises(MaintenanceRefused, match=r"snapshot .* network .* belongs to"):
         import_snapshot(other, file, expected=done.block_hash, network=bytes(32))
     whole = file.read_bytes()
     for position in range(0, len(whole), 397):

@@ -248,7 +248,7 @@ def test_a_mining_key_may_be_a_file_anywhere(tmp_path: Path) -> None:
         ('deny = ["10.0.*.*"]', "10.0.0.0/8"),
         (f'deny = ["{"a" * 63}"]', "it has 63 digits"),
         ('api_origins = ["https://Museum.example/"]', "write https://museum.example"),
-        (r'c2pa_trust = "C:\Users\ann\roots.pem"', "put a path in single quotes, or write it with /"),
+        (r'c2pa_trust = "C:\Users\ann\roots.pem"', "put a path in single quotes"),
         (r'c2pa_trust = "C:\temp\roots.pem"', "put a Windows path in single quotes"),
         ("mine = True", "write true or false, in lower case"),
         ("listen = 0.0.0.0:7440", "put text in quotes"),

@@ -31,7 +31,7 @@ def test_a_certificate_that_others_can_read_is_refused(tmp_path: Path) -> None:
 def test_a_damaged_certificate_is_refused_with_a_way_out(tmp_path: Path) -> None:
     identity = open_identity(tmp_path)
     identity.path.write_bytes(identity.path.read_bytes()[:300])
-    with pytest.raises(TlsError, match="delete it"):
+    with pytest.raises(TlsError, match="delete the file"):
         open_identity(tmp_path)
 
 
