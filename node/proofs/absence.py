@@ -107,7 +107,8 @@ def _collect(
         gap = trees.gap(chain.reader, rooted.run, pixel_hash)
         if gap is None:
             raise AbsenceUnprovable(
-                "registered", f"proof of absence: pixels {pixel_hash.hex()} are registered"
+                "registered",
+                f"cannot prove absence: an image with pixel hash {pixel_hash.hex()} is registered",
             )
         gaps.append(gap)
     file = AbsenceFile(

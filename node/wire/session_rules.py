@@ -177,7 +177,7 @@ class Session:
         if requests and not any(self._awaited[request] for request in requests):
             raise PeerFault(
                 DisconnectReason.UNSOLICITED_REPLY,
-                f"expected {spec.name} only as a reply, got one that was not requested",
+                f"{spec.name} is valid only as a reply, but this one was not requested",
             )
 
     def _on_pong(self, pong: Pong, now: float) -> None:

@@ -113,7 +113,7 @@ def test_what_is_not_registered_is_proven_absent_and_what_is_has_no_proof() -> N
         assert verdict(chain, prove(chain, seed(f"nothing {number}"))) is Result.NOT_FOUND
     registered = make_records(COUNTS[5], name="a 5")
     for pixel_hash in registered.pixel_hashes():
-        with pytest.raises(AbsenceUnprovable, match="are registered"):
+        with pytest.raises(AbsenceUnprovable, match="is registered"):
             prove(chain, pixel_hash)
 
 
