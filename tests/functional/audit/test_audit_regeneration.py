@@ -16,7 +16,7 @@ from facechain.media.regeneration import load_portraits
 from facechain.node.client import ClientError, NodeClient
 from facechain.node.client.auditing.data_set import batch_check
 from facechain.node.client.auditing.image import regenerator
-from facechain.node.client.auditing.image.regeneration_result import PROVEN, REFUTED
+from facechain.node.client.auditing.image.regeneration_result import PROVEN
 from support.chain import PRODUCER
 from support.commands import failure, output
 from support.onnx_generators import write_generator
@@ -59,7 +59,7 @@ def test_portrait_is_proven_and_smuggled_photograph_fails(node, capsys, command,
     assert output(capsys, command, face)["regenerated"] is True
     found = output(capsys, command, smuggled, code=2)
     assert (found["result"], found["regenerated"], found["proven"]) == (result, False, False)
-    assert REFUTED in found["headline"]
+    assert "the registered model does not give this image" in found["headline"]  # as released
     assert output(capsys, command, smuggled, "--no-regenerate")["regenerated"] is None
     assert [row["regenerated"] for row in lines(capsys, command, "batch/images", code=2)] == [True, False]
     assert failure(capsys, command, face, "--regenerate", "--no-regenerate")[0] == 3

@@ -21,7 +21,8 @@ if TYPE_CHECKING:
     from facechain.node.client.base.errors import ClientError
 
 PROVEN: Final = "this machine generated the same pixels from the registered seed; this is not a photograph"
-REFUTED: Final = "the registered model does not produce this image"
+REFUTED: Final = "the registered model does not give this image"
+"""The `headline` of a refuted image in JSON and CSV. Programs read it, so its wording is fixed."""
 
 
 @short_repr("regenerated", "is_proven", "text")
@@ -95,7 +96,7 @@ class Reproduction:
         )
 
     def _caution(self) -> str:
-        return f"{', '.join(self.refuted_authors)} registered it with a model and seed that do not produce it"
+        return f"{', '.join(self.refuted_authors)} registered it with a model and seed that do not give it"
 
 
 def outcome_of(*, difference_levels: int | None, tolerance_levels: int, is_comparable: bool) -> bool | None:
