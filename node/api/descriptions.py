@@ -22,7 +22,7 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "get_account_statements": "`pending_rotation` is the new key, if a statement in the mempool transfers this key's "
     "roles.",
     "get_checkpoints": "Lists up to 200 blocks, down to the current checkpoint or to the height `first`. "
-    "`truncated` says whether there are more. "
+    "`truncated` says whether there are more blocks. "
     "`registrations` lists the heights of the blocks, among the last 256, that register images and are not yet final.",
     "get_upgrade": "`requests` lists the upgrade requests made since the last decision.",
     "get_blocks": _NEXT_PAGE,
@@ -32,8 +32,8 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "or erased. `available_images` is the number of images in the zip, and `left_out` counts the others by cause. "
     "`version` is null for a batch with no predecessor, file list or published model. `replaced_by` is the id of the "
     "batch's newest version. A `pruned` batch must be fetched from another node. A word in `q` can also be a prefix of "
-    "an id or an author's key, with at least 12 digits. `truncated` is true while the node is indexing its chain. "
-    "Until it has finished, the page and `total` cover only the newest blocks, and there is no next page. "
+    "an id or an author's key, if it has at least 12 digits. `truncated` is true while the node is indexing its chain. "
+    "Until indexing has finished, the page and `total` cover only the newest blocks, and there is no next page. "
     + _NEXT_PAGE,
     "get_batch_versions": "Both lists are ordered oldest first and contain at most 100 versions. `later` includes only "
     "versions that were signed by the same key or its successor and have not been withdrawn, disputed or completely "
@@ -45,7 +45,7 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "get_batch_ids": "Returns at most 8 ids, and sets `truncated` if there are more. The mempool is searched only if "
     "nothing on the chain matches. If no id matches, `pixel_hashes` lists up to 8 matching pixel hashes of registered "
     "images.",
-    "get_batches_by_root": "Includes the batches in the mempool, so you can use it to find out whether a batch has "
+    "get_batches_by_root": "Includes the batches in the mempool, so you can use this route to find out whether a batch has "
     "already been submitted. Returns at most 100 ids, and sets `truncated` if there are more.",
     "get_batch_images": "Lists the images in order, 100 by default. For the next page, pass `next_first` as `first`.",
     "get_face": "`id` is the id of any part or of the group, and `text` is the rest of the path. Without `size` and "
@@ -55,7 +55,7 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "get_batch_grants": "Lists the newest 1,000 grants, oldest first. `truncated` says whether there are more.",
     "get_image": "Pixel hashes are tried first. Several keys can register the same image, and the response lists at "
     "most 100 of these claims. The error `not-registered` also has a `result`: `not-found`, or `cannot-tell` if this "
-    "node may not know all registrations. Its `reasons` explain why, and `searched` gives the network, the height and "
+    "node may not know all registrations. The error's `reasons` explain why, and `searched` gives the network, the height and "
     "the time. In a claim, `attestations_truncated` and `measurements_truncated` mean that some attestations or "
     "measurements of the model were left out of the response and the image's proof.",
     "get_looks": "Searches the public batches that include perceptual hashes, by the Hamming distance of the 256-bit "
@@ -68,11 +68,11 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "newest checkpoint that covers the registration. From protocol version 2 onwards, proof files have version 3 or 4, "
     "and `version=1` returns 409 `proof-version`.",
     "post_evidence": "The body contains the hashes, 32 bytes each. The response has one entry per hash: an array of up "
-    "to 16 proof files, oldest first, or nil if you must request that hash separately.",
+    "to 16 proof files, oldest first, or nil if you must request the proofs for that hash separately.",
     "get_role_proof": "The proof is anchored at the tip. `role` is `admin`, `producer`, `submitter` or `viewer`.",
     "get_header_proofs": "Returns headers from the height `first` up to the tip, 500 by default, each preceded by its "
     "length as a u32. Pruned heights return 404 `evidence-unavailable`.",
-    "get_stages": "`limit` is 20 by default. A page never ends within a block, so it may contain more entries than that. "
+    "get_stages": "`limit` is 20 by default. A page never ends within a block, so it may contain more than `limit` entries. "
     + _NEXT_PAGE,
     "get_trail": "Returns the clustering, the filter, the generation, the model with its evaluation and privacy "
     "records, and the training data. `result` and `reasons` refer to the batch or stage itself. `truncated` is true if "
@@ -84,13 +84,13 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "post_ban": "`peer` is a node key (64 hex digits), an address or a network. The ban is on disk before the "
     "response is sent, and ends the connections that it affects.",
     "post_statements": "Send one signed statement in its binary form as `application/octet-stream`. The status is 202 "
-    "once it is on disk, or 200 with its current receipt if the node already knows it.\n\n"
+    "once the statement is on disk, or 200 with its current receipt if the node already knows it.\n\n"
     "To submit several statements, send them as an array of byte strings, using the other media type. The status is "
     "202 if the node has all of them, and 207 otherwise. `results` has one entry per statement, in order, with its own "
     "`status` and either a receipt or an `error`.\n\n"
     "A node whose mempool is full refuses the whole request with 429 `mempool-full`. If there is room for only some of "
     "the statements, the rest get 429.",
-    "put_statement_piece": "`received_bytes` is the offset at which to continue. Send an empty body to query it. The "
+    "put_statement_piece": "`received_bytes` is the offset at which to continue. Send an empty body to query that offset. The "
     "pieces are kept in memory, and nothing is submitted until you call `POST /v1/statements?uploaded=ID`.",
     "post_images": "Registers the images as a public batch, as `facechain submit` does. **Every node will serve the "
     "files, with all their metadata.** The status is 202 once the batch is on the node's disk, or 200 if the key has "
@@ -103,19 +103,19 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "the background. The model's name becomes public. The file is published only with `publish=true`, which cannot be "
     "combined with `perceptual_hash=false`. A watermark requires at least 256 pixels on each side.\n\n"
     "If you repeat a request within 24 hours, with the same `Idempotency-Key` and a token for the same key, you get "
-    "the same file and nothing new is registered. An empty `Idempotency-Key` is ignored. To make this possible, the "
+    "the same file and nothing new is registered. An empty `Idempotency-Key` is ignored. To support such retries, the "
     "node keeps the marked file, encrypted so that it can be opened only with the complete request, including the "
-    "unmarked image. It keeps at most 1 GiB per key and deletes the oldest files first. Expired files are deleted at "
+    "unmarked image. The node keeps at most 1 GiB per key and deletes the oldest files first. Expired files are deleted at "
     "the next such request or when the node starts.",
     "get_marked_image": "With `wait=N`, the node responds when the image has N confirmations, or after 30 seconds "
     "with the current receipt.",
-    "put_object": "The file must have that SHA-256, be an image that can be registered, and belong to a public batch "
+    "put_object": "The file must have the SHA-256 given in the path, be an image that can be registered, and belong to a public batch "
     "that is on the chain or in this node's mempool. For a private batch, a node accepts only encrypted files. The "
     "`max_image_mib` setting limits the size of each file, and `uploaded_images_mib` limits the total. With `offset` "
     "and `size`, the body is the next piece of the file, and `received_bytes` is the offset at which to continue. Send "
-    "an empty body to query it.",
+    "an empty body to query that offset.",
     "get_batch_zip": "`id` is the id of any part or of the group. Withdrawn, erased and hidden images are left out. "
-    "The zip is built as it is sent, so its length is unknown and the download cannot be resumed. If building it "
+    "The zip is built as it is sent, so its length is unknown and the download cannot be resumed. If building the zip "
     "fails, the node drops the connection before sending the zip's directory.\n\n"
     "The node regenerates any missing portraits, but responds with 403 `too-many-portraits` if there are more than "
     "`download_portraits_max`. It responds with 404 `object-not-available` if other files are missing, with 403 "
@@ -126,12 +126,12 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "get_batch_proof": "`id` is the id of any part or of the group. Once the batch is final, the proof is anchored at "
     "a checkpoint.",
     "get_batch_labels": "`id` is the id of any part. The file is sent as a download, and the node does not request it "
-    "from peers. Check it against `published_labels_sha256` in the batch's clustering stage.",
+    "from peers. Check the file against `published_labels_sha256` in the batch's clustering stage.",
     "put_batch_labels": "`id` is the id of the batch's first part. The file must have the recorded SHA-256 and size, "
-    "and must not exceed 16 MiB. It counts against `uploaded_images_mib`. The node deletes it when an image of the "
+    "and must not exceed 16 MiB. It counts against `uploaded_images_mib`. The node deletes the file when an image of the "
     "batch is erased.",
     "get_attachment": "`id` is the id of any part. The file is sent as a download, and the node does not request it "
-    "from peers. Check it against its hash. Without `offset`, a file of 4 MiB or more counts against "
+    "from peers. Check the file against its hash. Without `offset`, a file of 4 MiB or more counts against "
     "`downloads_at_once`.",
     "put_attachment": "`id` is the id of the batch's first part. Upload the file list before the files on it, and send "
     "the pieces of each file in order. The last piece is refused unless the complete file matches its hash. Files "
@@ -140,13 +140,13 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "post_attachments": "`refused` lists the hashes of any erased, withdrawn, hidden or unpublished images.",
     "post_missing_attachments": "`missing` maps each hash to the offset at which its upload continues. The other files "
     "have been checked and are on disk. The node reuses a file from another batch if that batch has the same author, "
-    "or if the node already serves the file for it. The files in `withheld` will be refused if they are images. The "
+    "or if the node already serves the file for that batch. The files in `withheld` will be refused if they are images. The "
     "total size must not exceed 2 GiB.",
     "post_download_attachments": "A file is returned with length 0 if this node does not have it or does not serve it, "
     "or if including it would take the total over 4 MiB.",
     "post_objects": "Takes up to 16,384 files in a body of at most 24 MiB. The lengths are big-endian. The request "
     "stops at the first refused file, with the error that `PUT` would return. Earlier files are kept.",
-    "post_missing_objects": "Returns the hashes of the files that have not been uploaded to this node. Use it to "
+    "post_missing_objects": "Returns the hashes of the files that have not been uploaded to this node. Use this route to "
     "resume an interrupted upload.",
     "post_download_objects": "A file is returned with length 0 if this node does not have it or does not serve it. The "
     "response has at least one entry, but may end early. If it does, request the rest again.",
@@ -154,12 +154,12 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "signature (64) and the entries. Each entry is a length as u32, the hash of the registered file and the reference. "
     "The signature has purpose `api` and one part: the hash of the entries, tagged `facechain/references/v1`. The node "
     "ignores references for files that were erased or that another key registered first. `held` in the response says "
-    "how many of the rest it has.",
+    "how many of the remaining references the node has.",
     "get_algorithms": "The supported algorithms are `io.iscc.v0`, the fingerprint in facechain's manifests, and "
     "`com.adobe.trustmark.P`, a TrustMark. facechain's own watermark is not among them, because C2PA's API allows only "
     "algorithms on its list.",
     "get_matches_by_binding": "The best matches come first, with a `similarityScore` from 0 to 100. The node returns "
-    "10 by default and at most 50. A 503 `busy` means that it is still reading the manifests of many new files.\n\n"
+    "10 by default and at most 50. A 503 `busy` means that the node is still reading the manifests of many new files.\n\n"
     "The value of `io.iscc.v0` is a sequence of ISCC units (IEP-0020). An identical Instance-Code scores 100. An "
     "Image-Code or Data-Code that differs in at most 32 of 256 bits scores at most 99. Other units match nothing, and "
     "neither does the Image-Code of a flat colour or a plain gradient.\n\n"
@@ -167,8 +167,8 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "no TrustMark models for this search.",
     "post_detect": "Applies the rules of `facechain detect`, and signs the result. The node does not keep the image.",
     "post_matches_by_content": "Searches by the exact pixels first, and then by perceptual hash and watermark, as the "
-    "detector does. The detector's match comes first, followed by the next nearest images. Images that differ are left "
-    "out, as is a partly AI-generated image that may have been made from the uploaded one. `/matches/byReference` is "
+    "detector does. The detector's match comes first, followed by the next nearest images. The results exclude images that differ from the uploaded one, and any "
+    "partly AI-generated image that may have been made from it. `/matches/byReference` is "
     "not offered, because a node does not fetch URLs on behalf of its clients.",
     "get_manifest": "Returns the registered file's manifest store, unchanged. The node does not check its "
     "signatures.",
@@ -194,7 +194,7 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
         "time": "The image was registered after `from_ms` (the block's median time past) and before `until_ms` "
         "(the block's time plus the network's limit for future times).",
         **dict.fromkeys(("model", "clustering", "filter"), "The stage that the batch refers to."),
-        "disputed": "The author's key was reported to have been compromised before that block.",
+        "disputed": "The author's key was reported to have been compromised before the registration's block.",
         "retracted": "Whether the registration was withdrawn.",
         "attestations": "One for each auditor, other than the batch's author, who reproduced the image.",
         "attested_by_own_author": "Whether the batch's author has also attested the image.",
@@ -204,15 +204,15 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
         "chainwork": "The tip's chainwork in hex.",
         "sync": "The best chain that this node can download: one whose headers it has received, which has more work "
         "than its own, and whose next block body may be available from a peer that sent the headers.",
-        "sync.syncing": "Whether the node is catching up, or has `lost_final_blocks`.",
-        "sync.headers": "The height of that chain, or of the node's own tip if there is none.",
+        "sync.syncing": "Whether the node is catching up, or has lost final blocks (see `lost_final_blocks`).",
+        "sync.headers": "The height of the best downloadable chain, or of the node's own tip if there is none.",
         "sync.headers_checked": "The height up to which a chain with little work has been checked before any of it "
         "is stored, or 0.",
         "sync.bodies_missing": "The number of block bodies still to download.",
-        "sync.behind_by": "The number of that chain's blocks above the node's tip.",
-        "sync.progress": "The fraction of that chain's blocks that no longer need to be downloaded, from 0 to 1.",
-        "sync.blocks_per_second": "The rate over the last 10 seconds, or since the start.",
-        "sync.eta_seconds": "The estimated time to download `behind_by` blocks at this rate.",
+        "sync.behind_by": "The number of the best downloadable chain's blocks above the node's tip.",
+        "sync.progress": "The fraction of the best downloadable chain's blocks that no longer need to be downloaded, from 0 to 1.",
+        "sync.blocks_per_second": "The number of blocks per second over the last 10 seconds, or since the start.",
+        "sync.eta_seconds": "The estimated time to download `behind_by` blocks at the current rate.",
         "relay": "Counters since the node started. `blocks` counts the blocks assembled from relayed parts, and "
         "`block_bytes` the bytes received for them. `announcements` counts the announcements received, and "
         "`announcements_known` those for known blocks. The statements in new blocks count as `statements_reused` if "
@@ -220,7 +220,7 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
         "counts the statements in responses, and `statements_repeated` those that the node already had. "
         "`statements_sent` counts the statements sent, and `statements_sent_again` those that had been sent to the "
         "same peer before.",
-        "pruned_below": "This node has deleted the records below that height.",
+        "pruned_below": "This node has deleted the records below this height.",
         "sole_producer": "Whether this node mines with the network's only producer key.",
         "mined_recent_blocks": "Whether this node is mining and no other producer has signed any of the last 60 blocks.",
         "recent_peers": "The number of nodes that were connected in the last 14 days while this node was mining.",
@@ -272,7 +272,7 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
     },
     "get_looks": {
         "scanned": "The number of images that were searched.",
-        "complete": "If it is false, an empty result proves nothing.",
+        "complete": "If this is false, an empty result proves nothing.",
         "matches.look": "Which of your hashes was close to this image's.",
         "older": "If `matches` is full, any of the `limit` oldest matches that are missing from it.",
     },
@@ -306,7 +306,7 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
     },
     "get_marked_image": {
         "level": "`pending` until the node has put the image into a batch, which it does once per block interval. "
-        "From then on, it is the batch's receipt.",
+        "From then on, this field is the batch's receipt.",
     },
 }
 """The meaning of fields that their names do not explain, by operation id or schema name, and then by dotted path."""
@@ -318,13 +318,13 @@ The `code` of an error is either the name of a protocol rule or one of the follo
 |---|---|---|
 | 400 | `bad-request` | A parameter has an invalid value. |
 | 400 | `unknown-parameter` | The route did not recognise a query parameter, so nothing was done. `/v1/marked-images` and \
-`/v1/references` refuse every unknown one. Other routes that write refuse `private`, `unpublished`, `encrypt`, \
+`/v1/references` refuse every unknown parameter. Other routes that write refuse `private`, `unpublished`, `encrypt`, \
 `publish` and near misses such as `privat` or `isPrivate=true`, and ignore the rest with a warning in `warnings` and \
-in the header `Facechain-Warning`. Reads ignore them all, except that the `faces` route refuses near misses. |
+in the header `Facechain-Warning`. Routes that only read ignore all unknown parameters, except that the `faces` route refuses near misses. |
 | 400 | `decode-error` | The body is not in the canonical binary form. |
 | 400 | `image-…` | The file cannot be registered. |
 | 400 | `watermark-impossible` | No watermark could be read back from the image. Add `watermark_optional=true` to \
-mark it without one. |
+mark the image without a watermark. |
 | 401 | `token-required`, `admin-token-required` | The token is missing or wrong. |
 | 403 | `unauthorized-author` | The key does not have the role that it needs. |
 | 403 | `no-signer` | The route needs a signing token. |
@@ -334,8 +334,8 @@ one. |
 | 403 | `not-published` | The key that first registered an uploaded file has not published it. |
 | 404 | `not-registered` | The chain has no such image. |
 | 404 | `labels-not-published` | The batch's author has not published any labels. |
-| 404 | `not-published`, `no-face`, `faces-off` | There is no face at this address: the batch's images are not \
-published, none is left to choose from, or the operator has turned the route off. |
+| 404 | `not-published`, `no-face`, `faces-off` | There is no face at this URL: the batch's images are not \
+published, no image is left to choose from, or the operator has turned the route off. |
 | 404 | `not-marked` | The token's key has not marked a file with this hash. |
 | 404 | `object-not-available`, `objects-disabled` | This node does not have the file, or stores no files at all. |
 | 404 | `peer-not-found`, `ban-not-found`, `block-not-found`, `statement-not-found`, `manifest-not-found`, \

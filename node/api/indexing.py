@@ -41,7 +41,9 @@ async def _index_all(context: ApiContext) -> None:
     reader, is_long = context.reader, False
     while left := await reader.view(lambda snapshot: reader.catalogue.build_step(snapshot.chain)):
         if left > BLOCKS_READ_MAX and not is_long:
-            _log.info("indexing %d blocks; until that is done, lists include only the newest batches", left)
+            _log.info(
+                "indexing %d blocks; until that is done, lists will include only the newest batches", left
+            )
             is_long = True
         if reader.running:
             await asyncio.sleep(YIELD_SECONDS)

@@ -64,7 +64,9 @@ def _get(path: str, handler: Handler, summary: str, **fields: object) -> Route:
 ROUTES: Final[tuple[Route, ...]] = (
     _get("/v1/status", read.get_status, "The node's status: network, tip, sync progress, mempool and mining"),
     _get("/v1/params", read.get_params, "Consensus parameters"),
-    _get("/v1/genesis", read.get_genesis, "The genesis, encoded or as JSON", answers=(JSON, OCTETS)),
+    _get(
+        "/v1/genesis", read.get_genesis, "The genesis file, in binary form or as JSON", answers=(JSON, OCTETS)
+    ),
     _get("/v1/accounts/{key}", read.get_account, "Roles and sequence numbers of a public key"),
     _get(
         "/v1/accounts/{key}/statements",
@@ -190,7 +192,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     _get(
         faces.PATH,
         faces.get_face,
-        "An image from a published batch, selected by a text in the same way on every node",
+        "An image from a published batch, selected by a string that gives the same result on every node",
         query=faces.PARAMETERS,
         answers=("image/*",),
         headers=faces.HEADERS,
@@ -413,7 +415,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     _get(
         "/v1/proofs/checkpoints",
         proofs.get_checkpoint_proofs,
-        "The checkpoint chain from the genesis: an array of a proof file's fields 14 and 3",
+        "The checkpoint chain from the genesis block: an array of a proof file's fields 14 and 3",
         query=(
             Query(
                 name="height",

@@ -79,7 +79,7 @@ def _sort_files(files: Mapping[str, bytes]) -> tuple[bytes, bytes]:
     image, proof = files.get("image", b""), files.get("proof", b"")
     if not image and not proof:
         raise ApiProblem(
-            400, "bad-request", "no file was sent; choose one and try again", expected="a file", got="none"
+            400, "bad-request", "no file was sent; choose a file and try again", expected="a file", got="none"
         )
     if not _is_about_an_image(image):
         return image, proof

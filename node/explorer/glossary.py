@@ -17,7 +17,7 @@ TERMS: Final[Mapping[str, str]] = MappingProxyType(
         "checkpoint": "A block that the network's administrators have signed. Everything registered up to that block is final.",
         "cluster": "A set of similar images, as grouped by the producer's software.",
         "confirmations": (
-            "The number of blocks from this registration's block to the newest, counting both. The more "
+            "The number of blocks from this registration's block to the newest, counting both. The more confirmations "
             "there are, the harder the registration is to undo."
         ),
         "file hash": "A fingerprint of the file's bytes. It changes when the image is re-encoded.",
@@ -31,12 +31,12 @@ TERMS: Final[Mapping[str, str]] = MappingProxyType(
         "mining": "Searching for the number that completes a block. It limits how quickly blocks are added. "
         "Miners are not paid.",
         "perceptual hash": "A 256-bit fingerprint that stays nearly the same when an image is resized or re-encoded.",
-        "photograph with covered faces": "A camera took this image, and the faces in it were hidden. Nothing in it is generated.",
+        "photograph with covered faces": "A camera took this image, and the faces in it were hidden. No part of the image is generated.",
         "photograph with replaced faces": "A camera took this image, and the faces in it were replaced with synthetic ones. "
         "Hair, bodies, clothes and surroundings are real.",
         "pixel hash": "A fingerprint of the image's pixels. It changes if even a single pixel changes.",
         "proof": "A small file that shows who registered this image and when. Anyone can check it without this node.",
-        "spread": "A small spread means that the images in a cluster are nearly identical. A large one means that they "
+        "spread": "A small spread means that the images in a cluster are nearly identical. A large spread means that they "
         "only share some traits.",
         "statement": "A signed entry in the ledger, such as a batch of images, a model or a withdrawal.",
     }

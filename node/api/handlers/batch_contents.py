@@ -324,9 +324,7 @@ def _read(
         raise ApiProblem(410, code, "all images in the batch were withdrawn or erased")
     header = batch.provenance.header
     if hides_card(snapshot, parts, header):
-        raise ApiProblem(
-            404, Refusal.HIDDEN, "this node does not show the batch or its text; ask another node"
-        )
+        raise ApiProblem(404, Refusal.HIDDEN, "this node hides the batch or its text; ask another node")
     return proof, _withheld(batch, summary), serves_labels(snapshot, parts, header)
 
 
@@ -350,7 +348,7 @@ def _find_files(
         for part in set(lacking.values()):
             portrait_recipe(part.provenance, part.seed)
     except CannotRegenerate as error:
-        text = f"this node is missing {len(lacking):,} of the batch's files; `facechain fetch` also tries its peers"
+        text = f"this node is missing {len(lacking):,} of the batch's files; `facechain fetch` also tries the node's peers"
         raise _unavailable(text) from error
     recorded: RecordedFile | None = ChainLabels(batch).published if has_labels else None
     return BatchContents(

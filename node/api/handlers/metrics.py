@@ -78,7 +78,7 @@ class _NodeCollector:
         )
         yield gauge(
             "single_server",
-            "1 while this node mines all blocks and has no configured or recent peers, and therefore needs none",
+            "1 while this node mines all blocks and has no configured or recent peers, and therefore does not need any",
             is_single_server(status, has_named_peers=bool(self._node.peer_control.named())),
         )
         mempool = status["mempool"]

@@ -62,7 +62,7 @@ def _no_signer() -> ApiProblem:
         403,
         "no-signer",
         "this route needs a token that signs with a ledger key; "
-        "the operator can create one with: facechain node token new NAME --key KEY",
+        "the operator can create such a token with: facechain node token new NAME --key KEY",
     )
 
 

@@ -101,4 +101,6 @@ def uploaded_statement(request: web.Request) -> bytes:
         if is_whole and found.has_valid_signature(context_of(request).node.chain.network_id):
             return data
     pieces.pop(wanted, None)
-    raise ApiProblem(409, "wrong-offset", "this node does not have the statement's pieces; send it again")
+    raise ApiProblem(
+        409, "wrong-offset", "this node does not have the statement's pieces; upload the statement again"
+    )

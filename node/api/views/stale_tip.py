@@ -66,7 +66,7 @@ def _mining_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str]:
     if status.mining and not status.may_mine:
         return (
             "this node's key is not allowed to sign the next block",
-            "if it does not have the producer role, run the command shown in the node's log; or start another producer",
+            "if the key does not have the producer role, run the command shown in the node's log, or start another producer",
         )
     tree = node.chain.tree
     seconds = block_work(tree.context(tree.tip).bits) / (status.hash_rate or PLAIN_HASHES_PER_SECOND)
@@ -77,8 +77,11 @@ def _mining_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str]:
             "bring the fastest miner back, or install the 'mining' extra on a producer and raise mining_workers",
         )
     if status.mining:
-        return "this node is mining, but has not found a block yet", "if it still finds none, see node.log"
+        return (
+            "this node is mining, but has not found a block yet",
+            "if the node still does not find one, see node.log",
+        )
     return (
         "no connected producer seems to be mining",
-        "start a producer's node with --mine, or add one as a peer",
+        "start a producer's node with --mine, or add a mining node as a peer",
     )

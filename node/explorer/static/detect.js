@@ -114,7 +114,7 @@ for (const form of document.querySelectorAll("form[data-detect]")) {
     const [file] = input.files;
     said.textContent = "";
     if (!file || /\.(fcproof|fcabsence|json)$/i.test(file.name)) return;
-    said.textContent = "Looking it up by its hash…";
+    said.textContent = "Looking up the image by its hash…";
     try {
       const found = await lookUp(file);
       if (file !== input.files[0]) return;
