@@ -199,7 +199,7 @@ async def _find_parts(
     if [part.header.part_index for part in parts] != list(range(first.header.part_count)):
         raise NotFoundError(
             f"the node does not have all {first.header.part_count} parts of batch {batch_id.hex()}",
-            advice="wait until all are in a block, or ask another node",
+            advice="wait until all the parts are on the chain, or ask another node",
         )
     return parts
 
@@ -253,7 +253,7 @@ async def granted_key(
     if ended is not None:
         raise ended
     raise NotFoundError(
-        f"no grant for batch {batch.hex()} was made to this view key",
+        f"no grant for batch {batch.hex()} has been issued to this view key",
         advice="ask the author of the batch to run `facechain view grant`",
     )
 
@@ -330,7 +330,7 @@ async def authors_key(client: NodeApi, batch_id: bytes, author: LedgerKey, netwo
         raise NotFoundError(f"all images of batch {batch_id.hex()} were withdrawn or erased")
     raise NotFoundError(
         f"the node has no encrypted images of batch {batch_id.hex()}",
-        advice="submit it with --encrypt, or specify the key that you encrypted it with (--content-key)",
+        advice="submit the batch with --encrypt, or specify the key that you encrypted it with (--content-key)",
     )
 
 

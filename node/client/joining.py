@@ -59,7 +59,7 @@ def obtain_genesis(config: NodeConfig, *, approves: Callable[[Genesis], bool] = 
     elif url is not None:
         source, genesis = without_credentials(url), asyncio.run(_download(url))
     elif config.genesis is None and config.peers:
-        source, genesis = "the peers' genesis", _genesis_of_peers(config, approves)
+        source, genesis = "the peers' genesis file", _genesis_of_peers(config, approves)
     else:
         raise UsageError(
             f"the genesis file {config.genesis_file} does not exist"
@@ -104,7 +104,7 @@ def _genesis_of_peers(config: NodeConfig, approves: Callable[[Genesis], bool]) -
     if genesis is None:
         raise RefusedError(
             f"the peer {next(iter(answers))} is on network {network_id.hex()}, but its release is too old to send "
-            "the genesis",
+            "the genesis file",
             advice="add --genesis URL --network-id ID, using the URL of that node's explorer and the id that "
             "its operator confirms",
         )
@@ -158,7 +158,7 @@ def _check_storable(genesis: Genesis) -> None:
         GenesisDocument.decode(GenesisDocument.of(genesis).encode())
     except DecodeError as error:
         raise CheckFailedError(
-            f"the peers sent an unusable genesis: {error}", advice="check --peers"
+            f"the peers sent an unusable genesis file: {error}", advice="check --peers"
         ) from error
 
 
@@ -168,14 +168,14 @@ def _no_answer(errors: Mapping[Endpoint, WireError], node_key: bytes) -> ClientE
     for peer, error in errors.items():
         if error.reason == DisconnectReason.BANNED:
             return RefusedError(
-                f"{peer} refused to send its genesis to this node: {error.message}", advice=admission
+                f"{peer} refused to send its genesis file to this node: {error.message}", advice=admission
             )
     peer, error = next(iter(errors.items()))
     cause = error.message if str(peer) in error.message else f"{peer}: {error.message}"
     return UnreachableError(
-        f"no peer sent the genesis: {cause}",
+        f"no peer sent the genesis file: {cause}",
         advice=f"check that the peer is running and that --peers specifies its peer port ({PEER_PORT} by "
-        f"default); if it admits only certain nodes, {admission}",
+        f"default); if the peer admits only certain nodes, {admission}",
     )
 
 
@@ -187,6 +187,6 @@ async def _download(url: str) -> Genesis:
     except ClientError as error:
         error.advice = (
             "--genesis needs the URL of a node's explorer (port 7441 by default) that can be read without a "
-            "token; otherwise ask its operator for the genesis file"
+            "token; otherwise ask the node's operator for the genesis file"
         )
         raise

@@ -99,14 +99,14 @@ async def find_target(client: NodeApi, digest: bytes) -> HidingTarget:
         except NotFoundError:
             raise NotFoundError(
                 f"no registered image, batch or statement has the hash {digest.hex()}",
-                advice="if some parts of the batch are not on the chain, pass the id of each part that is",
+                advice="if some parts of the batch are not on the chain, pass the ids of the parts that are",
             ) from None
     header = status.content.get("batch")
     if not isinstance(header, dict) or header["part_count"] == 1:  # a pruned batch has no header here
         return HidingTarget(statements=tuple(dict.fromkeys((digest, *parts))))
     if not parts:
         part = f"part {header['part_index'] + 1} of {header['part_count']}"
-        warning = f"not all parts of this batch are on the chain, so this covers only {part}; specify the other parts too"
+        warning = f"not all parts of this batch are on the chain, so this change covers only {part}; specify the other parts too"
         return HidingTarget(statements=(digest,), warning=warning)
     group = bytes.fromhex(header["group"])
     # The group's id leads to the oldest registration of these images, which may be another one.

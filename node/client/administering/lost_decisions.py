@@ -58,10 +58,16 @@ class LostDecision:
     def describe(self) -> tuple[str, str]:
         """Return the finding and its advice."""
         first = (
-            "if no peer or backup has the lost final blocks, abandon them; then " if self.may_return else ""
+            "if no peer or backup has the lost final blocks, abandon those blocks; then "
+            if self.may_return
+            else ""
         )
         advice = Step(
-            first, "repeat it with ", Command(self.repeat), ", or dismiss it with ", Command(self.dismiss)
+            first,
+            "repeat the change with ",
+            Command(self.repeat),
+            ", or dismiss it with ",
+            Command(self.dismiss),
         )
         return f"the chain has lost {self.what}", advice
 
@@ -151,7 +157,7 @@ def describe_unstored_decisions(data_dir: DataDir, chain: StoredStatements) -> l
         advice = Step(
             "start the node; ",
             command_in(data_dir.root, "submit", "--resume"),
-            " then prints the command to repeat it, unless someone else already has. To dismiss it, run ",
+            " will then print the command to repeat the change, unless someone else has already repeated it. To dismiss the change, run ",
             _dismissal(item, data_dir),
         )
         found.append((f"the store is missing {_what(item)}", advice))

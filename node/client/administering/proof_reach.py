@@ -30,7 +30,7 @@ LINKS_WARNED: Final = MAX_LINKS // 2
 _HEADER_FILE: Final = Step(
     "a file from ", Command("facechain headers sync"), ", which they pass to `verify --headers`"
 )
-LIMIT_ADVICE: Final = Step("beyond the limit, auditors need ", _HEADER_FILE)
+LIMIT_ADVICE: Final = Step("once the limit is exceeded, auditors will need ", _HEADER_FILE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

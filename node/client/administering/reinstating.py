@@ -32,7 +32,7 @@ async def check_can_reinstate(client: NodeApi) -> None:
     upgrades = await client.upgrades()
     if has_v3_rules(upgrades.block_version):
         return
-    advice: str = Step("schedule it with ", UPGRADE, "; earlier withdrawals can then be undone")
+    advice: str = Step("schedule the upgrade with ", UPGRADE, "; earlier withdrawals can then be undone")
     if upgrades.scheduled is not None and has_v3_rules(upgrades.scheduled[0]):
         advice = f"the upgrade is already scheduled; wait for block {upgrades.scheduled[1]}"
     raise RefusedError(

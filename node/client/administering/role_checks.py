@@ -109,12 +109,12 @@ async def check_proposer(client: NodeApi, proposal: bytes, *, force: bool) -> li
         advice = Step(
             "ask the keys' owners which key was stolen, and run ",
             revoke_stolen_command("STOLEN_KEY", "HEIGHT"),
-            " for it",
+            " for that key",
         )
     else:
         return []
     if not force:
-        raise RefusedError(text, advice=Plan(advice, "to approve it anyway, add --force"))
+        raise RefusedError(text, advice=Plan(advice, "to approve the proposal anyway, add --force"))
     return [Concern(text)]
 
 
@@ -129,7 +129,7 @@ async def check_proposal(client: NodeApi, payload: RoleProposal) -> list[Concern
             Concern(
                 f"proposal {equal.id.hex()} is already open for the same change, and approvals are counted "
                 "separately for each proposal",
-                Step("approve that one with ", approve_command([equal.id.hex()])),
+                Step("approve the existing proposal with ", approve_command([equal.id.hex()])),
             )
         )
     return warnings + await check_quorum(client, proposed=[payload])
@@ -153,7 +153,8 @@ async def check_approval(client: NodeApi, proposal: bytes) -> list[Concern]:
             client
         ):  # then the node decides
             raise RefusedError(
-                f"{overtaken}, and would undo it", advice="if that is intended, propose it again"
+                f"{overtaken}, and would undo that decision",
+                advice="if that is intended, propose the change again",
             )
     return warnings
 
@@ -195,7 +196,7 @@ async def check_quorum(
         if board.quorum > previous.quorum and lacks_spare_key(board.quorum, count):
             text = (
                 f"a quorum of {board.quorum} of {count} leaves no key to spare. If a key is lost, now or "
-                "later, no role can be granted and no checkpoint can be made ever again"
+                "later, the network will permanently lose the ability to grant roles and make checkpoints"
             )
             return [Concern(text, Step("before this change is approved, ", ADD_ADMINISTRATOR))]
     found = quorum_concern(board.quorum, len(board.keys), (await client.upgrades()).block_version)
@@ -258,9 +259,9 @@ def check_version(version: int, height: int) -> list[Concern]:
         Concern(
             text,
             Plan(
-                f"if {version} is right, install a release that supports it on every node before that block",
+                f"if version {version} is correct, install a release that supports it on every node before that block",
                 Step(
-                    "otherwise, make sure that no other administrator proposes it. If it is already "
+                    "otherwise, make sure that no other administrator proposes the upgrade. If it is already "
                     "scheduled, have a quorum run ",
                     cancel,
                 ),
@@ -300,7 +301,7 @@ async def _consequences(
     elif suspect:
         warnings.append(
             Concern(
-                f"this key is disputed from height {min(suspect.values())} onwards, and a grant does not change that",
+                f"this key is disputed from height {min(suspect.values())} onwards, and granting it a role will not change that",
                 Step("grant the role to a new key", kind=StepKind.GRANTS_ROLE),
             )
         )

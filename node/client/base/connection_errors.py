@@ -69,7 +69,7 @@ def unreachable(api: str, error: Exception, *, was_reached: bool) -> Unreachable
         advice = error.advice
     elif isinstance(error, Stalled):
         message = (
-            f"the connection to the node at {api} timed out: it stalled, or is slower than "
+            f"the connection to the node at {api} timed out: the transfer stalled or was slower than "
             f"{LOWEST_BYTES_PER_SECOND // 1024} KiB per second"
         )
         advice = CHECK_THE_LINE
@@ -118,12 +118,12 @@ def _is_refused(cause: BaseException) -> bool:
 
 def _certificate_advice(code: int) -> str:
     if code in _WRONG_DATE:
-        return "check this machine's clock; if it is right, ask the node's operator to renew the certificate"
+        return "check this machine's clock; if the clock is right, ask the node's operator to renew the certificate"
     if code in _WRONG_NAME:
         return "use the host name for which the certificate was issued, or ask the node's operator"
     if (file := os.environ.get("SSL_CERT_FILE")) and not os.access(file, os.R_OK):
         return f"correct SSL_CERT_FILE, because {file} cannot be read"
-    return "if you trust the authority that issued it, set SSL_CERT_FILE to a PEM file with that authority's certificate"
+    return "if you trust the authority that issued the certificate, set SSL_CERT_FILE to a PEM file with that authority's certificate"
 
 
 def _proxy_note(api: str) -> str:

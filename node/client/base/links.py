@@ -74,7 +74,7 @@ async def read_batch_id(client: NodeApi, given: bytes | str) -> bytes:
         return whole
     if is_web_address(text):
         raise UsageError(
-            f"{without_credentials(text)[:80]!r} is an address, not a batch id",
+            f"{without_credentials(text)[:80]!r} is a URL, not a batch id",
             advice="to follow a link that you trust, pass read_link(text)",
         ).with_values(expected=f"{HASH_DIGITS} hex digits", got=repr(text))
     if (start := parse_short_id(text)) is None:
@@ -82,13 +82,13 @@ async def read_batch_id(client: NodeApi, given: bytes | str) -> bytes:
         is_title = text.isprintable() and not re.search(r"/|[0-9a-fA-F]{8}|^[0-9a-fA-F ]*$", text)
         raise UsageError(
             f"{text[:80]!r} is not a batch id of {SHORT_ID_DIGITS} to {HASH_DIGITS} hex digits: {hash_fault(text)}",
-            advice=Step("to find its id, run ", Command(search if is_title else "facechain list")),
+            advice=Step("to find the batch's id, run ", Command(search if is_title else "facechain list")),
         ).with_values(expected=f"{HASH_DIGITS} hex digits", got=repr(text))
     ids = sorted(set(await client.batch_ids(start)))
     if not ids:
         raise NotFoundError(
             f"the node at {client.api} has no batch whose id starts with {start}",
-            advice=f"check the id and the node; for an image, pass all {HASH_DIGITS} digits of its hash",
+            advice=f"check that you have the right id and node; for an image, pass all {HASH_DIGITS} digits of its hash",
         )
     if len(ids) > 1:
         raise UsageError(

@@ -18,11 +18,11 @@ if TYPE_CHECKING:
 DISCLOSED: Final = (
     "every node will publish the {what} in these files: {names}. Remove that metadata first, or submit with "
     "--unpublished to keep files off the nodes. `facechain erase` deletes files that are already on the "
-    "nodes, but this key can then never publish their pixels again, even without the metadata"
+    "nodes, but this key can then never publish the same pixels again, even without the metadata"
 )
 GUESSABLE_SEED: Final = (
     "{cause}, it can be guessed. The chain shows a hash of the seed, so anyone can test guesses, and then generate "
-    "these private images if they have the generator. To get a random seed, generate them without --seed"
+    "these private images if they have the generator. To get a random seed, generate the images without --seed"
 )
 
 

@@ -225,7 +225,7 @@ def _read_unchanged(source: Source, name: str, digest: bytes) -> bytes:
         if sha256(data := source.read(name)) == digest:
             return data
     raise BatchRejected(
-        f"{source.describe(name)} has changed since the batch was read", advice="submit it again"
+        f"{source.describe(name)} has changed since the batch was read", advice="submit the batch again"
     ).with_values(expected=f"SHA-256 {digest.hex()}", got="another file")
 
 
@@ -524,11 +524,11 @@ def _check_perceptual_hashes(source: Source, phashes: bytes, *, public: bool) ->
     if is_there and column != phashes:
         raise BatchRejected(
             f"{source.describe(PERCEPTUAL_FILE)} does not match the images",
-            advice="it was written by another version of facechain; produce the batch again",
+            advice="the file was written by another version of facechain; produce the batch again",
         ).with_values(expected="the perceptual hashes of these images", got="others")
     if public and not is_there:
         raise BatchRejected(
-            f"{source.describe(PERCEPTUAL_FILE)} is missing, and a public batch needs it",
+            f"{source.describe(PERCEPTUAL_FILE)} is missing, but is required for a public batch",
             advice="copy the folder again, or submit its images/ folder as plain files",
         ).with_values(
             expected=f"the perceptual hashes of a public batch, {len(phashes)} bytes", got="nothing"

@@ -42,7 +42,7 @@ def encrypted_records(
             raise BatchRejected(
                 f"{folder.path}: {file} would be {encrypted_image_size(len(data)):,} bytes once encrypted, "
                 f"but the limit is {max_bytes:,}",
-                advice="save it as a smaller file, or ask the node's operator to raise the max_image_mib setting",
+                advice="save the image as a smaller file, or ask the node's operator to raise the max_image_mib setting",
             ).with_values(
                 expected=f"at most {max_bytes:,} bytes once it is encrypted",
                 got=f"{encrypted_image_size(len(data)):,}",

@@ -192,7 +192,7 @@ def _hash_shards(
 def _shard_warnings(sharded: ShardedFolder) -> Iterator[str]:
     if opaque := [name for name, form in sharded.shards.items() if form is ShardForm.OPAQUE]:
         yield (
-            "these RecordIO or LMDB files are signed by their hash without being opened, so the images in "
+            "these RecordIO or LMDB files are not opened, and only their hashes are signed, so the images in "
             f"them are not registered: {join_names(opaque)}"
         )
 
@@ -297,7 +297,7 @@ def _warnings(path: Path, names: Sequence[str], withheld: Sequence[str]) -> Iter
             illegal_on_windows(names),
         ),
         (
-            "these names are the same on Windows or macOS, so users of those systems will get only one of each",
+            "these names count as duplicates on Windows or macOS, so users of those systems will get only one file for each name",
             clashing(names),
         ),
         ("these folders are left out because they contain no files to publish", _empty_folders(path, names)),

@@ -74,7 +74,7 @@ def select_anonymized(
     if not images:
         raise BatchRejected(
             f"{path} does not contain any image in which `facechain anonymize` replaced a face",
-            advice="images without a face, and those that were changed afterwards, are not registered",
+            advice="an image is not registered if it has no face or was changed after it was anonymised",
         )
     others = {*found.left_out, *(image.name for image in found.images if image.file_hash not in results)}
     left_out = sorted(name for name in others if name.rpartition("/")[2] not in {RECORD_FILE, SHEET_FILE})

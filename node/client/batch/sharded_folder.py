@@ -156,7 +156,8 @@ class ShardedFolder:
                 return self._copy_of(shard).read(inside)
             except (FileRejected, KeyError) as error:
                 raise BatchRejected(
-                    f"cannot read {self.describe(shard)} a second time: {error}", advice="submit it again"
+                    f"cannot read {self.describe(shard)} a second time: {error}",
+                    advice="submit the folder again",
                 ) from error
 
     def _copy_of(self, shard: str) -> _TableCopy:

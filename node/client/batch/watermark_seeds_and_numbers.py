@@ -35,7 +35,7 @@ from .watermark_reading import read_code
 
 NO_SEED: Final = (
     "the watermark will not resolve to this registration, because its seed is missing: {names}. Put the "
-    f"{NUMBERING_FILE} from their output folder next to these files and submit them again; if `facechain "
+    f"{NUMBERING_FILE} from the original output folder next to these files and submit them again; if `facechain "
     "produce` made them, submit the entire batch folder"
 )
 NOT_CONFIRMED: Final = (
@@ -43,7 +43,7 @@ NOT_CONFIRMED: Final = (
     "watermark will resolve to this registration: {names}. Submit the files as `facechain mark` wrote them"
 )
 CHANGED: Final = (
-    "the manifest does not match the image, so its number was taken from the watermark in the pixels: {names}"
+    "the manifest does not match the image, so the watermark number was read from the pixels: {names}"
 )
 
 

@@ -110,7 +110,7 @@ def _certificate_trial(batch: ComplianceFacts, state: MeasureState) -> str:
     if state in {MeasureState.DONE, MeasureState.IN_PART} and any(
         item.has_self_made_signer for item in batch.images
     ):
-        return "The signer's certificate is self-made, so other readers do not trust it. Get one from an authority on the C2PA trust list."
+        return "The signer's certificate is self-made, so other C2PA readers will not trust it. Get a certificate from an authority on the C2PA trust list."
     return ""
 
 
@@ -200,7 +200,7 @@ def _earlier_marks(batch: ComplianceFacts) -> Measure:
 
 def _detection(batch: ComplianceFacts) -> Iterator[Measure]:
     signed = (
-        "Its results can be downloaded with a signature (2.1.2)."
+        "Signed results can be downloaded from it (2.1.2)."
         if batch.signs_results
         else "It did not return a signed result (2.1.2). Upgrade the node and allow requests to POST /v1/detect."
     )

@@ -115,7 +115,10 @@ async def check_compliance(
             expected="at least one image", got=sample
         )
     if originals is not None and images is None:
-        raise UsageError("originals are matched to the marked images by name", advice="pass --images as well")
+        raise UsageError(
+            "the marked files are required, because originals are matched to them by name",
+            advice="pass --images as well",
+        )
     registered = await read_registered_batch(client, batch, trusted=trusted, trust_store=trust_store)
     members = await in_thread(lambda: list(registered.images()))
     withdrawn = tuple(member.stem for member in members if member.is_withdrawn)

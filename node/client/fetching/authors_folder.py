@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from .written_files import WrittenFiles
 
 _OTHER_SHARD: Final = (
-    "this shard differs from the listed one; download it again from where the author hosts the data set"
+    "this shard differs from the listed one; download it again from wherever the author hosts the data set"
 )
 _NUMBERED: Final = f"so the images are numbered in {IMAGES}/, without the author's paths and attachments"
 
@@ -100,12 +100,12 @@ async def find_authors_folder(
             raise data
         if is_gone(data):
             return NoList(warning=f"the batch's file list was {data.code}, {_NUMBERED}")
-        advice = "To get them, fetch from the author's node into a new folder"
+        advice = "To get the paths and attachments, fetch from the author's node into a new folder"
         return NoList(
             warning=f"this node does not have the batch's file list, {_NUMBERED}. {advice}", is_missing=True
         )
     if await in_thread(_names_batch, folder, batch, REGISTRATION_FILE):
-        advice = "To get them, fetch into a new folder"
+        advice = "To get the paths and attachments, fetch into a new folder"
         return NoList(
             warning=f"{folder} was first fetched without the file list, {_NUMBERED}. {advice}",
             is_missing=True,
@@ -287,7 +287,7 @@ class AuthorsFolder:
             )
         if images.shards_with_gone:
             self._warnings.append(
-                "these shards contain withdrawn or erased images, so leave them out when you share the "
+                "these shards contain withdrawn or erased images, so leave the shards out when you share the "
                 f"folder, or get the author's new version: {join_names(sorted(images.shards_with_gone))}"
             )
         if gone:
@@ -332,7 +332,7 @@ class AuthorsFolder:
         others = [path for path in lacking if path not in failed and path not in with_images]
         if absent := [path for path in lacking if path not in failed and path in needed] + others:
             self._warnings.append(
-                "nodes do not store shards. Download these from where the author hosts the data set, put "
+                "nodes do not store shards. Download the following shards from wherever the author hosts the data set, put "
                 f"them in {self._folder}, and run `facechain verify` on that folder: {join_names(absent)}"
             )
         return replace(

@@ -22,8 +22,8 @@ if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import RegisteredBatch
 
 _ASK_AUTHOR: Final = (
-    "use --api to fetch again from the author's node; if this is that node, ask the author to run "
-    "`facechain doctor`, which explains how to repair it"
+    "use --api to fetch again from the author's node; if you are already using that node, ask the author to run "
+    "`facechain doctor`, which explains how to repair the node"
 )
 
 

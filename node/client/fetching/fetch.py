@@ -222,7 +222,7 @@ def _choose(tree: AuthorsFolder | NoList, patterns: Sequence[str]) -> None:
     else:
         raise UsageError(
             "--only selects paths in a published folder, but this batch is fetched as numbered images",
-            advice="to fetch only some of them, use --count",
+            advice="to fetch only some of the images, use --count",
         )
 
 
@@ -251,7 +251,9 @@ async def _refuse_withdrawn(folder: Path, batch: RegisteredBatch, nodes: FetchNo
         is_tree = await in_thread(holds_tree, folder, batch)
         if is_tree or await in_thread(holds_fetched, folder, registration_of(batch)):
             await _save_proof(folder / (OWN_PROOF if is_tree else PROOF_FILE), batch, nodes)
-            steps.append(f"the proof file in {folder} now records this; delete the images in that folder")
+            steps.append(
+                f"the proof file in {folder} now records this result; delete the images in that folder"
+            )
     reasons = "; ".join(reason.text for reason in batch.reasons)
     if newer := await newer_version(None if nodes is None else nodes.client, batch.parts[0].id):
         steps.append(f"the node reports a newer version: {newer.link}")
@@ -295,7 +297,7 @@ def restore_batch(
     except CannotRegenerate as error:
         raise RefusedError(
             f"cannot regenerate batch {batch.id.hex()} from its proof: {error.message}",
-            advice="fetch it from a node",
+            advice="fetch the batch from a node",
         ) from error
     link = _link_in(batch, [folder] if isinstance(proof, bytes) else [Path(proof).parent, folder])
     _prepare(folder, batch, link, count)
@@ -513,7 +515,7 @@ def _check_available(batch: RegisteredBatch, *, advice: str | None) -> None:
             raise NotPublished(
                 f"batch {batch.id.hex()} is {publication}, so nodes do not serve its images",
                 advice=Step(
-                    "ask its author, or, if the batch is encrypted and you are one of its viewers, use ",
+                    "ask the author for the images. If the batch is encrypted and you are one of its viewers, use ",
                     Command("facechain view show"),
                 ),
             )

@@ -294,11 +294,11 @@ class FetchNodes:
                 "images were left out"
             )
             if any(unknown & removed_in(earlier) for earlier in self._earlier):
-                what += ". If their author confirms that they may be used, fetch into a new folder"
+                what += ". If the author confirms that the images may be used, fetch into a new folder"
         elif self.batch.result is Result.DISPUTED and self._proven.result is not Result.DISPUTED:
             what = (
                 "the dispute shown by another node or by the folder's earlier proof. If an administrator "
-                "confirms that it no longer applies, fetch into a new folder"
+                "confirms that the dispute no longer applies, fetch into a new folder"
             )
         else:
             return None

@@ -202,7 +202,7 @@ class AsyncMarkingClient:
                 while newest and await parts.courier.deliver(up_to=newest) is None:
                     pass
         except Exception as error:  # noqa: BLE001 - nothing is lost, so closing does not fail
-            parts.courier.report(str(error) or "the node did not answer in time")
+            parts.courier.report(str(error) or "the node did not respond in time")
 
     @property
     def _open(self) -> _Resources:

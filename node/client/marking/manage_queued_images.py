@@ -97,7 +97,7 @@ async def deliver_backlog(
                     raise CheckFailedError(
                         f"the marked images have only {least} of {wait} confirmations after {timeout_seconds:g} s",
                         advice=Step(
-                            "the node has them; run the same command again to keep waiting",
+                            "the node still has the registrations; run the same command again to keep waiting",
                             kind=StepKind.REPEATS,
                         ),
                     )

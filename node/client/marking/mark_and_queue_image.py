@@ -193,7 +193,8 @@ def _check(marker: Marker, image: Markable, form: str | None, quality: int | Non
         size = open_checked(data).size
     if quality is not None or (form is not None and Encoding.of(form).format is not found):
         raise UsageError(
-            f"A {found.name} file keeps its format and quality", advice="pass a PIL image to choose them"
+            f"A {found.name} file keeps its format and quality",
+            advice="to choose the format and quality, pass a PIL image",
         )
     return _CheckedImage(
         size=size, content=lambda: data, mark=lambda code, seed: marker.mark_file(data, code, seed=seed)

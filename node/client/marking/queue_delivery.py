@@ -205,10 +205,14 @@ class QueueSender:
         """
         if obstacle := self._obstacle:
             _log.error(
-                "Marked images are NOT being registered: %s. They stay in %s", obstacle, self._queue.folder
+                "Marked images are NOT being registered: %s. The images remain queued in %s",
+                obstacle,
+                self._queue.folder,
             )
         else:
-            _log.warning("Marked images stay in %s and will be sent later: %s", self._queue.folder, reason)
+            _log.warning(
+                "Marked images remain queued in %s and will be sent later: %s", self._queue.folder, reason
+            )
 
     async def take_over(self) -> None:
         """Move into this queue the images that are still queued for older keys, which its signing key has replaced."""
@@ -231,7 +235,7 @@ class QueueSender:
                 await signer.sign()
                 self._withdrawn |= signer.withdrawn
         except (ReportedError, OSError) as error:
-            reason = str(error) or "the node did not answer in time"
+            reason = str(error) or "the node did not respond in time"
             _log.warning("The registrations of marked images could not be signed in advance: %s", reason)
 
     async def _network(self) -> Genesis:

@@ -59,7 +59,7 @@ POLL_SECONDS: Final = 0.25
 
 OLDER_GROUP: Final = (
     "the batch's id resolves to an earlier registration of the same images, so use the link to fetch or "
-    "audit this one"
+    "audit this registration"
 )
 
 KEPT_NOTE: Final = "the batch is kept in the outbox"

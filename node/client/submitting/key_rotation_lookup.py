@@ -56,7 +56,7 @@ async def advice_without_role(client: NodeApi, key: bytes, role: str = "submitte
         return f"key {key.hex()} was rotated, so sign with its successor {later[-1].hex()}"
     if await stolen_since(client, key) is not None:
         return Step(
-            f"key {key.hex()} was revoked as stolen, so create another with ",
+            f"key {key.hex()} was revoked as stolen, so create a new key with ",
             Command("facechain key new NAME"),
         )
     if role == "admin":

@@ -216,9 +216,9 @@ def _described(groups: Sequence[ImageGroup]) -> str:
 
 def _unlike_groups(folder: BatchFolder) -> LikelyMistake:
     """Return the warning that a folder has dissimilar groups of images. Only its author knows which are faces."""
-    step = "To register only some and attach the others, use --register PATTERN"
+    step = "To register only some of the images and attach the others, use --register PATTERN"
     if folder.file_list is None:
-        step = "If some are not, leave them out of the batch"
+        step = "If some images are not AI-generated, leave them out of the batch"
     return LikelyMistake(
         warning="the folder contains dissimilar groups of images, all of which are registered as AI-generated: "
         f"{_described(folder.image_groups)}. {step}"
@@ -339,7 +339,7 @@ def _names_found_elsewhere(folder: BatchFolder, register: Sequence[str]) -> list
         if len({group.words for group in groups}) > 1:
             warning = (
                 f"--register {pattern!r} matches at any depth, so these dissimilar groups of images are all "
-                f"registered as AI-generated: {_described(groups)}. To keep some from being registered, add "
+                f"registered as AI-generated: {_described(groups)}. To keep some of the images from being registered, add "
                 "--attach PATTERN"
             )
             found.append(LikelyMistake(warning=warning))

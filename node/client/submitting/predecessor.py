@@ -106,7 +106,7 @@ async def with_predecessor(
         for stage in draft.stages
     )
     warning = (
-        f"the batch that this one replaces was registered by another key, {found.author.hex()}, so it will "
-        "not point readers to this one. Only that key or its successor can publish a newer version"
+        f"the batch that this one replaces was registered by another key, {found.author.hex()}, so that batch's link will "
+        "not point readers to this batch. Only that key or its successor can publish a newer version"
     )
     return replace(draft, stages=stages), () if counts else (warning,)

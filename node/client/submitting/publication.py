@@ -22,8 +22,8 @@ ALREADY_PUBLIC: Final = {
     Publication.UNPUBLISHED: "the perceptual hashes are already public, and this submission does not change that: {names}",
 }
 OLD_NODE_PUBLISHES: Final = (
-    "the node runs a release that does not support unpublished batches. No files are sent to it, but until "
-    "it is upgraded it accepts and serves these files if someone with an API token uploads them"
+    "the node runs a release that does not support unpublished batches. No files are sent to the node, but until "
+    "it is upgraded it will accept and serve these files if someone with an API token uploads them"
 )
 
 

@@ -108,7 +108,7 @@ class UnattendedSubmitter:
                 receipt = await submitter.send(replace(request, images=folder))
         except ModelWithdrawnError as error:
             error.advice = Plan(
-                advice_of(error), f"before you start the producer with another model, move {path} away"
+                advice_of(error), f"before you start the producer with another model, move {path} elsewhere"
             )
             raise
         upload = receipt.upload

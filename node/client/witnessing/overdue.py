@@ -24,7 +24,7 @@ FIRST_VOTE_ADVICE: Final = Step(
     _START_WITNESS,
 )
 _CHECK_WITNESS: Final = Step(
-    "a running witness prints why it is waiting; if none is running, start ", _START_WITNESS
+    "if a witness is running, its output says why it is waiting; if none is running, start ", _START_WITNESS
 )
 
 
@@ -65,7 +65,7 @@ def _waiting_witness(status: NodeStatus, checkpoints: Checkpoints) -> tuple[str,
         )
     if checkpoints.quorum > 1 and status.content.get("recent_peers") and not status.content.get("peers"):
         return (
-            "the node has lost its peers, so votes from other machines cannot reach it",
+            "the node has lost its peers, so it cannot receive votes from other machines",
             Step(
                 "check that the other nodes are running and can reach this one; ",
                 ADD_PEER,

@@ -218,7 +218,7 @@ def test_a_result_that_the_record_does_not_list_is_not_published(
     (folder / "view.png").unlink()
     (folder / "party.png").write_bytes(file_of(scene(400, 300)))  # as if edited by hand
     for batch in (folder, folder / "party.png"):
-        assert "changed afterwards" in failure(capsys, *submit(batch, "--dry-run"))[1]
+        assert "was changed after" in failure(capsys, *submit(batch, "--dry-run"))[1]
 
 
 def test_a_version_1_folder_is_continued_with_another_model_and_names_both(photos, tmp_path) -> None:

@@ -171,4 +171,5 @@ def test_a_missing_image_is_not_blamed_on_the_texts(said, image_node):
     for edited in (reversed(rows), [rows[0], *rows[2:]]):
         table.write_text("".join(edited))
         text = said("verify faces --subset --exact", 2)
-        assert "1 image is missing, and `fetch` writes different contents to metadata.jsonl." in text
+        assert "1 image is missing" in text
+        assert "`fetch` writes: metadata.jsonl." in text

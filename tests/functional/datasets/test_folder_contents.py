@@ -118,7 +118,7 @@ def test_fetched_folder_is_exact(verify):
     ] * 2
     edit("README.md", b"# 2 images", b"# Our 2 images")(FACES)
     assert [json.loads(line)["folder_exact"] for line in verify("--json").splitlines()] == [False] * 2
-    assert "Not exact: `fetch` writes different contents to README.md." in " ".join(
+    assert "Not exact: these files differ from what `fetch` writes: README.md." in " ".join(
         verify("--exact", code=2).split()
     )
 

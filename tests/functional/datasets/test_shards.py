@@ -73,7 +73,7 @@ def read(files, **options):
 def test_hosted_folder_its_archive_and_one_shard_verify(image_node, capsys):
     receipt = host(capsys, image_node, SET)
     assert (read_tree("ours"), receipt["folder"]["shards"]) == (SET, 4)
-    assert any("without being opened" in text and "train.rec" in text for text in receipt["warnings"])
+    assert any("not opened" in text and "train.rec" in text for text in receipt["warnings"])
     assert output(capsys, *SUBMIT, "--no-objects")["link"] == receipt["link"]
     for command, form in (
         ("audit", "ours"),
@@ -131,7 +131,7 @@ def test_nothing_brings_a_shard_to_a_node_or_from_one(image_node, capsys):
     stored = set(read_tree("objects").values())
     assert stored & {*SET.values(), *FACES} == {b"Faces", b"{}"}
     text = said(capsys, "fetch", receipt["link"], "--out", "theirs", code=1)
-    assert ("where the author hosts" in text, "again later" in text) == (True, False)
+    assert ("the author hosts" in text, "again later" in text) == (True, False)
     assert read_tree("theirs").keys() == {"README.md", "b.tar.json"}
     write_tree("theirs", SET)
     assert "Unchanged" in said(capsys, "verify", "theirs")

@@ -268,7 +268,7 @@ def test_spare_grant_cannot_be_approved_after_a_revocation(start, version):
     net.decide("role propose --grant submitter new")
     net.decide("role propose --revoke submitter new")
     code, text = net.run(f"role approve {spare} --key carol")
-    assert (code, ("would undo it" if version == 2 else "voided") in text) == (5, True)
+    assert (code, ("would undo" if version == 2 else "voided") in text) == (5, True)
     assert (spare in net.run("role list")[1]) is (version == 2)
 
 

@@ -52,7 +52,7 @@ def add_submitter(lab, name):
 
 
 def test_the_guide_publishes_cleaned_images_after_an_erasure(lab, capsys, monkeypatch):
-    assert "never publish their pixels again" in lab.first["warnings"][0]
+    assert "never publish the same pixels" in lab.first["warnings"][0]
     assert mistakes(lab, "cleaned") == ""
     monkeypatch.setenv("FACECHAIN_PASSPHRASE", "a long passphrase")
     section = GUIDE.read_text("utf-8").partition("### If only the metadata must go")[2].partition("###")[0]

@@ -209,7 +209,7 @@ class Auditor(AuditOptions):
             if found.exit_code == ExitCode.FAILED:
                 raise CheckFailedError(
                     f"{subject} does not match its proof",
-                    advice="verify it again without the headers to see why",
+                    advice="run the verification again without the headers to see why",
                 ) from error
             raise
 
@@ -261,7 +261,7 @@ class Auditor(AuditOptions):
             return
         inner = [str(folder.path) for folder, *_ in found if folder.is_listed]
         step = (
-            f"pass {inner[0]} directly, since that folder has the list"
+            f"pass {inner[0]} directly, since that folder contains the file list"
             if inner
             else "fetch the batch into a new folder (if its list was erased, use a node newer than release 0.10.0)"
         )

@@ -187,7 +187,7 @@ async def _part_ids(client: NodeApi, batch: bytes, *, whole: bool) -> tuple[byte
 def _not_on_chain(batch: bytes) -> NotFoundError:
     return NotFoundError(
         f"batch {batch.hex()} is not on the node's chain",
-        advice="check the id and the node; if the batch is new, wait until all its parts are in blocks",
+        advice="check that you have the right batch id and node; if the batch is new, wait until all its parts are in blocks",
     )
 
 

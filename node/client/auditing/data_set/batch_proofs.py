@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from facechain.node.client.auditing.trust.node_and_network import NodeAndNetwork
     from facechain.node.client.base.low_level_client import NodeApi
 
-_SAVE_IT = Step("save it with ", Command("facechain audit FOLDER --proof FILE"))
+_SAVE_IT = Step("save a proof file with ", Command("facechain audit FOLDER --proof FILE"))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -291,8 +291,8 @@ async def fetch_batch_proof(client: NodeApi, found: BatchAudit | DataSetAudit) -
         )
     if not all(audit.is_list_true for audit in audits):
         raise NoProof(
-            "the node's list of withdrawn and erased images does not match its proofs. The list may be wrong or have "
-            "changed meanwhile, or the node may have pruned a proof; try again, or ask a node that keeps all blocks"
+            "the node's list of withdrawn and erased images does not match its proofs. The list may be wrong or may have "
+            "changed during the audit, or the node may have pruned a proof; try again, or ask a node that keeps all blocks"
         )
     if batches[0].result is Result.UNVOUCHED and batches[0].seen is not None:
         raise NoProof(

@@ -61,7 +61,7 @@ class _OtherTexts:
         if count:
             reasons.append("1 image is missing" if count == 1 else f"{count:,} images are missing")
         if self.changed:
-            reasons.append(f"`fetch` writes different contents to {join_names(self.changed)}")
+            reasons.append(f"these files differ from what `fetch` writes: {join_names(self.changed)}")
         return ", and ".join(reasons)
 
 

@@ -237,8 +237,8 @@ class LabelComparison:
                 if classes != expected and key not in reported:
                     reported.add(key)
                     yield (
-                        f"{other} and {name} have different class names for {column:.40}, so their numbers mean "
-                        "different labels when they are loaded together; encode the column before you split the table"
+                        f"{other} and {name} have different class names for {column:.40}, so the same number means "
+                        "different labels when the tables are loaded together; encode the column before you split the table"
                     )
 
     def _published_labels(

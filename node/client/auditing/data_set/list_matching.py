@@ -152,7 +152,7 @@ class ListMatcher:
             self._note(
                 OWN_CHECKSUMS,
                 ImageProblem.CHANGED,
-                "its lines do not match the file list; fetch the batch again",
+                "its contents do not match the file list; fetch the batch again",
             )
 
     def _entries(self, names: dict[str, str]) -> Iterator[tuple[str, Entry]]:

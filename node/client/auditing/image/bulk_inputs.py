@@ -79,7 +79,7 @@ def _read_file(path: Path) -> ImageFile:
     if not path.is_file():
         raise UsageError(
             f"{path} is neither an existing file nor a hash of 64 hex digits",
-            advice="check the path or the hash",
+            advice="check the path or hash for typing errors",
         )
     try:
         return ImageFile(read_image_file(path))

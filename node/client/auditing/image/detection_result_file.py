@@ -73,7 +73,7 @@ def check_result_file(
     if not looks_like_result(data):
         raise UsageError(
             f"{path} is not a signed detection result or a proof file",
-            advice="download one from a node's /detect page, or save the response to POST /v1/detect",
+            advice="download a signed result from a node's /detect page, or save the response to POST /v1/detect",
         )
     try:
         signed = verify_result(data)

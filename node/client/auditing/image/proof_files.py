@@ -144,7 +144,7 @@ def verify_proof(
         if judge(None, None).result is Result.FAILED:
             raise CheckFailedError(
                 f"{name} is not a valid proof for this image",
-                advice="verify it again without the headers to see why",
+                advice="run the verification again without the headers to see why",
             )
 
     return judge(

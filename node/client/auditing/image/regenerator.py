@@ -276,7 +276,7 @@ class Regenerator:
                     # `NO_SEED` speaks of synthetic images, and this one may be a photograph.
                     return not_tried(error.message)
                 return NO_SEED
-            advice = "leave out --regenerate to check only its registration"
+            advice = "leave out --regenerate to check only the registration"
             found = self._cannot(CheckFailedError(error.message, advice=advice))
             if found.error is not None and has_declared_origin(provenance):
                 # Scripts get this for a single image since release 0.5.0.
@@ -284,7 +284,7 @@ class Regenerator:
             return found
         if not (names_portraits(provenance) or self._policy.regenerate):
             return not_tried(
-                "its generator is not the built-in `portraits`, so it only runs if you pass --regenerate"
+                "its generator is not the built-in `portraits`, so the image is regenerated only if you pass --regenerate"
             )
         async with self._opening:
             if provenance.batch not in self._parts:

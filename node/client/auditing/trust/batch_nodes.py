@@ -185,7 +185,9 @@ class BatchNodes:
             is_refused = error.code == TOKEN_CODE
             if source.node != self._trust.node.api and not (has_local_remedy(error) or _is_redirect(error)):
                 error.advice = (
-                    "to send this node your token, specify it with --api" if is_refused else _NAME_ANOTHER
+                    "to send your token to this node, specify the node with --api"
+                    if is_refused
+                    else _NAME_ANOTHER
                 )
             if is_refused and self._is_link and self.is_first(there):
                 raise

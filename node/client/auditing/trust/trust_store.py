@@ -221,7 +221,7 @@ class TrustStore:
                 f"{self._checkpoint_file}: {error.what}",
                 expected=error.expected,
                 got=error.got,
-                advice="restore the file, or remove it to start again from the genesis",
+                advice="restore the file, or remove it to start again from the genesis block",
             ) from error
 
 

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 SINGLE_LOOK_UPS_MAX: Final = 256
 """Most images whose registrations are asked for one by one. For more, listing their batches takes fewer requests."""
-_ANOTHER_KEY: Final = "another key that has the submitter role and was not rotated from the first"
+_ANOTHER_KEY: Final = "another key that has the submitter role and is not a successor of the original key"
 
 
 class _ErasedFile(NamedTuple):
@@ -81,13 +81,13 @@ def _warnings(erased: Sequence[str], copies: Sequence[str], key: str) -> list[st
     if erased:
         warnings.append(
             "these files count as erased, so no node will serve them, whichever key registers them: "
-            f"{join_names(erased)}. Leave them out. If they were erased only because of their metadata, "
-            f"save them as new files without it and submit those with {_ANOTHER_KEY}"
+            f"{join_names(erased)}. Leave these files out. If they were erased only because of their metadata, "
+            f"save them as new files without the metadata and submit those with {_ANOTHER_KEY}"
         )
     if copies:
         warnings.append(
             f"these images have the same pixels as erased files, and {key} can never publish those pixels "
-            f"again: {join_names(copies)}. Leave them out. If the files were erased only because of their "
+            f"again: {join_names(copies)}. Leave these images out. If the files were erased only because of their "
             f"metadata, submit these images with {_ANOTHER_KEY}"
         )
     return warnings

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 DIGEST_IS_PUBLIC: Final = (
     "an earlier evaluation of this private model put the plain digest of its training data on the chain, "
-    "and the proofs of this batch repeat it. With that digest, anyone who has all but one of the training "
+    "and the proofs of this batch include that digest. With it, anyone who has all but one of the training "
     "images can confirm a guess about the remaining one"
 )
 OTHER_DIGEST_IS_PUBLIC: Final = (

@@ -123,7 +123,7 @@ def _check_seed(
     raise UsageError(
         f"{draft.path} would publish the seed of a private batch, allowing anyone to generate its images",
         advice=Step(
-            "submit it with --private, and do not share its batch.json, which contains the seed",
+            "submit the batch with --private, and do not share its batch.json, which contains the seed",
             override,
             kind=StepKind.REPEATS,
         ),

@@ -53,20 +53,20 @@ VERSIONS_MAX: Final = 1_000
 
 _STILL_LISTED: Final = (
     "the file list and the attachments of batch {batch} may still mention what is being {done}. To delete "
-    "them from the node, run `facechain erase {batch} --attachments --key KEY`"
+    "the list and the attachments from the node, run `facechain erase {batch} --attachments --key KEY`"
 )
 _CAN_REDRAW: Final = (
     "batch {batch} has published its model, which anyone can use to regenerate an erased image. To delete "
     "the model from the node, run `facechain erase {batch} --attachments --key KEY`, and do the same for "
-    "every other batch that includes it"
+    "every other batch that includes the model"
 )
 _MODEL_MAY_STAY: Final = (
     "batch {batch} has published its model, and anyone who has the model can regenerate the erased images. "
-    "If another batch publishes it too, run `facechain erase LINK --attachments --key KEY` with that "
+    "If another batch publishes the same model, run `facechain erase LINK --attachments --key KEY` with that "
     "batch's link"
 )
 _LABELS_GO: Final = (
-    "nodes also delete the published labels of batch {batch}, for all its images. To publish the labels of "
+    "nodes will also delete the published labels of batch {batch}, for all its images. To publish the labels of "
     "the remaining images again, produce a new batch from those images with --publish-labels"
 )
 

@@ -135,8 +135,8 @@ async def erase(
     warnings += (f"the image is waiting in the outbox of key {owner}" for owner in owners)
     if await _is_missed_upload(client, target, withheld):
         warnings.append(
-            f"file {target.digest.hex()} was not erased because its batch is not in a block yet; erase it "
-            "again once it is"
+            f"file {target.digest.hex()} was not erased because its batch is not in a block yet; repeat the command "
+            "once the batch has been mined"
         )
     requests = list(dict.fromkeys(request for plan in plans for request in plan.requests))
     later = sum(item.request not in requests for item in unmined)
@@ -337,9 +337,7 @@ async def _plan_batch(client: NodeApi, batch: bytes, key: bytes | None, *, is_ol
     if author is None:
         if key is not None and (author := await author_of_pruned(client, batch)) not in {None, key.hex()}:
             return _Plan(requests=(), files=0, warnings=(f"batch {batch.hex()} belongs to key {author}",))
-        warning = (
-            f"the node has pruned batch {batch.hex()}, so it is not known which files this covers; {WHO_MAY}"
-        )
+        warning = f"the node has pruned batch {batch.hex()}, so it is not known which files the erasure covers; {WHO_MAY}"
         return _Plan(requests=(request,), files=0, warnings=(warning,))
     if found.content.get("batch") is None:
         raise UsageError(f"statement {batch.hex()} is not a batch, so it has no files to erase")

@@ -191,8 +191,8 @@ def _warn_of_disputed(chosen: Sequence[RegistrationRecord], guard: LossGuard) ->
     settled = {item.pixel_hash for item in chosen if not item.is_disputed}
     if disputed := sorted({item.pixel_hash for item in chosen} - settled):
         guard.on_warning(
-            "this withdraws a disputed key's registration. If another key registers the image, or its batch "
-            "is currently waiting for a block, withdraw the image again after that block"
+            "this withdraws a disputed key's registration. If another key registers the image, or has a batch "
+            "with the image waiting for a block, withdraw the image again after that block"
         )
     return disputed
 
@@ -293,13 +293,13 @@ async def send_retractions(
         if sent:
             error.advice = Step(
                 f"{len(sent):,} of the {len(payloads):,} withdrawals were sent. When they are in a block, run the "
-                "command again for the rest",
+                "command again to send the rest",
                 kind=StepKind.REPEATS,
             )
         elif error.code == NO_ROLE:
             error.advice = (
-                "only the author's key can withdraw this, and only until it is rotated or revoked. An "
-                "administrator can always withdraw it by running the same command with their --key"
+                "only the author's key can make this withdrawal, and only until that key is rotated or revoked. An "
+                "administrator can always make it by running the same command with their --key"
             )
         raise
     if not wait:

@@ -92,8 +92,8 @@ class LossGuard:
         if is_replaced and not (is_image or self.force):
             raise RefusedError(
                 f"this batch was replaced by a newer version, and other batches need its images: {'; '.join(warnings)}",
-                advice=f"leave it as it is, since its link points readers to the newer version. To {action} "
-                f"only some images, specify their files. To {action} it anyway, add --force",
+                advice=f"leave the batch as it is, since its link points readers to the newer version. To {action} "
+                f"only some images, specify their files. To {action} the batch anyway, add --force",
             )
         for warning in warnings:
             self.on_warning(warning)
@@ -159,7 +159,7 @@ async def _attached_losses(
     if action == "withdraw":
         unless = (
             ", unless it is your batch and you add --keep-attached. If another key published that batch "
-            "before your registration, it keeps the attachments, and only `facechain erase` stops them from "
+            "before your registration, the batch keeps the attachments, and only `facechain erase` stops them from "
             "being served"
         )
     return [
@@ -208,7 +208,7 @@ class RemovedImages:
         shown = join_names([names.get(digest, digest.hex()) for digest in hashes])
         text = (
             "these images were withdrawn under a key that is now disputed, and this batch makes them "
-            f"VERIFIED again: {shown}. Their withdrawn files are still not served. Withdraw them again with "
+            f"VERIFIED again: {shown}. Their withdrawn files are still not served. Withdraw the images again with "
             "`facechain retract`, or ask the administrators to reinstate any that were withdrawn with a "
             "stolen key"
         )

@@ -80,7 +80,7 @@ async def target_parts(
     if is_version and not parts and not allows_part:
         raise RefusedError(
             f"not all parts of batch {target.digest.hex()} are in a block yet",
-            advice="try again when they are, or add --force to act on only its first part",
+            advice="try again when all the parts have been mined, or add --force to act on only the first part",
         )
     return parts
 

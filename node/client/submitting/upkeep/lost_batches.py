@@ -230,7 +230,7 @@ async def warn_of_lost_links(
             warn(
                 f"the node is missing {len(at_stake):,} of this key's batches. This command uses the next "
                 f"sequence number, so their links may never work again, starting with {first.given_link()}. "
-                f"Afterwards, run `{command_in(outbox.data_dir, 'submit', '--resume')}` to register them "
+                f"Afterwards, run `{command_in(outbox.data_dir, 'submit', '--resume')}` to register the batches "
                 "again, and share any new links"
             )
 
@@ -358,7 +358,7 @@ async def lost_batches(
     try:
         status = (await client.status()).content  # before the batches, which may leave the chain meanwhile
         if status["syncing"]:  # it lacks batches that the chain has, and signing them again would equivocate
-            warn(f"{unchecked}: it is still catching up; try again later")
+            warn(f"{unchecked}: the node is still catching up; try again later")
             return lost
         for batch in finished:
             receipt = batch.receipt()

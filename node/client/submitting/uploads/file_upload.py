@@ -204,7 +204,7 @@ async def read_again(draft: Draft) -> BatchFolder:
     if draft.is_list:
         raise FileChanged(
             "a program passed these images as a list, and the outbox keeps only their hashes",
-            advice="to upload them, have the program submit the same list again",
+            advice="to upload the images, have the program submit the same list again",
         )
     return await in_thread(read_batch, Path(draft.path), skip_damaged=True)
 

@@ -148,7 +148,7 @@ DAMAGE: Mapping[str, tuple[Callable[[Path], object], str]] = {
     ),
     "looks are gone": (
         lambda path: (path / "perceptual.bin").unlink(),
-        "perceptual.bin is missing, and a public batch needs it",
+        "perceptual.bin is missing",
     ),
     "another format": (
         lambda path: change_json(path / "batch.json", format="x"),

@@ -268,7 +268,7 @@ def test_a_backlog_waits_for_the_node_up_to_its_limit_and_then_leaves_the_outbox
             mark_tiny(client)
         # The error names the refusal only if a connection was tried in time.
         assert any("Connection refused" in flush_error(client, seconds) for seconds in (0.1, 1, 10, 100))
-    assert "Marked images stay in" in caplog.text
+    assert "will be sent later" in caplog.text
     assert keys_with_backlog(tmp_path / "data") == (SUBMITTER.public,)
     with connect(node, backlog_max=3) as client:
         client.flush()
