@@ -31,7 +31,7 @@ from .api.auth.admin_access import AdminAccess
 from .api.auth.named_tokens import Tokens
 from .api.base.events import EventHub, ReceiptChanged, StoreChanged, TipChanged
 from .api.base.marking_interface import MarkingPort
-from .api.base.node_interface import PeerInfo, Registrar, RuntimeStatus, StoreTrouble, WitnessPort
+from .api.base.node_interface import PeerInfo, Registrar, RuntimeStatus, StoreFailure, WitnessPort
 from .api.base.sign_detection_results import ResultSigner
 from .api.handlers.server_config_and_context import ApiConfig
 from .chain.active_chain import ActiveChain, ChainPolicy
@@ -600,12 +600,12 @@ class Node:
             mining_failure=None if self.workers is None else self.workers.backend_failure,
         )
 
-    def store_trouble(self) -> StoreTrouble | None:
+    def store_trouble(self) -> StoreFailure | None:
         """Return why the store cannot be written; None if it works."""
         store_error = self.chain_writer.store_error
         if store_error is None:
             return None
-        return StoreTrouble(reason=store_error.diagnostics(), since_ms=self.chain_writer.store_error_since_ms)
+        return StoreFailure(reason=store_error.diagnostics(), since_ms=self.chain_writer.store_error_since_ms)
 
     def clock_trouble(self) -> ClockTrouble | None:
         """Return the current problem with this machine's clock, or None. Log it when it changes."""

@@ -10,7 +10,7 @@ from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.base.display import date_text
 from facechain.consensus.base.steps import Step
 from facechain.media.dataset.layout import FETCHED_FILES, HASHES_FILE, PRODUCED_FILES, PUBLISHED_LABELS_FILE
-from facechain.media.files.file_names import SYSTEM_FOLDER_NAMES, is_litter
+from facechain.media.files.file_names import SYSTEM_FOLDER_NAMES, is_junk_file
 from facechain.media.files.image_finder import SHOWN_MAX, join_names
 from facechain.media.files.listed_paths import OWN_FILES, OWN_LIST, OWN_PROOF
 from facechain.node.client.auditing.data_set.results import BatchAudit, LooseAudit
@@ -102,7 +102,7 @@ def _is_worth_naming(name: str) -> bool:
     """Return False for facechain's own files and for clutter that an operating system leaves behind."""
     file = posixpath.basename(name)
     is_own = name in PRODUCED_FILES or file in _OWN_NAMES or file.endswith(".fcproof")
-    return not is_own and (not is_litter(file) or file.lower() in SYSTEM_FOLDER_NAMES)
+    return not is_own and (not is_junk_file(file) or file.lower() in SYSTEM_FOLDER_NAMES)
 
 
 def _by_kind(names: Sequence[str]) -> list[str]:

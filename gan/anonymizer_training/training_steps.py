@@ -25,10 +25,10 @@ from torch.nn import functional
 from facechain.gan.model.ema import AveragedModel
 from facechain.gan.model.face_embedding import FaceEmbedding
 from facechain.gan.model.losses import (
+    discriminator_margin_loss,
     feature_distances,
-    fooling_loss,
+    generator_margin_loss,
     grid_pattern,
-    judging_loss,
     weighted_sum,
 )
 from facechain.gan.model.perceptual_discriminator import FeatureCritic
@@ -293,7 +293,7 @@ class EnlargerTrainer:
         losses = {
             "pixels": (error[:REBUILT] * FOCUS).mean(),
             "features": distances @ torch.tensor(LAYER_WEIGHTS[: len(distances)]),
-            "critic": fooling_loss(margins),
+            "critic": generator_margin_loss(margins),
             "code": nats,
             "small": with_edges(((small - batch.real) * batch.counted)[:REBUILT]),
             "seam": (error[REBUILT:] * SEAM).mean(),
@@ -304,7 +304,7 @@ class EnlargerTrainer:
             rebuilt, original = (as_seen(images[:REBUILT], batch.skin[:REBUILT]) for images in (fake, real))
             losses["identity"] = identity_distance(self._recognizer, rebuilt, original, shift)
         self._generator_optimizers.backward(weighted_sum(losses, ENLARGER_WEIGHTS), retain_graph=True)
-        self._critic_optimizers.backward(judging_loss(margins))
+        self._critic_optimizers.backward(discriminator_margin_loss(margins))
         self._generator_optimizers.step(_rate_share(done / steps))
         self._critic_optimizers.step(_rate_share(done / steps))
         self._average.update(self._generator, images_seen=(done + 1) * ENLARGER_BATCH, batch=ENLARGER_BATCH)

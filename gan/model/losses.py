@@ -88,13 +88,13 @@ def grid_pattern(images: Tensor, tile: int) -> Tensor:
     return tiles.diff(n=2, dim=3).abs().mean() + tiles.diff(n=2, dim=5).abs().mean()
 
 
-def fooling_loss(margins: Sequence[Tensor]) -> Tensor:
+def generator_margin_loss(margins: Sequence[Tensor]) -> Tensor:
     """Return the generator's relativistic loss. Each of `margins` is one head's real scores minus its fake ones."""
     return torch.stack([functional.softplus(margin).mean() for margin in margins]).sum()
 
 
-def judging_loss(margins: Sequence[Tensor]) -> Tensor:
-    """Return the discriminator's side of `fooling_loss`.
+def discriminator_margin_loss(margins: Sequence[Tensor]) -> Tensor:
+    """Return the discriminator's side of `generator_margin_loss`.
 
     Its second term keeps the scores, and with them the gradients, from growing without bound.
     """

@@ -28,10 +28,10 @@ from facechain.gan.model.checkpoints import state_tensors
 from facechain.gan.model.config import TrainingConfig
 from facechain.gan.model.face_embedding import FaceEmbedding
 from facechain.gan.model.losses import (
+    discriminator_margin_loss,
     feature_distances,
-    fooling_loss,
+    generator_margin_loss,
     grid_pattern,
-    judging_loss,
     weighted_sum,
 )
 from facechain.gan.model.portrait_code import COLUMNS, REQUESTED
@@ -150,7 +150,7 @@ class PortraitTrainer(Trainer):
             trusted = {name: trust * weight for name, weight in CRITIC_WEIGHTS.items()}
             loss = weighted_sum(losses, WEIGHTS | trusted)
             drawing.backward(loss, retain_graph=True, group=self.group)
-            judging.backward(judged := judging_loss(margins), group=self.group)
+            judging.backward(judged := discriminator_margin_loss(margins), group=self.group)
             judging.step(share * min(1.0, (judged_steps + 1) / WARM_STEPS))
             self._sums["d_loss"] += judged.detach()
         learns = self.images_seen >= config.discriminator_lead_images
@@ -210,7 +210,7 @@ class PortraitTrainer(Trainer):
                 [focused(layer, focus) for layer in real_layers],
             ).sum(),
             "shared": torch.stack(list(map(shared_error, redrawn, real_layers))).sum(),
-            "critic": fooling_loss(margins),
+            "critic": generator_margin_loss(margins),
         }, margins
 
     def _whole_losses(
@@ -227,7 +227,7 @@ class PortraitTrainer(Trainer):
         return {
             "tokens": functional.mse_loss(fake_tokens[:, : len(real), 1:], real_tokens[:, :, 1:]),
             "variety": self._variety(pooled(fake_tokens), self.group),
-            "token_critic": fooling_loss(margins),
+            "token_critic": generator_margin_loss(margins),
         }, margins
 
     def _margins(self, *, fake: list[Tensor], real: list[Tensor]) -> list[Tensor]:

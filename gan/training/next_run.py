@@ -19,10 +19,10 @@ from facechain.gan.model.json_fields import flat_fields
 from facechain.gan.model.presets import PRESETS
 
 from .run_verdict import LOW_VARIETY
-from .step import MOMENTS
+from .step import LOSS_NAMES
 from .train_generator import VARIETY_FILE, read_stats
 
-SOUND_MOMENT_MAX: Final = 100.0
+HEALTHY_LOSS_MAX: Final = 100.0
 """The largest magnitude of a loss or score that counts as healthy.
 
 Checkpoints written after this was first exceeded are not used to start a new run.
@@ -146,7 +146,7 @@ def _from_sound_checkpoint(run: Path, config: TrainingConfig) -> NextRun:
     if config.privacy.active:
         return NextRun(config=config)
     wild = (
-        row for row in read_stats(run) if any(abs(row.get(name, 0)) > SOUND_MOMENT_MAX for name in MOMENTS)
+        row for row in read_stats(run) if any(abs(row.get(name, 0)) > HEALTHY_LOSS_MAX for name in LOSS_NAMES)
     )
     limit = min((row["images_seen"] for row in wild), default=config.total_images)
     for file in sorted((run / CHECKPOINTS).glob(f"[0-9]*/{GENERATOR_FILE}"), reverse=True):

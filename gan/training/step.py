@@ -35,7 +35,7 @@ from .starting_weights import StartingWeights
 
 Network = Callable[[Tensor], Tensor]
 
-MOMENTS = ("d_loss", "g_loss", "d_real", "d_fake", "penalty")
+LOSS_NAMES = ("d_loss", "g_loss", "d_real", "d_fake", "penalty")
 MOMENT_MAX = 1e4
 """Training counts as diverged if a mean loss or discriminator score exceeds this. Healthy runs stay far below it."""
 FLIPPED = 0.5
@@ -94,7 +94,7 @@ class Trainer:
         self._d_adam = self._make_adam(self.discriminator)
         self._images = torch.from_numpy(np.ascontiguousarray(images.transpose(0, 3, 1, 2))).to(where)
         self._batch_order: Callable[..., NDArray[np.int64]] = partial(batch_indices, images=len(images))
-        self._sums = {name: torch.zeros((), device=where) for name in MOMENTS}
+        self._sums = {name: torch.zeros((), device=where) for name in LOSS_NAMES}
         self._counted = 0
         self._penalties = 0
 
@@ -280,8 +280,8 @@ class Trainer:
             TrainingDivergedError: one of them is not finite, or beyond `MOMENT_MAX`.
         """
         self.group.average(list(self._sums.values()))
-        counts = {name: self._penalties if name == "penalty" else self._counted for name in MOMENTS}
-        values = {n: float(self._sums[n]) / max(1, counts[n]) for n in MOMENTS}
+        counts = {name: self._penalties if name == "penalty" else self._counted for name in LOSS_NAMES}
+        values = {n: float(self._sums[n]) / max(1, counts[n]) for n in LOSS_NAMES}
         broken = [f"{name}={value}" for name, value in values.items() if not abs(value) <= MOMENT_MAX]
         if broken:
             raise TrainingDivergedError(

@@ -12,7 +12,7 @@ from contextlib import suppress
 from enum import Enum, auto
 from typing import IO, Final
 
-from facechain.media.files.file_names import is_litter
+from facechain.media.files.file_names import is_junk_file
 from facechain.media.files.tar_archive import BLOCK_BYTES, GZIP_START, is_tar
 from facechain.media.files.zip_archive import ARCHIVE_STARTS
 from facechain.media.formats.identification import format_of
@@ -56,7 +56,7 @@ def kind_of(name: str, file: IO[bytes]) -> FileKind:
         return FileKind.COLUMNAR
     if _TEXT_IMAGE.match(head):
         return FileKind.UNKNOWN
-    if is_litter(name) and not (head.startswith((*ARCHIVE_STARTS, GZIP_START)) or is_tar(head)):
+    if is_junk_file(name) and not (head.startswith((*ARCHIVE_STARTS, GZIP_START)) or is_tar(head)):
         return FileKind.JUNK
     return FileKind.TEXT if _is_plain_text(file, head) else FileKind.UNKNOWN
 

@@ -23,7 +23,7 @@ from facechain.consensus.base.hashing import HASH_BYTES
 from facechain.consensus.base.renamed import old_attributes
 from facechain.consensus.image_records import RECORD_BYTES
 from facechain.media.errors import FileRejected, MissingPackageError
-from facechain.media.files.file_names import NUMBERING_FILE, is_litter, is_system_file, system_prefix_of
+from facechain.media.files.file_names import NUMBERING_FILE, is_junk_file, is_system_file, system_prefix_of
 from facechain.media.files.file_sources import (
     HEAD_BYTES,
     FolderSource,
@@ -181,7 +181,7 @@ class Contents:
 
     def closed_folders(self) -> list[str]:
         """Return the hidden folders that cannot be read, except system folders such as `lost+found`."""
-        return [name for name in self._closed if not is_litter(name)]
+        return [name for name in self._closed if not is_junk_file(name)]
 
     def is_in_shard(self, name: str) -> bool:
         """Return whether a file is inside a tar archive."""
@@ -538,7 +538,7 @@ class DataSet:
         """
         first = self.batches[0] if self.batches else None
         if first is None or not all(
-            name.startswith(first.prefix) or is_litter(name) for name in self.source.names
+            name.startswith(first.prefix) or is_junk_file(name) for name in self.source.names
         ):
             first = BatchLocation(prefix="", is_produced=False)
         return self.divide([first])[0][0]

@@ -78,7 +78,7 @@ def is_system_file(path: str) -> bool:
     return bool(system_prefix_of(path))
 
 
-def is_litter(path: str) -> bool:
+def is_junk_file(path: str) -> bool:
     """Return whether a relative path is, or is inside, something that a system leaves in folders by itself.
 
     Unlike for `is_system_file`, a dot is not enough: `.DS_Store` is a junk file, and `.cache` is not.

@@ -17,8 +17,8 @@ from .base.limits import (
     DATA_SETS_PER_PAGE_MAX,
     HASHES_LOOKED_UP_MAX,
     IMAGES_PER_PAGE_MAX,
-    LOOK_BITS,
-    LOOKS_FOUND_MAX,
+    PHASH_BITS,
+    PHASH_MATCHES_MAX,
     SEARCH_CHARACTERS_MAX,
     STAGES_PER_PAGE_MAX,
 )
@@ -353,8 +353,8 @@ ROUTES: Final[tuple[Route, ...]] = (
         read.get_looks,
         "Registered images nearest to a perceptual hash",
         query=(
-            Query(name="max_distance", about="maximum Hamming distance in bits", maximum=LOOK_BITS),
-            Query(name="limit", about="maximum number of results", minimum=1, maximum=LOOKS_FOUND_MAX),
+            Query(name="max_distance", about="maximum Hamming distance in bits", maximum=PHASH_BITS),
+            Query(name="limit", about="maximum number of results", minimum=1, maximum=PHASH_MATCHES_MAX),
             Query(
                 name="also",
                 about="additional perceptual hashes of the same image, comma-separated",
@@ -363,7 +363,7 @@ ROUTES: Final[tuple[Route, ...]] = (
             Query(
                 name="also_distance",
                 about="maximum distance for the hashes in `also`; default: `max_distance`",
-                maximum=LOOK_BITS,
+                maximum=PHASH_BITS,
             ),
         ),
     ),

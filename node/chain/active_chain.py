@@ -59,7 +59,7 @@ from .reorg_execution import PlanExecution
 from .reorg_to_checkpoint import CheckpointSwitch, best_tip_through
 from .run_coroutines_inline import RunWork, run_here, run_synchronously
 from .slow_clock_warning import ClockWatch
-from .startup_check import StoredHeights, StoreUnsound, check_genesis, check_tip, read_stored_height
+from .startup_check import StoredChainCorrupt, StoredHeights, check_genesis, check_tip, read_stored_height
 from .tip_change_types import ChainUpdate, ExecutedPlan, InvalidBlock
 
 PENDING_BYTES_MAX = 64 * 2**20
@@ -170,7 +170,7 @@ class ActiveChain(ChainReading):
 
         Raises:
             ChainMismatch: the store belongs to another network.
-            StoreUnsound: the stored chain is inconsistent.
+            StoredChainCorrupt: the stored chain is inconsistent.
             UpgradeNeeded: the store has blocks of a protocol version that is not among `versions`.
         """
         chain = cls(store, genesis, policy or ChainPolicy(), versions=versions)
@@ -178,7 +178,9 @@ class ActiveChain(ChainReading):
             stored = reader.get(Table.META, NETWORK_KEY)
             begun = reader.count(Table.HEADERS) > 0
         if stored is None and begun:
-            raise StoreUnsound("the store's entry 'network'", expected=chain.network_id.hex(), got="nothing")
+            raise StoredChainCorrupt(
+                "the store's entry 'network'", expected=chain.network_id.hex(), got="nothing"
+            )
         if stored is None:
             store.transact(chain._write_genesis)
         elif stored != chain.network_id:

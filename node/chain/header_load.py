@@ -22,7 +22,7 @@ from facechain.node.store.interface import Reader
 from facechain.node.store.schema import Table, height_key
 
 from .evicted_headers import HEADERS_KEPT, ChainworkMark, due_marks, newest_mark
-from .startup_check import StoreUnsound, unsound_on_error
+from .startup_check import StoredChainCorrupt, corrupt_on_error
 
 LOADED_AT_ONCE: Final = 16_384
 """While the node loads its block headers at start-up, it drops the old ones from memory after every this many."""
@@ -48,7 +48,7 @@ def load_headers(
     `evicted_headers`). Returns those of these records that are missing, for the caller to write.
 
     Raises:
-        StoreUnsound: a row is damaged, or the blocks stored as the active chain do not link up.
+        StoredChainCorrupt: a row is damaged, or the blocks stored as the active chain do not link up.
     """
     marks = _load_active(reader, tree, past, keep)
     if reader.count(Table.HEADERS) > len(tree.active):
@@ -61,7 +61,9 @@ def _load_active(
 ) -> list[ChainworkMark]:
     root = tree.tip
     if reader.get(Table.ACTIVE, height_key(0)) != root.hash:
-        raise StoreUnsound(_place(0), expected=f"block 0 {root.hash.hex()}", got="another block or none")
+        raise StoredChainCorrupt(
+            _place(0), expected=f"block 0 {root.hash.hex()}", got="another block or none"
+        )
     _checked_header(reader.get(Table.HEADERS, root.hash), root.hash, (HEADER_FLAG_BODY,))
     rows = reader.count(Table.ACTIVE)
     start = 0
@@ -74,14 +76,14 @@ def _load_active(
     ):
         if key != height_key(height) or len(block_hash) != HASH_BYTES:
             got = f"{block_hash.hex() or 'nothing'} under key {key.hex()}"
-            raise StoreUnsound(_place(height), expected="the block's hash", got=got)
+            raise StoredChainCorrupt(_place(height), expected="the block's hash", got=got)
         header = _checked_header(reader.get(Table.HEADERS, block_hash), block_hash, (HEADER_FLAG_BODY,))
         try:
             node = tree.restore_encoded(block_hash, header)
         except (ConsensusError, KeyError) as error:
-            raise StoreUnsound(_place(height), expected=_child_of(below), got=error) from error
+            raise StoredChainCorrupt(_place(height), expected=_child_of(below), got=error) from error
         if node.parent is not below or node.height != height:
-            raise StoreUnsound(_place(height), expected=_child_of(below), got=block_hash.hex())
+            raise StoredChainCorrupt(_place(height), expected=_child_of(below), got=block_hash.hex())
         tree.mark_body(node)
         below = node
         if past is not None and height % LOADED_AT_ONCE == 0:
@@ -90,7 +92,7 @@ def _load_active(
             tree.forget_past(keep)
     tree.set_tip(below)
     if len(tree.active) != rows:
-        raise StoreUnsound(
+        raise StoredChainCorrupt(
             "active chain", expected=f"{rows} rows up to its tip", got=f"height {below.height}"
         )
     return marks
@@ -107,12 +109,12 @@ def _child_of(node: HeaderNode) -> str:
 def _checked_header(row: bytes | None, block_hash: bytes, flags: Container[int]) -> bytes:
     """Extract the 160-byte header from a row of the store's header table.
 
-    Raises StoreUnsound unless the header hashes to `block_hash` and the row's last byte is one of `flags`.
+    Raises StoredChainCorrupt unless the header hashes to `block_hash` and the row's last byte is one of `flags`.
     """
     header = (row or b"")[:HEADER_BYTES]
     if row is None or len(row) != ROW_BYTES or row[-1] not in flags or sha256(header) != block_hash:
         got = "nothing" if row is None else f"hash {sha256(header).hex()} and flags {row[-1:].hex()}"
-        raise StoreUnsound(
+        raise StoredChainCorrupt(
             f"header of block {block_hash.hex()}", expected="a signed header with this hash", got=got
         )
     return header
@@ -133,7 +135,7 @@ def _load_branches(reader: Reader, tree: BlockTree) -> None:
     for _, block_hash, previous, header, flags in sorted(rows):
         if previous not in tree.nodes:
             continue
-        with unsound_on_error(f"header of block {block_hash.hex()}"):
+        with corrupt_on_error(f"header of block {block_hash.hex()}"):
             node = tree.restore_encoded(block_hash, header)
         if flags == HEADER_FLAG_INVALID:
             tree.mark_invalid(node)

@@ -39,7 +39,7 @@ CHECKED_BODY_BYTES: Final = 16 * 2**20
 _HEIGHT_BYTES: Final = 8
 
 
-class StoreUnsound(StoreError):
+class StoredChainCorrupt(StoreError):
     """The stored chain is inconsistent, so a node must not run on it."""
 
     code = "store-damaged"
@@ -65,37 +65,37 @@ class StoredHeights:
 
 
 @contextmanager
-def unsound_on_error(place: str) -> Iterator[None]:
-    """Convert decoding and state-tree errors in the `with` block into `StoreUnsound`.
+def corrupt_on_error(place: str) -> Iterator[None]:
+    """Convert decoding and state-tree errors in the `with` block into `StoredChainCorrupt`.
 
     `place` names the stored item that is being read, for the error message.
     """
     try:
         yield
     except (ConsensusError, MissingNode, ValueError) as error:
-        raise StoreUnsound(place, expected=INTACT, got=error) from error
+        raise StoredChainCorrupt(place, expected=INTACT, got=error) from error
 
 
 def read_stored_height(reader: Reader, key: bytes, *, highest: int) -> int:
     """Return the block height saved under `key` in the store's metadata, or 0 if there is none.
 
-    Raises StoreUnsound if the value is malformed or above `highest`.
+    Raises StoredChainCorrupt if the value is malformed or above `highest`.
     """
     value = reader.get(Table.META, key)
     height = int.from_bytes(value or b"", "big")
     if value is not None and (len(value) != _HEIGHT_BYTES or height > highest):
-        raise StoreUnsound(
+        raise StoredChainCorrupt(
             f"the store's entry '{key.decode()}'", expected=f"a height up to {highest}", got=value.hex()
         )
     return height
 
 
 def check_genesis(stored: bytes | None, network_id: bytes) -> None:
-    """Raise StoreUnsound unless the genesis saved in the store is that of the network `network_id`."""
-    with unsound_on_error("the store's entry 'genesis'"):
+    """Raise StoredChainCorrupt unless the genesis saved in the store is that of the network `network_id`."""
+    with corrupt_on_error("the store's entry 'genesis'"):
         found = Genesis.decode(stored or b"").network_id
     if found != network_id:
-        raise StoreUnsound(
+        raise StoredChainCorrupt(
             "the store's entry 'genesis'", expected=f"network {network_id.hex()}", got=found.hex()
         )
 
@@ -106,12 +106,12 @@ def check_tip(reader: Reader, active: Sequence[HeaderNode], marks: StoredHeights
     `active` lists the headers of the active chain by height.
 
     Raises:
-        StoreUnsound: names the first damaged item.
+        StoredChainCorrupt: names the first damaged item.
     """
     chain, tip = ChainReader(reader), active[-1]
     if chain.tip_hash() != tip.hash:
         got = chain.tip_hash().hex() or "nothing"
-        raise StoreUnsound(f"the store's entry '{TIP_KEY.decode()}'", expected=tip.hash.hex(), got=got)
+        raise StoredChainCorrupt(f"the store's entry '{TIP_KEY.decode()}'", expected=tip.hash.hex(), got=got)
     _check_state(reader, active, marks)
     _check_counts(reader, tip.height, marks)
     size = 0
@@ -125,11 +125,11 @@ def _check_state(reader: Reader, active: Sequence[HeaderNode], marks: StoredHeig
     tip = active[-1]
     sealed = ChainReader(reader).sealed_header(tip.hash)
     wanted = b"" if sealed is None else sealed.header.state_root
-    with unsound_on_error(f"state at height {tip.height}"):
+    with corrupt_on_error(f"state at height {tip.height}"):
         found = state_root(sub_roots(reader))
         checkpoint = StateView(reader).checkpoint()
     if found != wanted:
-        raise StoreUnsound(
+        raise StoredChainCorrupt(
             f"state at height {tip.height}",
             expected=f"the header's state root {wanted.hex()}",
             got=found.hex(),
@@ -138,7 +138,7 @@ def _check_state(reader: Reader, active: Sequence[HeaderNode], marks: StoredHeig
         return
     height, block_hash = checkpoint
     if height > tip.height or active[height].hash != block_hash or marks.checkpoint < height:
-        raise StoreUnsound(
+        raise StoredChainCorrupt(
             "checkpoint in force",
             expected=f"block {block_hash.hex()} at height {height}",
             got=f"a chain of height {tip.height} with a checkpoint at {marks.checkpoint}",
@@ -156,7 +156,7 @@ def _check_counts(reader: Reader, height: int, marks: StoredHeights) -> None:
     for table, wanted in ((Table.UNDO, undo), (Table.PRUNED, dropped)):
         found = reader.count(table)
         if found != wanted:
-            raise StoreUnsound(f"table '{table}'", expected=f"{wanted} rows", got=found)
+            raise StoredChainCorrupt(f"table '{table}'", expected=f"{wanted} rows", got=found)
 
 
 def _check_block(chain: ChainReader, node: HeaderNode, marks: StoredHeights) -> int:
@@ -166,17 +166,17 @@ def _check_block(chain: ChainReader, node: HeaderNode, marks: StoredHeights) -> 
     dropped = 0 < node.height < marks.pruned_below
     data = chain.reader.get(Table.PRUNED if dropped else Table.BODIES, node.hash)
     if data is None or sealed is None:
-        raise StoreUnsound(f"body of {place}", expected="a body", got="nothing")
-    with unsound_on_error(f"body of {place}"):
+        raise StoredChainCorrupt(f"body of {place}", expected="a body", got="nothing")
+    with corrupt_on_error(f"body of {place}"):
         body = PrunedBody.decode(data) if dropped else Body.decode(data, max_bytes=BODY_DECODE_BYTES_MAX)
     if body.root() != sealed.header.body_root:
-        raise StoreUnsound(
+        raise StoredChainCorrupt(
             f"body of {place}", expected=f"body root {sealed.header.body_root.hex()}", got=body.root().hex()
         )
     if node.height > marks.base or marks.base == 0:
         undo = chain.reader.get(Table.UNDO, node.hash)
         if undo is None:
-            raise StoreUnsound(f"undo data of {place}", expected="a row", got="nothing")
-        with unsound_on_error(f"undo data of {place}"):
+            raise StoredChainCorrupt(f"undo data of {place}", expected="a row", got="nothing")
+        with corrupt_on_error(f"undo data of {place}"):
             Delta.decode(undo)
     return len(data)

@@ -18,7 +18,7 @@ from facechain.media.pixels.pixel_hashing import Pixels
 from facechain.media.verdict.registry_search import Candidate, Lookup
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_not_found_response import search_in
-from facechain.node.api.base.limits import CLAIMS_MAX, LOOK_BITS, LOOK_MATCH_DISTANCE, LOOK_PAIRS_MEASURED
+from facechain.node.api.base.limits import CLAIMS_MAX, PHASH_BITS, PHASH_MATCH_DISTANCE, PHASH_PAIRS_MEASURED
 from facechain.node.api.handlers.detection import DROPPED, Upload, judge_hashes
 from facechain.node.api.views.image_registrations import (
     claim_view,
@@ -56,10 +56,10 @@ def audit_view(snapshot: ChainSnapshot, upload: Upload, lookup: Lookup | None) -
     """
     view = {
         "height": snapshot.height,
-        "threshold": LOOK_MATCH_DISTANCE,
+        "threshold": PHASH_MATCH_DISTANCE,
         "change": "",
-        "phash_bits": LOOK_BITS,
-        "pairs_measured": LOOK_PAIRS_MEASURED,
+        "phash_bits": PHASH_BITS,
+        "pairs_measured": PHASH_PAIRS_MEASURED,
         "upload": upload,
         "verdict": Verdict("unreadable"),
         "judgement": None,
@@ -84,7 +84,7 @@ def audit_view(snapshot: ChainSnapshot, upload: Upload, lookup: Lookup | None) -
     if claims:
         is_by_pixels = upload.pixel_hash is not None and claims[0]["pixel_hash"] == upload.pixel_hash.hex()
         return view | {"matched": "pixels" if is_by_pixels else "file", "claims": claims}
-    nearest = search_perceptual_hash(snapshot, upload.phash, max_distance=LOOK_BITS, limit=NEAREST_SHOWN)[0]
+    nearest = search_perceptual_hash(snapshot, upload.phash, max_distance=PHASH_BITS, limit=NEAREST_SHOWN)[0]
     return view | {"nearest": [{"distance": bits, "claim": claim_view(snapshot, at)} for bits, at in nearest]}
 
 

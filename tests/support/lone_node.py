@@ -14,7 +14,7 @@ from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import AnyPayload
 from facechain.consensus.statement import NEVER_EXPIRES, BatchHeader, Statement, sign_statement
 from facechain.node.api.base.events import EventHub, ReceiptChanged, TipChanged
-from facechain.node.api.base.node_interface import PeerInfo, RuntimeStatus, StoreTrouble
+from facechain.node.api.base.node_interface import PeerInfo, RuntimeStatus, StoreFailure
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.block_template import Template
 from facechain.node.chain.chain_writer import ChainWriter
@@ -122,11 +122,11 @@ class LoneNode:
     def clock_trouble(self) -> ClockTrouble | None:
         return self.clock_is_wrong
 
-    def store_trouble(self) -> StoreTrouble | None:
+    def store_trouble(self) -> StoreFailure | None:
         store_error = self.chain_writer.store_error
         if store_error is None:
             return None
-        return StoreTrouble(reason=store_error.diagnostics(), since_ms=self.chain_writer.store_error_since_ms)
+        return StoreFailure(reason=store_error.diagnostics(), since_ms=self.chain_writer.store_error_since_ms)
 
     def peers(self) -> Sequence[PeerInfo]:
         return self.connected

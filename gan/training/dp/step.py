@@ -44,7 +44,7 @@ from .secret_noise import UNIT_BITS, Secret, SecretFolder, require_secret
 
 CHUNK: Final = 64
 """Number of images whose gradients are clipped at a time. This bounds the memory for the layers' inputs."""
-PUBLIC_MOMENTS: Final = ("g_loss", "d_fake")
+PUBLIC_LOSS_NAMES: Final = ("g_loss", "d_fake")
 """The training statistics that a private run may log. They are safe because they use only generated images."""
 
 Indices = NDArray[np.int64]
@@ -294,7 +294,7 @@ class PrivateTrainer(Trainer):
         Statistics that depend on real images are left out, because they could reveal private data.
         """
         values = super().take_mean_losses()
-        return {name: values[name] for name in PUBLIC_MOMENTS}
+        return {name: values[name] for name in PUBLIC_LOSS_NAMES}
 
     def privacy_facts(self) -> dict[str, object]:
         """Return the privacy parameters and the ε spent so far, for the training record."""

@@ -50,13 +50,13 @@ WATERMARKED_BATCHES_MAX: Final = 32
 A watermark normally refers to one batch. It matches several only by coincidence or through an attack.
 """
 
-TRAIL_STEPS_MAX: Final = 64
+PROVENANCE_STEPS_MAX: Final = 64
 """Maximum number of statements followed when tracing an image's provenance."""
 
-LOOKS_FOUND_DEFAULT: Final = 5
-LOOKS_FOUND_MAX: Final = 50
-LOOK_BITS: Final = 256
-LOOKS_ASKED_MAX: Final = 32
+PHASH_MATCHES_DEFAULT: Final = 5
+PHASH_MATCHES_MAX: Final = 50
+PHASH_BITS: Final = 256
+PHASHES_ASKED_MAX: Final = 32
 """Maximum number of perceptual hashes in one search for similar images.
 
 A client sends several for one image: those of its mirrored, rotated and trimmed versions.
@@ -194,9 +194,9 @@ NEWEST_FACES: Final = 18
 
 SEARCH_CHARACTERS_MAX: Final = 200
 
-LOOK_MATCH_DISTANCE: Final = MATCH_DISTANCE
-LOOK_PAIRS_MEASURED: Final = MATCH_PAIRS_MEASURED
-LOOK_FALSE_MATCH_BOUND: Final = MATCH_FALSE_RATE_BOUND
+PHASH_MATCH_DISTANCE: Final = MATCH_DISTANCE
+PHASH_PAIRS_MEASURED: Final = MATCH_PAIRS_MEASURED
+PHASH_FALSE_MATCH_BOUND: Final = MATCH_FALSE_RATE_BOUND
 """Upper bound, with 95% confidence, on the chance that the perceptual hashes of two different faces match."""
 TABLES_KEPT_BYTES: Final = 48 * 2**20
 """Size limit of the cache of batches' tables. A larger table is made again for each request."""

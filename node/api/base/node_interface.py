@@ -138,7 +138,7 @@ class RuntimeStatus:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class StoreTrouble:
+class StoreFailure:
     """Why, and since when, the node cannot write to its store."""
 
     reason: str
@@ -186,7 +186,7 @@ class NodePort(Protocol):
         """Return what is wrong with this machine's clock, or None if it seems correct."""
         ...
 
-    def store_trouble(self) -> StoreTrouble | None:
+    def store_trouble(self) -> StoreFailure | None:
         """Return why the node cannot write to its store, or None if it can."""
         ...
 

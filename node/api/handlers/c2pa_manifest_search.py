@@ -29,10 +29,10 @@ from facechain.node.api.base.http_caching import with_etag
 from facechain.node.api.base.limits import (
     CLAIMS_MAX,
     FINGERPRINT_DISTANCE,
-    LOOK_BITS,
     MANIFESTS_SECONDS,
     MATCHES_DEFAULT,
     MATCHES_MAX,
+    PHASH_BITS,
 )
 from facechain.node.api.base.parameters import query_uint, read_body, read_fields
 from facechain.node.index.chain_index import RecordPlace
@@ -202,7 +202,7 @@ async def _originals(context: ApiContext, data: bytes) -> list[Match]:
     lookup = await look_up(registry)
     watermark_errors = 0.0 if lookup.watermark is None else lookup.watermark.errors
     for item in await list_originals(registry, lookup):
-        errors = watermark_errors if item.distance is None else item.distance / LOOK_BITS
+        errors = watermark_errors if item.distance is None else item.distance / PHASH_BITS
         score = round(100 * (1 - errors))
         matches.append(Match(file_hash=item.file_hash, score=score, pixel_hash=item.pixel_hash))
     return matches

@@ -25,11 +25,11 @@ from facechain.node.api.base.limits import (
     BLOCKS_PER_PAGE,
     BLOCKS_PER_PAGE_MAX,
     ENDORSED_BLOCKS_MAX,
-    LOOK_BITS,
-    LOOK_MATCH_DISTANCE,
-    LOOKS_ASKED_MAX,
-    LOOKS_FOUND_DEFAULT,
-    LOOKS_FOUND_MAX,
+    PHASH_BITS,
+    PHASH_MATCH_DISTANCE,
+    PHASH_MATCHES_DEFAULT,
+    PHASH_MATCHES_MAX,
+    PHASHES_ASKED_MAX,
 )
 from facechain.node.api.base.parameters import (
     optional_uint,
@@ -306,12 +306,12 @@ async def get_image(request: web.Request) -> web.Response:
 async def get_looks(request: web.Request) -> web.Response:
     """Handle `GET /v1/looks/{look}`: return the registered images nearest to a perceptual hash."""
     phash = path_hash(request, "look")
-    distance = query_uint(request, "max_distance", LOOK_MATCH_DISTANCE, maximum=LOOK_BITS)
-    limit = query_uint(request, "limit", LOOKS_FOUND_DEFAULT, maximum=LOOKS_FOUND_MAX, minimum=1)
+    distance = query_uint(request, "max_distance", PHASH_MATCH_DISTANCE, maximum=PHASH_BITS)
+    limit = query_uint(request, "limit", PHASH_MATCHES_DEFAULT, maximum=PHASH_MATCHES_MAX, minimum=1)
     names = [name for name in request.query.get("also", "").split(",") if name]
-    if len(names) >= LOOKS_ASKED_MAX:
-        raise bad_request("also", expected=f"at most {LOOKS_ASKED_MAX - 1} hashes", got=len(names))
-    nearer = query_uint(request, "also_distance", distance, maximum=LOOK_BITS)
+    if len(names) >= PHASHES_ASKED_MAX:
+        raise bad_request("also", expected=f"at most {PHASHES_ASKED_MAX - 1} hashes", got=len(names))
+    nearer = query_uint(request, "also_distance", distance, maximum=PHASH_BITS)
     also = [HashQuery(look=read_hash(name, "also"), max_distance=nearer) for name in names]
     return await json_view(
         request,

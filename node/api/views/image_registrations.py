@@ -17,8 +17,8 @@ from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_not_found_response import not_registered
 from facechain.node.api.base.limits import (
     CLAIMS_MAX,
-    LOOK_FALSE_MATCH_BOUND,
-    LOOK_MATCH_DISTANCE,
+    PHASH_FALSE_MATCH_BOUND,
+    PHASH_MATCH_DISTANCE,
 )
 from facechain.node.index.chain_index import RecordPlace
 from facechain.node.index.hamming_scan import HashMatch, HashQuery
@@ -272,8 +272,8 @@ def visual_matches_view(
         "look": phash.hex(),
         "max_distance": max_distance,
         "also": [item.phash.hex() for item in also],
-        "match_distance": LOOK_MATCH_DISTANCE,
-        "false_match_bound": LOOK_FALSE_MATCH_BOUND,
+        "match_distance": PHASH_MATCH_DISTANCE,
+        "false_match_bound": PHASH_FALSE_MATCH_BOUND,
         "scanned": scanned,
         "complete": complete,
         "matches": views(nearest),

@@ -11,7 +11,7 @@ from facechain.media.system.role_advice import mining_role_advice
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.base.image_not_found_response import has_waiting_batches
-from facechain.node.api.base.node_interface import NodePort, PeerInfo, RuntimeStatus, StoreTrouble
+from facechain.node.api.base.node_interface import NodePort, PeerInfo, RuntimeStatus, StoreFailure
 from facechain.node.chain.reorg_watch import ReorgAlarm, ReorgWatch
 from facechain.node.clock_health import ClockTrouble
 from facechain.node.mining.catch_up import WAITING
@@ -20,7 +20,7 @@ from facechain.node.settings.genesis_file import GenesisDocument
 from .blocks import JsonObject
 from .equivocations import counts_view
 from .image_registrations import checkpoint_view
-from .stale_tip import stale_tip_view, waiting_cure
+from .stale_tip import stale_tip_view, waiting_advice
 from .upgrades import live_upgrade
 
 
@@ -70,7 +70,7 @@ def live_status(node: NodePort) -> JsonObject:
         "recent_peers": status.recent_peers,
         "witness": status.witness,
         "hash_rate": status.hash_rate,
-        "mining_waits": {"reason": WAITING, "cure": waiting_cure(node, status)}
+        "mining_waits": {"reason": WAITING, "cure": waiting_advice(node, status)}
         if status.mining_waits
         else None,
         "mining_paused": _mining_paused_view(status),
@@ -105,7 +105,7 @@ def lost_blocks_view(node: NodePort, status: RuntimeStatus) -> JsonObject | None
         "height": lost.height,
         "replaced": lost.is_replaced,
         "reason": lost.describe_loss(),
-        "cure": waiting_cure(node, status),
+        "cure": waiting_advice(node, status),
     }
 
 
@@ -146,7 +146,7 @@ def sync_view(status: RuntimeStatus) -> JsonObject:
 
 
 @old_keywords(trouble="store_error")
-def store_view(store_error: StoreTrouble | None) -> JsonObject:
+def store_view(store_error: StoreFailure | None) -> JsonObject:
     """Return the JSON for the store's health: `ok`, or `failing` with the reason and start time."""
     if store_error is None:
         return {"state": "ok", "reason": None, "since_ms": None}

@@ -15,7 +15,7 @@ from facechain.consensus.payloads import Stage
 from facechain.consensus.statement import ABSENT, Statement
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.error_responses import STATEMENT_NOT_FOUND, not_found
-from facechain.node.api.base.limits import TRAIL_STEPS_MAX
+from facechain.node.api.base.limits import PROVENANCE_STEPS_MAX
 from facechain.node.index.chain_index import Place
 from facechain.node.proofs.related_statements import RelatedStatements
 
@@ -47,7 +47,7 @@ def provenance_view(snapshot: ChainSnapshot, start: bytes) -> JsonObject:
     waiting, measurements = deque([start]), deque[bytes]()
     steps: dict[bytes, JsonObject] = {}
     related = RelatedStatements(snapshot.chain)
-    while (waiting or measurements) and len(steps) < TRAIL_STEPS_MAX:
+    while (waiting or measurements) and len(steps) < PROVENANCE_STEPS_MAX:
         wanted = (waiting or measurements).popleft()
         if wanted in steps:
             continue

@@ -32,7 +32,7 @@ def stale_tip_view(node: NodePort, status: RuntimeStatus) -> JsonObject | None:
     return {"reason": f"the newest block is {duration_text(age_ms / 1_000)} old: {cause}", "cure": advice}
 
 
-def waiting_cure(node: NodePort, status: RuntimeStatus) -> Step:
+def waiting_advice(node: NodePort, status: RuntimeStatus) -> Step:
     """Return the one plan for a node that waits for its lost final blocks, or else for its peers. It names no path."""
     if (lost := status.lost_final_block) is None:
         return absent_peers(None)
@@ -46,7 +46,7 @@ def _own_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str] | None:
     if (clock := node.clock_trouble()) is not None:
         return "a clock seems wrong", clock.advice
     if status.lost_final_block is not None:
-        return "this node has lost final blocks", waiting_cure(node, status)
+        return "this node has lost final blocks", waiting_advice(node, status)
     if status.syncing:
         return "this node is still catching up", "if its height does not rise, add an archive node as a peer"
     if not status.mining and any(peer.split for peer in node.peers()):
@@ -62,7 +62,7 @@ def _own_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str] | None:
 def _mining_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str]:
     """Return the likely reason why no producer finds a block, with the remedy."""
     if status.mining_waits:
-        return "this node's miner is waiting for a peer", waiting_cure(node, status)
+        return "this node's miner is waiting for a peer", waiting_advice(node, status)
     if status.mining and not status.may_mine:
         return (
             "this node's key is not allowed to sign the next block",

@@ -22,7 +22,7 @@ from facechain.media.dataset.registration_file import read_registration, write_r
 from facechain.media.errors import FileRejected
 from facechain.media.files.atomic_write import staged, write_file
 from facechain.media.files.bounded_read import read_file
-from facechain.media.files.file_names import is_litter
+from facechain.media.files.file_names import is_junk_file
 from facechain.media.files.file_sources import FolderSource
 from facechain.media.files.image_finder import join_names
 from facechain.media.files.listed_paths import (
@@ -130,7 +130,7 @@ def _names_batch(folder: Path, batch: RegisteredBatch, name: str) -> bool:
 
 def _is_empty(folder: Path) -> bool:
     return not folder.is_dir() or all(
-        is_temporary(path.name) or is_litter(path.name) for path in folder.iterdir()
+        is_temporary(path.name) or is_junk_file(path.name) for path in folder.iterdir()
     )
 
 

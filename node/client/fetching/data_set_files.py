@@ -27,7 +27,7 @@ from facechain.media.dataset.registration_file import (
 from facechain.media.dataset.table import read_text
 from facechain.media.errors import FileRejected
 from facechain.media.files.atomic_write import sync_folder, write_file
-from facechain.media.files.file_names import is_litter
+from facechain.media.files.file_names import is_junk_file
 from facechain.media.files.synced import make_folders
 from facechain.media.files.temporary import is_temporary, temporary_folder
 from facechain.node.client.base.errors import RefusedError
@@ -65,7 +65,7 @@ def claim_folder(folder: Path, registration: FolderRegistration) -> None:
     """Prepare a new or empty folder, or one into which this batch was fetched before. Refuse any other."""
     create_folder(folder, registration, REGISTRATION_FILE)
     in_the_way = (
-        path.name for path in folder.iterdir() if not (is_temporary(path.name) or is_litter(path.name))
+        path.name for path in folder.iterdir() if not (is_temporary(path.name) or is_junk_file(path.name))
     )
     is_earlier = holds_fetched(folder, registration)
     if not is_earlier and (name := min(in_the_way, default=None)) is not None:

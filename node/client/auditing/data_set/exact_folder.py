@@ -26,7 +26,7 @@ from facechain.media.dataset.layout import (
 )
 from facechain.media.dataset.reader import stem_of
 from facechain.media.errors import FileRejected
-from facechain.media.files.file_names import is_litter
+from facechain.media.files.file_names import is_junk_file
 from facechain.media.files.image_finder import join_names
 from facechain.media.files.tar_archive import TAR_SUFFIXES
 from facechain.media.files.zip_archive import ARCHIVE_SUFFIX
@@ -87,7 +87,8 @@ def with_exactness(
     if folder.location is not None and folder.location.is_produced:
         own |= PRODUCED_FILES
     added = sorted(
-        {*found.not_checked, *not_compared, *tables}.difference(own), key=lambda name: (is_litter(name), name)
+        {*found.not_checked, *not_compared, *tables}.difference(own),
+        key=lambda name: (is_junk_file(name), name),
     )
     found = replace(
         found,
@@ -97,7 +98,7 @@ def with_exactness(
     )
     if by_contents is not None:
         return found
-    if folder.is_whole_folder and all(map(is_litter, others := _other_entries(folder.path))):
+    if folder.is_whole_folder and all(map(is_junk_file, others := _other_entries(folder.path))):
         return replace(found, exact_without=tuple(others))
     archives = [
         path
@@ -123,7 +124,7 @@ def _why_other_contents(
     # 1. The files.
     if missing := sorted(FETCHED_FILES - folder.names.keys()):
         return f"it is missing {join_names(missing)}"
-    if unchecked := [name for name in found.not_checked if not is_litter(name)]:
+    if unchecked := [name for name in found.not_checked if not is_junk_file(name)]:
         return f"these files were not checked: {join_names(unchecked)}"
     # 2. The images.
     if not found.are_contents_proven:
@@ -176,7 +177,7 @@ def _other_entries(folder: Path) -> list[str]:
     top, images = _entries(folder), _entries(folder / IMAGES)
     others = [name for name, kind in top.items() if kind != _kind_at_top(name)]
     for name, kind in images.items():
-        if kind != "file" or not name.endswith(".png") or is_litter(name):
+        if kind != "file" or not name.endswith(".png") or is_junk_file(name):
             others.append(f"{IMAGES}/{name}")
     return sorted(others)
 
@@ -245,7 +246,9 @@ def _why_other_texts(folder: Contents, batch: RegisteredBatch) -> str | _OtherTe
     if named.writer not in WRITERS:
         return "it was fetched by another release, whose files this release does not recognise"
     files = {
-        name.removeprefix(f"{IMAGES}/") for name in folder.names.keys() - FETCHED_FILES if not is_litter(name)
+        name.removeprefix(f"{IMAGES}/")
+        for name in folder.names.keys() - FETCHED_FILES
+        if not is_junk_file(name)
     }
     names = {member.stem: f"{member.stem}.png" for member in batch.images() if f"{member.stem}.png" in files}
     if others := sorted(files - set(names.values())):

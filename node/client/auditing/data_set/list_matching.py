@@ -25,7 +25,7 @@ from facechain.media.dataset.file_list import LIST_BYTES_MAX, FileList, shard_ho
 from facechain.media.dataset.reader import Entry
 from facechain.media.dataset.shards import ShardForm, images_in_shard, shard_form
 from facechain.media.errors import FileRejected
-from facechain.media.files.file_names import is_litter, is_system_file
+from facechain.media.files.file_names import is_junk_file, is_system_file
 from facechain.media.files.file_sources import HEAD_BYTES
 from facechain.media.files.listed_paths import OWN_CHECKSUMS, OWN_FILES, OWN_LIST, PATH_BYTES_MAX
 from facechain.media.files.unreadable_forms import POINTER, why_unreadable
@@ -285,7 +285,9 @@ class ListMatcher:
             if not is_system_file(name) or self._is_image(name)
         }
         others = (name for name in names if name not in digests)
-        self.contents.not_checked |= {name: "" for name in others if not is_litter(name.rpartition("/")[2])}
+        self.contents.not_checked |= {
+            name: "" for name in others if not is_junk_file(name.rpartition("/")[2])
+        }
         if not digests:
             return {}
         listed = set(digests.values()).intersection(file.digest for file in self._files.lines())

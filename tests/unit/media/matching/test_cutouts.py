@@ -9,7 +9,7 @@ from facechain.media.matching.cutout_comparison import compare_cutout
 from facechain.media.matching.cutouts import CUTOUTS_MAX, find_cutouts
 from facechain.media.pixels.perceptual_hashing import hamming, perceptual_hash
 from facechain.media.pixels.pixel_hashing import decode_image
-from facechain.node.api.base.limits import LOOKS_ASKED_MAX
+from facechain.node.api.base.limits import PHASHES_ASKED_MAX
 from support.avatars import aligned, jpeg, pixels, profile, rounded, sheet
 from support.portrait_batches import portrait
 
@@ -98,7 +98,7 @@ def test_large_avatar_with_a_face_in_its_corner_is_only_a_part():
 @pytest.mark.slow
 def test_crowded_page_fits_into_one_request():
     page = sheet([face(0).rotate(8 * step, fillcolor="red") for step in range(42)], gap=8, columns=7)
-    assert 20 < len(find_cutouts(pixels(page))) <= CUTOUTS_MAX <= LOOKS_ASKED_MAX
+    assert 20 < len(find_cutouts(pixels(page))) <= CUTOUTS_MAX <= PHASHES_ASKED_MAX
 
 
 @pytest.mark.parametrize("size", [(1, 1), (3_000, 2), (32, 2_000), (32, 32), (128, 128)])

@@ -11,7 +11,7 @@ import pytest
 from facechain.consensus.base.kv import Bucket
 from facechain.node.chain import startup_check
 from facechain.node.chain.active_chain import ActiveChain
-from facechain.node.chain.startup_check import StoreUnsound
+from facechain.node.chain.startup_check import StoredChainCorrupt
 from facechain.node.index.chain_index import HEADER_FLAG_INVALID, TIP_KEY
 from facechain.node.maintenance.errors import MaintenanceRefused
 from facechain.node.maintenance.prune import prune
@@ -214,7 +214,7 @@ def test_damage_is_found_and_named(whole: tuple[Path, StoredChain], case: str) -
     rows = stored_rows(folder)
     assert opened(rows, stored).tree.tip.hash == stored.active[-1].hash
     damage(rows, stored)
-    with pytest.raises(StoreUnsound, match=message) as caught:
+    with pytest.raises(StoredChainCorrupt, match=message) as caught:
         opened(rows, stored)
     line = caught.value.diagnostics()
     assert line.startswith("store-damaged: ")
@@ -251,7 +251,7 @@ def test_what_is_remembered_of_a_checkpoint_must_be_of_this_chain(whole: tuple[P
     )
     for wrong in (height_key(1) + stored.active[1].hash, height_key(77) + stored.active[0].hash):
         rows[Bucket.PARAMETERS][key] = wrong
-        with pytest.raises(StoreUnsound, match=r"checkpoint in force .* instead of block"):
+        with pytest.raises(StoredChainCorrupt, match=r"checkpoint in force .* instead of block"):
             opened(rows, stored)
 
 
@@ -282,7 +282,7 @@ def test_large_bodies_end_the_check_early(
 def is_refused(rows: Rows, stored: StoredChain) -> bool:
     try:
         opened(rows, stored)
-    except StoreUnsound:
+    except StoredChainCorrupt:
         return True
     return False
 
@@ -311,10 +311,10 @@ def test_pruned_store_is_checked_by_what_was_kept(whole: tuple[Path, StoredChain
     assert chain.tree.tip.hash == stored.active[-1].hash
     for value, message in ((b"\xc1", "height 2 is damaged: (?!found)"), (b"\x90", "height 2")):
         rows[Table.PRUNED][block(2)(stored)] = value
-        with pytest.raises(StoreUnsound, match=message):
+        with pytest.raises(StoredChainCorrupt, match=message):
             opened(rows, stored)
     del rows[Table.PRUNED][block(2)(stored)]
-    with pytest.raises(StoreUnsound, match="table 'pruned'"):
+    with pytest.raises(StoredChainCorrupt, match="table 'pruned'"):
         opened(rows, stored)
 
 
@@ -324,5 +324,5 @@ def test_damage_on_disk_is_found_as_well(whole: tuple[Path, StoredChain], tmp_pa
     with LmdbStore.open(tmp_path / "store") as store:
         ActiveChain.open(store, stored.builder.genesis)
         store.transact(lambda writer: writer.delete(Table.UNDO, stored.active[-1].hash))
-        with pytest.raises(StoreUnsound, match="table 'undo'"):
+        with pytest.raises(StoredChainCorrupt, match="table 'undo'"):
             ActiveChain.open(store, stored.builder.genesis)
