@@ -1,4 +1,4 @@
-"""Gives lost blocks up, and says what a restored node still waits for.
+"""Abandons lost blocks, and says what a restored node still waits for.
 
 A node that has lost final blocks is held back in three ways. Its record of the newest final block stops mining and new
 statements (`chain.final_block`). Its miner waits for its former peers (`mining.catch_up`). And each key that has voted
@@ -57,7 +57,7 @@ from .store.interface import Reader
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Loss:
-    """What giving up costs a data directory. It is falsy if there is nothing to give up."""
+    """What a data directory loses by abandoning its lost blocks. It is falsy if there are none."""
 
     height: int
     """The height of the chain, which stays."""

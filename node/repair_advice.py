@@ -80,7 +80,7 @@ PUT_LIST_BACK: Final = Step(
 
 
 def abandon_command(data_dir: Path | None) -> Command:
-    """Return the one command that gives lost blocks up and releases the votes for them."""
+    """Return the one command that abandons lost blocks and releases the votes for them."""
     return command_in(data_dir, "db", "restore", "--abandon-final-blocks")
 
 
@@ -98,7 +98,7 @@ def lost_blocks(
     """Return the plan for a store that lacks final blocks. Without `data_dir`, it names no path.
 
     `is_empty` says that the store has no blocks at all. `is_replaced` says that it has other blocks in their place,
-    as a mirror has that was rebuilt after its server gave those blocks up. Nothing is left to wait for then.
+    as on a mirror that was rebuilt after its server abandoned those blocks. There is then nothing left to wait for.
     """
     give_up = Step("stop the node and run ", abandon_command(data_dir))
     if is_replaced:

@@ -51,7 +51,7 @@ def _peer_lines(answer: Mapping[str, Any]) -> list[str]:
     ]
     lines = columns(("ADDRESS", "DIRECTION", "HEIGHT", "PING", "SINCE", "SOFTWARE", "NODE KEY"), rows)
     lines += [
-        f"not connected: {peer['peer']} ({peer['failures']} failed attempts)"
+        f"not connected: {peer['peer']} (failed attempts: {peer['failures']})"
         for peer in answer["named"]
         if not peer["connected"]
     ]

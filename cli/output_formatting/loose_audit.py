@@ -127,7 +127,7 @@ def _statements(found: LooseAudit) -> Iterator[str]:
     yield from missing_list_lines(found)
     yield from _incomplete_lines(found)
     if found.unnamed_parts:
-        yield f"The images also come from {found.unnamed_parts:,} more batches; use --out to list them."
+        yield f"Batches not shown here: {found.unnamed_parts:,}. Use --out to list them all."
 
 
 def _incomplete_lines(found: LooseAudit) -> Iterator[str]:

@@ -69,7 +69,7 @@ def restore(
     With `allow_damaged`, an unfinished or damaged backup is restored too, without its damaged files. Its store
     must still be intact. No key is ever overwritten, and a store with other blocks is kept (see `lost_blocks`).
 
-    `abandons` says that the caller will give the lost blocks up. A store that has the backup's last block, as after
+    `abandons` says that the caller will abandon the lost blocks. A store that has the backup's last block, as after
     an earlier restore, is then kept without `replace`.
 
     Raises MaintenanceRefused (no backup, another network, an existing store), StoreLocked, StoreError,

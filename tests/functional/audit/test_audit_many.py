@@ -87,7 +87,7 @@ def test_standard_input_that_is_no_list_is_refused(monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr("facechain.cli.registry.audit_many.LIST_BYTES_MAX", 100)
     for data, words in (
         (make_picture(0).data[:99], "one hash or path on each line"),
-        (b"a\n" * 51, "more than 100 bytes"),
+        (b"a\n" * 51, "100 bytes"),
     ):
         monkeypatch.setattr("sys.stdin", SimpleNamespace(buffer=io.BytesIO(data)))
         code, err = failure(capsys, "audit", "-")

@@ -149,5 +149,5 @@ def _advice(withdrawn: Sequence[bytes], data_dir: Path | None, *, are_own: bool)
     return Step(
         "use another model, or ask the administrators to reinstate the stage. If the model may still be used, run ",
         joined(" and ", *(drop_command(stage.hex(), data_dir) for stage in withdrawn)),
-        " so that the model is registered again",
+        " and then try again, which will register the model afresh",
     )

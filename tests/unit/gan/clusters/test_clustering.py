@@ -157,7 +157,7 @@ def test_pixels_mapped_from_a_file_give_the_same_clusters(tmp_path: Path) -> Non
     [
         (np.zeros((3, 4, 4), np.uint8), "uint8"),
         (np.zeros((3, 4, 4, 3), np.float32), "float32"),
-        (np.zeros((0, 4, 4, 3), np.uint8), "number of images"),
+        (np.zeros((0, 4, 4, 3), np.uint8), "images, not 0"),
     ],
 )
 def test_arrays_that_hold_no_images_are_refused(
