@@ -481,6 +481,7 @@ def test_answer_names_the_file_its_cause_and_the_next_step(check, name, make, co
     for text in check(OUT, code=code):
         assert cause in text.partition(f" {name}:")[2]
         assert "card leads" not in text
+        assert "card points" not in text
 
 
 @pytest.mark.parametrize("data,cause", [(POINTER, "Git LFS"), (tarred({"a": b""}, "w:bz2"), "unpack it")])
