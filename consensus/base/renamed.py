@@ -20,21 +20,25 @@ def old_keywords(**new_names: str) -> Callable[[FunctionT], FunctionT]:
     """Let a function take renamed parameters by their old keywords too.
 
     `inspect.signature` keeps reporting the released names, for programs that bind their arguments with it.
+    A coroutine function stays one, because `mock.patch` and task frameworks check for that.
     """
     old_names = {new: old for old, new in new_names.items()}
 
     def decorate(function: FunctionT) -> FunctionT:
-        @wraps(function)
         def call(*args: Any, **keywords: Any) -> Any:
             renamed = {new: keywords.pop(old) for old, new in new_names.items() if old in keywords}
             return function(*args, **keywords, **renamed)
 
+        async def call_and_wait(*args: Any, **keywords: Any) -> Any:
+            return await call(*args, **keywords)
+
+        wrapper = wraps(function)(call_and_wait if inspect.iscoroutinefunction(function) else call)
         signature = inspect.signature(function)
         released = [
             item.replace(name=old_names.get(name, name)) for name, item in signature.parameters.items()
         ]
-        vars(call)["__signature__"] = signature.replace(parameters=released)
-        return cast("FunctionT", call)
+        vars(wrapper)["__signature__"] = signature.replace(parameters=released)
+        return cast("FunctionT", wrapper)
 
     return decorate
 
@@ -59,9 +63,11 @@ def old_methods(**new_names: str) -> Callable[[ClassT], ClassT]:
     def give_both_names(cls: type) -> None:
         for names in new_names.items():
             nearest = next(vars(base) for base in cls.__mro__ if vars(base).keys() & names)
-            for defined, missing in (names, names[::-1]):
-                if missing not in nearest:
-                    setattr(cls, missing, nearest[defined])
+            defined = nearest.keys() & names
+            if len(defined) == 1:
+                method = nearest[defined.pop()]
+                for name in names:
+                    setattr(cls, name, method)
 
     def decorate(cls: ClassT) -> ClassT:
         base: Any = cls
