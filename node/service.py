@@ -181,7 +181,7 @@ class Node:
         self.chain_writer.blocks_taken.subscribe(self.reorgs.check_refused_branches)
         chain.checkpoint_located.subscribe(self.reorgs.check_refused_branches)
         self.chain_writer.blocks_taken.subscribe(self.version_watch.on_blocks)
-        self.chain_writer.store_error_changed.subscribe(self._on_store_error)
+        self.chain_writer.store_error_changed.subscribe(self._on_store_error_changed)
         self.reorgs.check_refused_branches()
         self.hub.work.equivocations.notify = self.events.publish
         if self.miner is not None:
@@ -453,7 +453,7 @@ class Node:
         if self.miner is not None:
             self.miner.on_new_tip(tip.hash)
 
-    def _on_store_error(self) -> None:
+    def _on_store_error_changed(self) -> None:
         store_error = self.store_trouble()
         reason = None if store_error is None else store_error.reason
         self.events.publish(StoreChanged(ok=store_error is None, reason=reason))

@@ -188,7 +188,7 @@ def explaining_lack_of_memory() -> Iterator[None]:
 def advising_to_resume(out: Path) -> Iterator[None]:
     """Name `--resume` first if memory runs out or the GPU fails, and the run folder `out` has a checkpoint.
 
-    Such trouble often passes. A new run would lose the work so far, and spend a private run's ε again.
+    Such failures are often temporary. A new run would lose the work so far, and spend a private run's ε again.
     """
     from facechain.gan.model.checkpoints import newest_state
 

@@ -150,11 +150,11 @@ def _spans(group: Sequence[str], known: Sequence[str]) -> str:
 def _fitting(views: Sequence[NodeSnapshot], names: Mapping[str, str], room: int) -> list[NodeSnapshot]:
     """Choose at most `room` nodes for the status table, preferring those that do not answer, are on a fork or lag."""
 
-    def trouble(view: NodeSnapshot) -> int:
+    def rank(view: NodeSnapshot) -> int:
         name = names.get(view.node.name, "")
         return 0 if not name else 1 if name.startswith("fork") else 3 if name == "main" else 2
 
-    kept = sorted(views, key=trouble)[:room]
+    kept = sorted(views, key=rank)[:room]
     return [view for view in views if view in kept]
 
 

@@ -145,7 +145,7 @@ class OnnxRenderer:
         try:
             images = _run(self._network, latents, generator.path, one_by_one=self.is_one_by_one)
         except ProducerError as error:
-            if self.facts["device"] != "cpu" and _is_gpu_trouble(error.__cause__):
+            if self.facts["device"] != "cpu" and _is_gpu_failure(error.__cause__):
                 raise _gpu_refusal(error) from error
             raise
         if images.shape[2:] != (generator.height, generator.width):
@@ -334,7 +334,7 @@ def _on_gpu(generator: OnnxGenerator, micro_batch: int) -> OnnxNetwork:
     raise ValueError("its portraits differ from those generated on a CPU")
 
 
-def _is_gpu_trouble(error: BaseException | None) -> bool:
+def _is_gpu_failure(error: BaseException | None) -> bool:
     return isinstance(error, MemoryError) or is_cuda_failure(str(error))
 
 
@@ -343,7 +343,7 @@ def _gpu_refusal(error: BaseException) -> ConfigError:
 
     It is a `GpuUnavailableError`, unless trying again is of no use with these packages and this generator.
     """
-    if isinstance(error, ProducerError) and error.__cause__ and _is_gpu_trouble(error.__cause__):
+    if isinstance(error, ProducerError) and error.__cause__ and _is_gpu_failure(error.__cause__):
         error = error.__cause__  # the generator's file is not at fault
     reason = " ".join((error.message if isinstance(error, ProducerError) else str(error)).split())
     remedy, may_pass = None, False

@@ -60,7 +60,7 @@ class ListenerSlot(Generic[P]):
 
 @old_keywords(tell="callback")
 def call_logging_errors(callback: Callable[[], None], what: str) -> None:
-    """Call the callback `callback`. If it raises an exception, log that `what` failed, and carry on."""
+    """Call `callback`. If it raises an exception, log that `what` failed, and carry on."""
     try:
         callback()
     except Exception:  # noqa: BLE001 - a failing listener must not fail the change

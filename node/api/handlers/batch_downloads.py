@@ -42,7 +42,7 @@ BUFFERED_WRITES: Final = 16
 The buffers of sockets and proxies accept new data only in large steps.
 """
 CHECK_SECONDS: Final = 5.0
-"""How often a download looks whether its batch was withdrawn or hidden. Single images are checked after the last one."""
+"""How often a download checks whether its batch was withdrawn or hidden. Single images are checked after the last one."""
 HELD_BACK_BYTES: Final = 2
 """This much of each step waits for the next. A cut file so ends within an entry or a line, where every reader notices."""
 NAME_DIGITS: Final = 12

@@ -154,7 +154,7 @@ def store_view(store_error: StoreFailure | None) -> JsonObject:
 
 
 def clock_view(trouble: ClockTrouble | None) -> JsonObject:
-    """Return the JSON for the clock's health: `ok`, or `wrong` with the reason and the remedy."""
+    """Return the JSON for the clock's health: `ok`, or `wrong` with the reason and the advice."""
     if trouble is None:
         return {"state": "ok", "reason": None, "cure": None}
     return {"state": "wrong", "reason": trouble.reason, "cure": trouble.advice}

@@ -31,7 +31,7 @@ class PerceptualMatch:
 
     @classmethod
     def of(cls, fields: Fields) -> Self:
-        claim = Fields.of("look: claim", fields.content.get("claim"))
+        claim = Fields.of("visual match: claim", fields.content.get("claim"))
         return cls(
             distance=fields.number("distance"),
             pixel_hash=claim.hash("pixel_hash"),

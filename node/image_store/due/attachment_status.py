@@ -119,8 +119,8 @@ def withholds_image(
         return False
     if status.must_delete or status.is_stopped_by_administrator:
         return True
-    keepers = filter(None, (status.author, status.deciding_author))
-    if status.stays_attached and any(author in with_successors(chain, key) for key in keepers):
+    authors = filter(None, (status.author, status.deciding_author))
+    if status.stays_attached and any(author in with_successors(chain, key) for key in authors):
         return False
     if since is None:
         return True

@@ -51,7 +51,7 @@ async def digest_warnings(
         ClientError, KeyError, TypeError, ValueError
     ):  # a model in no block has no earlier evaluation
         provenance = Fields.of(
-            "trail", await client.get(f"/v1/stages/{resolve(draft.model, ids).hex()}/trail")
+            "provenance", await client.get(f"/v1/stages/{resolve(draft.model, ids).hex()}/trail")
         )
         own = (step for step in provenance.objects("steps") if step.hash("author") in keys)
         if reveals_digest([DescribedStage.of(step.content) for step in own if "details" in step.content]):

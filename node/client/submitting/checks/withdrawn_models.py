@@ -110,7 +110,7 @@ async def check_planned_model(
 async def _fetch_provenance(client: NodeApi, stage: bytes) -> Fields | None:
     """Return what the node says about a stage and those that it builds on, or None if it is in no block."""
     try:
-        return Fields.of("trail", await client.get(f"/v1/stages/{stage.hex()}/trail"))
+        return Fields.of("provenance", await client.get(f"/v1/stages/{stage.hex()}/trail"))
     except NotFoundError:
         return None
 

@@ -280,14 +280,14 @@ async def send_retractions(
 ) -> list[StatementStatus]:
     """Sign and send withdrawals, and return their statuses once all have `wait` confirmations."""
     affected = await in_thread(batches_with, outbox, {payload.target for payload in payloads})
-    await in_thread(note_withdrawals, [(group, slot) for _, group, slot in affected])
+    await in_thread(note_withdrawals, [(batch, slot) for _, batch, slot in affected])
     sent: list[StatementStatus] = []
     try:
         for item in payloads:
             patience_seconds = timeout_seconds if sent else 0
             sent.append(await send_patiently(client, author, Kind.RETRACT, item, patience_seconds))
             if item.record is None:
-                whole = [(group, slot) for target, group, slot in affected if target == item.target]
+                whole = [(batch, slot) for target, batch, slot in affected if target == item.target]
                 await in_thread(note_withdrawals, whole, is_whole=True)
     except ClientError as error:
         if sent:
