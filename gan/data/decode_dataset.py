@@ -212,7 +212,7 @@ class ImageLoader:
                 + (f"; also affected: {rest}" if rest else "")
             )
         if not self._frames:
-            left = f"; left out: {self._census.reasons()}" if self._census.left_out else ""
+            left = f", left out: {self._census.reasons()}" if self._census.left_out else ""
             raise DatasetError(
                 f"no images found in the data set {source}{left}",
                 advice=f"the supported formats are {', '.join(item.name for item in PHOTOGRAPHS)}",

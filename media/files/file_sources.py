@@ -290,7 +290,7 @@ class ZipSource:
     def _check(self, member: zipfile.ZipInfo, name: str) -> None:
         problem = advice = None
         if LEADS_OUT.search(name):
-            problem = "has a path that points outside the archive"
+            problem = "has a path that leads out of the archive"
         elif name in self._members:
             problem = "has a duplicate name"
         elif member.flag_bits & _ENCRYPTED:
@@ -299,7 +299,7 @@ class ZipSource:
             # Reading would allocate the size that the member claims.
             problem = "claims a size larger than the archive"
         elif member.compress_type not in METHODS:
-            problem = "uses a compression method other than deflate"
+            problem = "is compressed by another method than deflate"
             advice = "unpack the archive and use the folder instead"
         if problem is not None:
             raise self._error(

@@ -25,7 +25,7 @@ _LOOK_ALIKE: Final = re.compile("[\u00a0\u2000-\u200b\u202f\u3000\u2018-\u201f]"
 def unreadable_byte(error: UnicodeDecodeError) -> str:
     """Describe a decoding error for the user: the offending byte, its line, and what to do."""
     line = error.object.count(b"\n", 0, error.start) + 1
-    return f"byte 0x{error.object[error.start]:02x} on line {line}; save it as UTF-8"
+    return f"byte 0x{error.object[error.start]:02x} in line {line}; save it as UTF-8"
 
 
 def decode_text(data: bytes) -> str:

@@ -160,14 +160,14 @@ class GenesisDocument:
         if content["network_id"] != genesis.network_id.hex():
             raise DecodeError(
                 "network_id",
-                expected=f"{genesis.network_id.hex()}, the hash of the file's contents",
+                expected=f"{genesis.network_id.hex()}, the hash of what the file says",
                 got=_short(content["network_id"]),
             )
         signatures = {key: signature for key, signature in pairs if signature is not None}
         for key, signature in signatures.items():
             if not verify_signature(key, signature, Purpose.GENESIS, genesis.network_id):
                 raise DecodeError(
-                    "signature", expected=f"one by administrator {key.hex()}", got="one that does not verify"
+                    "signature", expected=f"one of administrator {key.hex()}", got="one that does not verify"
                 )
         return cls(genesis=genesis, signatures=signatures)
 

@@ -68,7 +68,7 @@ def check_new_params(params: Params) -> None:
     if params.retarget is Retarget.FIXED and bits_to_target(fixed_bits(params.fixed_digits)) > limit:
         raise DecodeError(
             "fixed_digits",
-            expected=f"a difficulty no lower than pow_limit_bits {params.pow_limit_bits:#010x}",
+            expected=f"a difficulty of at least that of pow_limit_bits {params.pow_limit_bits:#010x}",
             got=f"{params.fixed_digits}; raise it, or add --param pow_limit_bits={fixed_bits(params.fixed_digits):#010x}",
         )
 

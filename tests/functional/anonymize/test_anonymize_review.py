@@ -98,7 +98,7 @@ def test_decisions_apply_to_a_name_in_another_spelling(decide, tmp_path, capsys,
 @pytest.mark.parametrize(
     "content, cause",
     [
-        (decisions_text("Büro.png").encode("cp1252"), "byte 0xfc on line 1; save it as UTF-8"),
+        (decisions_text("Büro.png").encode("cp1252"), "byte 0xfc in line 1; save it as UTF-8"),
         (decisions_text("a").replace('"blur"', "“blur”").encode(), "replace the LEFT DOUBLE QUOTATION MARK"),
         (decisions_text("a").replace("}]", "},]").encode(), "remove the comma after the last item"),
         (decisions_text("a").replace('"a"', r'"x\y.png"').encode(), "backslashes"),

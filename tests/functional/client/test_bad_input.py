@@ -343,7 +343,7 @@ CASES = (
     case(too_wide_audit, 3, "wide.png", "16384", "40000"),
     case(two_damaged, 3, "2 of 3 images", "b.png", "c.png", "--skip-damaged"),
     case(empty_folder, 3, "batch", "contains no image"),
-    case(path_out_of_the_archive, 3, "../face.png", "cannot be read", "outside the archive"),
+    case(path_out_of_the_archive, 3, "../face.png", "cannot be read", "out of the archive"),
     case(zip_bomb, 3, "face.png", "larger than the limit of 201,326,592 bytes"),
     case(unreadable, 3, "--batch", "/batch", "is not readable"),
     case(unreadable_part, 3, "inner", "cannot read the folder", "Permission denied"),

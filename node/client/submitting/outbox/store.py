@@ -553,7 +553,7 @@ class OutboxBatch:
         what = str(self.path / "batch.json")
         content = _decode(self.path / "batch.json")
         if content is None or content.get("format") != FORMAT:
-            raise _damaged(what, f"it is missing or is not in format {FORMAT}")
+            raise _damaged(what, f"it is missing or does not have the format {FORMAT}")
         return Draft.from_json(content, what)
 
     def records(self) -> Records:
@@ -647,4 +647,4 @@ class _SavedFields(dict[str, Any]):
         self._path = path
 
     def __missing__(self, name: str) -> NoReturn:
-        raise _damaged(str(self._path), f"the {name!r} field is missing")
+        raise _damaged(str(self._path), f"it lacks the field {name!r}")

@@ -35,7 +35,7 @@ def test_files_say_the_same_whatever_saved_them(name: str, tmp_path: Path) -> No
 def test_another_code_page_is_refused_with_its_line(tmp_path: Path) -> None:
     path = tmp_path / "config.toml"
     path.write_bytes('mine = true\nname = "José"\n'.encode("cp1252"))
-    with pytest.raises(SettingsError, match="is not UTF-8 text: byte 0xe9 on line 2; save it as UTF-8"):
+    with pytest.raises(SettingsError, match="is not UTF-8 text: byte 0xe9 in line 2; save it as UTF-8"):
         load_config(config_file=path)
 
 
@@ -59,5 +59,5 @@ def test_a_settings_file_over_the_limit_is_refused(tmp_path: Path) -> None:
 def test_a_genesis_in_another_code_page_is_refused_with_its_line(tmp_path: Path) -> None:
     path = tmp_path / "genesis.json"
     path.write_bytes('{\n"name": "José"}'.encode("cp1252"))
-    with pytest.raises(DecodeError, match="JSON in UTF-8, got byte 0xe9 on line 2"):
+    with pytest.raises(DecodeError, match="JSON in UTF-8, got byte 0xe9 in line 2"):
         read_genesis(path)

@@ -406,7 +406,7 @@ def test_empty_and_missing_sources_are_refused(tmp_path: Path) -> None:
 
 def test_names_that_lead_out_of_an_archive_and_links_are_refused(tmp_path: Path) -> None:
     for number, name in enumerate(("../x.png", "/x.png", "a/../../x.png", "..\\x.png", "C:\\x.png")):
-        with pytest.raises(BatchRejected, match="outside the archive"):
+        with pytest.raises(BatchRejected, match="out of the archive"):
             read_batch(zipped(tmp_path / f"{number}.zip", {name: make_png(1)}))
     link = zipfile.ZipInfo("link.png")
     link.external_attr = 0o120777 << 16
@@ -495,5 +495,5 @@ def test_an_archive_that_is_packed_otherwise_is_refused_with_a_way_out(tmp_path:
     with zipfile.ZipFile(tmp_path / "a.zip", "w") as archive:
         archive.writestr("0.png", make_png(1))
         archive.getinfo("0.png").compress_type = 9  # deflate64, by which Explorer packs large archives
-    with pytest.raises(BatchRejected, match=r"0\.png .* other than deflate; unpack the archive"):
+    with pytest.raises(BatchRejected, match=r"0\.png .* than deflate; unpack the archive"):
         read_batch(tmp_path / "a.zip")
