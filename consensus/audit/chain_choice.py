@@ -186,7 +186,7 @@ def place_evidence(evidence: Anchored, own: TrustAnchors, ancestors: Sequence[Bl
     if conflict is not None:
         return _refused(own, conflict)
     if own.conflicts_with((*block_ids([anchor.header]), *ancestors)):
-        text = "the proof is outdated: it comes from a branch that was replaced by one you have seen as final"
+        text = "the proof is outdated: it is from a branch that lost to the one that you have seen as final"
         return _refused(own, _unvouched(text, _NEW_PROOF))
     # 2. Find what confirms it.
     is_signed = bool(links) and (own.seen is None or _is_signed(own.seen, genesis, links))
@@ -229,19 +229,13 @@ def block_ids(headers: Iterable[Header]) -> list[BlockId]:
 
 def other_branch(seen: SeenLink) -> Reason:
     """Return the reason for refusing a chain that lacks the auditor's checkpoint."""
-    text = (
-        f"the response comes from a branch that conflicts with block {seen.height}, which you have seen as "
-        "final"
-    )
+    text = f"the answer comes from a branch that conflicts with block {seen.height}, which you have seen as final"
     return _unvouched(text, "ask another node")
 
 
 def behind(height: int, seen: SeenLink) -> Reason:
     """Return the caution for an answer from a node whose chain ends at `height`, below the checkpoint."""
-    text = (
-        f"the node is behind: its response only covers the chain up to block {height}, but you have seen block "
-        f"{seen.height} as final"
-    )
+    text = f"the node is behind: its answer is as of block {height}, and you have seen block {seen.height} as final"
     return Reason(cause=Cause.NODE_BEHIND, severity=Severity.CAUTION, text=text)
 
 
@@ -255,7 +249,7 @@ def _ancestors_in_headers(anchor: SealedHeader, own: TrustAnchors) -> Iterator[B
 
 def _descent_unproven(height: int, seen: SeenLink) -> Reason:
     text = (
-        f"nothing shows that the proof's block {height} is on the same chain as block {seen.height}, which "
+        f"nothing shows that the proof's block {height} is on one chain with block {seen.height}, which "
         "you have seen as final"
     )
     return Reason(cause=Cause.DESCENT_UNPROVEN, severity=Severity.CAUTION, text=text, remedy=_NEW_PROOF)
@@ -308,14 +302,11 @@ def _below_checkpoint(
 def _two_checkpoints(own: TrustAnchors, seen: SeenLink, other: CheckpointLink, *, is_signed: bool) -> Reason:
     text = f"this chain's checkpoint at block {other.sealed.height} conflicts with block {seen.height}, which you have seen as final"
     if not is_signed:
-        text += (
-            "; the conflicting checkpoint was not signed by the administrators you know, so it may have "
-            "been made with revoked keys"
-        )
+        text += "; the administrators whom you know did not sign it, so it may be the work of revoked keys"
         return _unvouched(text, "ask another node, and tell the network's operator")
     return _unvouched(
         f"{text}; the administrators signed both, so their keys were stolen, their server was restored from "
-        "a backup, or their quorum is not a majority",
+        "a backup, or their quorum is no majority",
         "ask the network's operator which chain is right. Only if they confirm this chain should you "
         f"accept it: delete {own.saved_files} and check again",
     )
@@ -328,13 +319,10 @@ def _no_anchor(evidence: Anchored, own: TrustAnchors) -> Reason:
     newer = "ask a node for a newer proof, or get block headers with `facechain headers sync`"
     genesis = read_known_genesis(evidence.genesis)
     if evidence.links and own.seen is not None and not _is_signed(own.seen, genesis, evidence.links):
-        whose = f"the administrators recorded in your trust store at block {own.seen.height}"
-        return _unvouched(f"the proof is missing the votes of {whose}", newer)
+        whose = f"the administrators that your trust store has from block {own.seen.height}"
+        return _unvouched(f"the proof lacks the votes of {whose}", newer)
     if headers is not None and headers.at(height) is not None:
-        text = (
-            f"the proof's block {height} is on a different branch from your headers, so one of the two is "
-            "outdated"
-        )
+        text = f"the proof's block {height} is on another branch than your headers, so one of the two is outdated"
         # An online check has just got a new proof, and has updated the stored headers.
         is_updated = own.node is not None and headers is own.saved_headers
         later = (
@@ -345,7 +333,7 @@ def _no_anchor(evidence: Anchored, own: TrustAnchors) -> Reason:
         return own.node.postponed
     if headers is not None:
         return _unvouched(
-            f"your headers end at block {headers.tip.height}, but the proof's tip is block {height}", update
+            f"your headers end at block {headers.tip.height}, the proof's tip is block {height}", update
         )
     if own.network_id is None:
         return _unvouched(
@@ -353,7 +341,7 @@ def _no_anchor(evidence: Anchored, own: TrustAnchors) -> Reason:
             "specify the genesis file or the id of the network you trust",
         )
     return _unvouched(
-        "no checkpoint covers the proof's newest block, and you have no block headers to compare that block with",
+        "no checkpoint covers the proof's newest block, and you have no block headers to compare it with",
         newer,
     )
 

@@ -219,7 +219,7 @@ def judge_copy(
         "altered copy of" if is_confirmed else "resembles" if is_similar else "carries the watermark of"
     )
     if is_part:
-        relation = "contains" if is_confirmed else "partly resembles"
+        relation = "contains" if is_confirmed else "in one part resembles"
     headline = f"{relation} registered image {provenance.record.pixel_hash.hex()}, {how}"
     is_valid = original.result is Result.VERIFIED
     if is_valid and provenance.is_composite:
@@ -243,7 +243,7 @@ def judge_copy(
         found,
         result=Result.CANNOT_TELL,
         severity=Severity.CAUTION,
-        headline=f"cannot tell whether this image itself is registered: {gaps[0].text}; {it} {headline}",
+        headline=f"cannot tell whether it is registered itself: {gaps[0].text}; {it} {headline}",
         reasons=reasons,
     )
 

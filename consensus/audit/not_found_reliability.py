@@ -100,22 +100,22 @@ class Search:
         if self.conflict is not None:
             yield self.conflict.text, self.conflict.remedy
         if network_id not in {None, self.network_id}:
-            yield "the node is on a different network", "ask a node on the network you specified"
+            yield "the node that was asked is on another network", "ask a node on the network you specified"
         if self.unproven:
-            yield f"the node reports a registration but cannot prove it: {self.unproven}", OTHER_NODE
+            yield f"the node names a registration but cannot prove it: {self.unproven}", OTHER_NODE
         if self.syncing:
-            yield "the node is still fetching blocks", "try again when it has caught up"
+            yield "the node that was asked is still fetching blocks", "try again when it has caught up"
         if not self.peers and not self.is_sole_producer:
-            yield "the node has no peers, so it may have missed blocks", OTHER_NODE
+            yield "the node that was asked has no peers, so it may have missed blocks", OTHER_NODE
         if self.clock_trouble:
-            yield f"the node's clock is wrong: {self.clock_trouble}", OTHER_NODE
+            yield f"the node that was asked has a wrong clock: {self.clock_trouble}", OTHER_NODE
         elif self.now_ms - self.time_ms > STALE_MS:
             yield (
-                f"the node's newest block dates from {time_text(self.time_ms)}",
+                f"the newest block of the node that was asked dates from {time_text(self.time_ms)}",
                 OTHER_NODE,
             )
         if self.pruned_below > 1:
-            text = f"the node has pruned the records below block {self.pruned_below}"
+            text = f"the node that was asked has pruned the records below block {self.pruned_below}"
             yield text, "ask a node that keeps all records"
 
 

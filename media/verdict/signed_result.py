@@ -99,19 +99,15 @@ class SignedResult:
     def distrust(self, *, node_keys: Collection[bytes] = (), roots: bytes = b"") -> str | None:
         """Return why the signer is not trusted, given the trusted node keys and PEM `roots`; None if it is trusted."""
         if not self.certificates:
-            return (
-                None
-                if self.detector.node_key in node_keys
-                else "you have not specified this node key as trusted"
-            )
+            return None if self.detector.node_key in node_keys else "you have not named this node key"
         if not is_issued_under(self.certificates, roots):
-            return "the certificate was not issued by an authority that you trust"
+            return "the certificate is not from an authority that you named"
         if not is_for_claims(self.certificates[0]):
-            return "the certificate is not intended for signing documents or images"
+            return "the certificate is not one for signing documents or images"
         return (
             None
             if is_valid_at(self.certificates, self.time)
-            else "the certificate was not valid at the time of signing"
+            else "the certificate was not valid at that time"
         )
 
 
@@ -195,11 +191,9 @@ def verify_result(data: bytes) -> SignedResult:
     ) as error:
         raise InvalidResultError(f"it is damaged: {str(error)[:120]}") from error
     if not is_valid:
-        raise InvalidResultError(
-            "its signature is not valid, so it was either changed after signing or forged"
-        )
+        raise InvalidResultError("its signature is not valid, so it was changed after signing or forged")
     if not is_same:
-        raise InvalidResultError(f"the result differs from the signed copy in its {ANSWER_KEY} field")
+        raise InvalidResultError(f"the answer differs from the signed one in its member {ANSWER_KEY}")
     return result
 
 
@@ -209,7 +203,7 @@ def _parse(content: Mapping[str, Any]) -> SignedResult:
         raise ValueError(f"it has more than {CERTIFICATES_MAX} certificates")
     texts = (detection["result"], detection["headline"], *detection["notes"], *detection["not_checked"])
     if not all(isinstance(text, str) for text in texts):
-        raise TypeError("the result is not text")
+        raise TypeError("the answer is not text")
     return SignedResult(
         file_hash=bytes.fromhex(content["sha256"]),
         time=dt.datetime.strptime(content["time"], "%Y-%m-%dT%H:%M:%SZ").replace(tzinfo=dt.UTC),

@@ -44,7 +44,7 @@ def test_headers_are_kept_continued_and_hold_proofs(
     picture = str(path / "00000001.png")
     output(capsys, "audit", picture, "--proof", str(proof))
     newer = output(capsys, "verify", picture, str(proof), "--headers", str(chain), code=8)
-    assert newer["reasons"][0]["text"].endswith("headers end at block 3, but the proof's tip is block 4")
+    assert newer["reasons"][0]["text"].endswith("headers end at block 3, the proof's tip is block 4")
     image_node.seal(2)
     second = output(capsys, "headers", "sync", "--out", str(chain))
     assert (second["height"], second["tip"]) == (6, image_node.block_hash(6).hex())

@@ -348,7 +348,7 @@ def test_authors_own_labels_are_compared_where_their_hashes_are_at_hand(
     shutil.copy("batch/label-hashes.json", OUT)
     assert labels()["not_checked"] == []
     (OUT / "labels.csv").write_bytes((OUT / "labels.csv").read_bytes().replace(b"170", b"171"))
-    assert "does not match the registered one" in labels(code=2)["problems"][0]
+    assert "is not the registered one" in labels(code=2)["problems"][0]
 
 
 SAVE = """

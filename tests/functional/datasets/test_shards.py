@@ -173,7 +173,7 @@ def test_signed_shard_must_hold_its_listed_images(image_node, capsys, monkeypatc
 
     monkeypatch.setattr(published_folder, "encode_list", with_other_shard)
     host(capsys, image_node, {"a.zip": SET["a.zip"]})
-    assert "images listed for it are missing" in said(capsys, "verify", "ours/a.zip", code=2)
+    assert "lacks images that the list has" in said(capsys, "verify", "ours/a.zip", code=2)
 
 
 def test_folder_without_shards_keeps_the_first_format():

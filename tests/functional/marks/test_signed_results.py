@@ -154,7 +154,7 @@ def test_a_certificate_counts_for_the_times_at_which_it_was_valid(make_key):
     own = builder.add_extension(
         x509.ExtendedKeyUsage([x509.ObjectIdentifier("1.3.6.1.5.5.7.3.36")]), critical=False
     ).sign(key, None if isinstance(key, ed25519.Ed25519PrivateKey) else hashes.SHA256())
-    for days, distrust in ((5, None), (10, "the certificate was not valid at the time of signing")):
+    for days, distrust in ((5, None), (10, "the certificate was not valid at that time")):
         time, signer = start + dt.timedelta(days=days), CertifiedKey(key=key, chain=(own,))
         content = sign_result(FOUND, DIGEST, detector=DETECTOR, time=time, signer=signer)
         assert (

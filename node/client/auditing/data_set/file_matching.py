@@ -275,7 +275,7 @@ def why_foreign(image: AuditedImage) -> str:
 
 def moved(member: BatchMember) -> str:
     """Say that a file has an image of the batch in another place than its own."""
-    return f"this is image {member.stem} of the batch under a different name"
+    return f"this is the batch's image {member.stem} under another name"
 
 
 def _is_among_images(name: str) -> bool:

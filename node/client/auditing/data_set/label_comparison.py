@@ -154,7 +154,7 @@ class LabelComparison:
                 fit.checked.update(hashes.columns)
                 fit.tables.add(row.table.shown_name)
                 if not _has_hash(hashes, stem, values, published, is_text=row.table.is_text):
-                    fit.differ(f"a value in {join_names(hashes.columns)} does not match the registered one")
+                    fit.differ(f"a value among {join_names(hashes.columns)} is not the registered one")
             elif hashes is not None:
                 hashed = (name for name in self._committed(part) if lack or name not in published)
                 if stated := [name for name in hashed if name in values]:

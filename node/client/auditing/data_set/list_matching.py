@@ -54,7 +54,7 @@ _CHANGED: Final = "this file is not the one that the author listed"
 _ADDED: Final = "this file is not on the author's list"
 _MISSING: Final = "this attachment is missing from the folder"
 _MISSING_SHARD: Final = "this shard is missing from the folder"
-_LACKS_IMAGES: Final = "this is the listed shard, but some of the images listed for it are missing"
+_LACKS_IMAGES: Final = "this is the listed shard, but it lacks images that the list has in it"
 _OTHER_PIXELS: Final = "this is the listed file, but it does not have the registered pixels"
 _HIDDEN_IMAGE: Final = "it is a hidden copy of a listed image, which some loaders will read"
 _BOOKKEEPING: Final = re.compile(
@@ -152,7 +152,7 @@ class ListMatcher:
             self._note(
                 OWN_CHECKSUMS,
                 ImageProblem.CHANGED,
-                "its contents do not match the file list; fetch the batch again",
+                "its lines are not those of the file list; fetch again",
             )
 
     def _entries(self, names: dict[str, str]) -> Iterator[tuple[str, Entry]]:

@@ -54,7 +54,7 @@ if TYPE_CHECKING:
 BATCHES_NAMED: Final = 100
 """Most batches that are downloaded to say whether they are complete. A marking service has one for every few images."""
 _UNREGISTERED: Final = frozenset({ImageProblem.FOREIGN, Result.NOT_FOUND, Result.ALTERED})
-IN_NO_PROOF: Final = "these pixels are not in any of the batches that the proofs cover"
+IN_NO_PROOF: Final = "these pixels are in none of the batches whose proofs were given"
 
 
 class LooseCheck:

@@ -85,7 +85,7 @@ def check_result_file(
             is_of_image = hashlib.file_digest(file, "sha256").digest() == signed.file_hash
         if not is_of_image:
             problem = (
-                f"{path} is for a different file, not {image}; even saving an image again changes its SHA-256"
+                f"{path} is about another file than {image}; even saving an image again changes its SHA-256"
             )
     distrust = signed.distrust(node_keys=node_keys, roots=roots)
     return CheckedResult(signed=signed, problem=problem, distrust=distrust, is_of_image=is_of_image)

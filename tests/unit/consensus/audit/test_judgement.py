@@ -106,7 +106,7 @@ def test_a_proof_without_links_needs_headers() -> None:
     found = judge(old, SUBJECT, NETWORK)
     assert found.result is Result.UNVOUCHED
     assert found.reasons[0].text.endswith(
-        "no checkpoint covers the proof's newest block, and you have no block headers to compare that block with"
+        "no checkpoint covers the proof's newest block, and you have no block headers to compare it with"
     )
     blocks = active_blocks(plain().builder)
     headers = headers_of(plain(), len(blocks))
@@ -170,7 +170,7 @@ def test_links_without_the_votes_of_remembered_administrators_neither_fail_nor_v
     later = vouched(start())
     found = judge(claims(later), SUBJECT, own)
     assert (found.result, found.claims[0].seen) == (Result.UNVOUCHED, own.seen)
-    assert f"trust store at block {first.height}" in found.reasons[0].text
+    assert f"trust store has from block {first.height}" in found.reasons[0].text
     by_own_node = judge(claims(later), SUBJECT, replace(own, block=claims(later)[0].anchor.hash))
     assert (by_own_node.result, by_own_node.claims[0].seen) == (Result.VERIFIED, own.seen)
 

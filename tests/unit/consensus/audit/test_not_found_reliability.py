@@ -46,12 +46,12 @@ def test_not_found_says_where_up_to_when_and_who_was_asked() -> None:
         ({"peers": 0, "is_sole_producer": True, "now_ms": SEARCH.time_ms + STALE_MS + 1}, "newest block"),
         ({"syncing": True}, "still fetching blocks"),
         ({"pruned_below": 5}, "has pruned the records below block 5"),
-        ({"clock_trouble": "an hour behind"}, "clock is wrong: an hour behind"),
+        ({"clock_trouble": "an hour behind"}, "has a wrong clock: an hour behind"),
         (
             {"now_ms": SEARCH.time_ms + STALE_MS + 1},
-            "newest block dates from 2023",
+            "the newest block of the node that was asked dates from 2023",
         ),
-        ({"network_id": seed("other")}, "different network"),
+        ({"network_id": seed("other")}, "is on another network"),
         ({"unproven": "pruned"}, "cannot prove it: pruned"),
     ],
 )

@@ -255,8 +255,8 @@ def pruned(node: LoneNode) -> None:
     "change, reason",
     [
         (without_peers, "has no peers"),
-        (with_a_wrong_clock, "clock is wrong: an hour behind"),
-        (with_an_old_tip, "newest block dates from"),
+        (with_a_wrong_clock, "wrong clock: an hour behind"),
+        (with_an_old_tip, "the newest block of"),
         (pruned, "has pruned the records below block 3"),
     ],
 )
@@ -279,7 +279,7 @@ def test_a_node_that_may_have_missed_something_settles_nothing(
 def test_a_node_of_another_network_settles_nothing(node: ApiThread) -> None:
     found = ask(node, lambda opened: audit_hash(opened, b"x" * 32, trusted=b"y" * 32))
     assert found.result is Result.CANNOT_TELL
-    assert "different network" in audit_json(found)["headline"]
+    assert "on another network" in audit_json(found)["headline"]
 
 
 def test_a_likeness_is_computed_again_from_the_registered_pixels(node: ApiThread, tmp_path: Path) -> None:
