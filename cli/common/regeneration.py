@@ -243,7 +243,7 @@ def explain_difference(found: Regeneration, provenance: Provenance) -> str:
     """Return sentences that say where an image was generated and regenerated, and what a difference means."""
     if found.is_exact_everywhere and not found.is_within_rounding:
         return (
-            "This generator produces the same pixels on every machine, so its rounding cannot explain the "
+            "This generator produces the same pixels on every machine, so rounding cannot explain the "
             "difference. Only a watermark added afterwards can be rounded differently."
         )
     places = (

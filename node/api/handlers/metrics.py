@@ -39,7 +39,7 @@ UPLOAD_GAUGES = (
     ("bytes", "Bytes of uploaded images"),
     (
         "capacity_bytes",
-        "Bytes available for uploaded images in total: the quota, or less if the disk is smaller",
+        "Total capacity for uploaded images, in bytes: the quota, or less if the disk is smaller",
     ),
     ("nearly_full", "1 while uploaded images use 80% or more of the capacity"),
     ("available", "0 while the S3-compatible image store is not responding"),

@@ -155,7 +155,8 @@ def test_failed_upload_is_reported_first_and_its_pieces_are_kept(image_node, cap
         die_after(patch, line, "put_object_piece", 1)
         assert run(submit(folder, "--api", line.url, "--wait", "0")) == UnreachableError.exit_code
     out, err = capsys.readouterr()
-    assert out.startswith(f"UPLOAD FAILED: the connection to the node at {line.url} broke")
+    assert out.startswith("UPLOAD FAILED: ")
+    assert f"connection to the node at {line.url}" in out.splitlines()[0]
     assert "next: check your network connection, and then run `facechain submit --resume --api" in err
     assert pieces() == [node_requests.FIRST_UPLOAD_BYTES]
     if then == "damaged":

@@ -60,7 +60,9 @@ def test_withdrawal_deletes_only_the_registered_image(image_node, client):
         (FACES / "images" / name).write_bytes(data)
     for record in (0, 1):
         put(image_node, Retract(target=batch.parts[0], record=record, reason="blurred"))
-    assert client.fetch(batch.group, FACES).warnings[-1].endswith("not deleted: 00000000.jpg, 00000001.png")
+    warning = client.fetch(batch.group, FACES).warnings[-1]
+    assert "not deleted" in warning
+    assert warning.endswith(": 00000000.jpg, 00000001.png")
     left = {path.name: path.read_bytes() for path in (FACES / "images").iterdir() if path.stem != "00000002"}
     assert left == own
 

@@ -31,7 +31,7 @@ def check_same_title(draft: Draft, earlier: str | None) -> None:
         how = "without a title" if earlier is None else f"with the title {earlier!r}"
         raise TitleFixedError(
             f"the images of {draft.source} were already submitted {how}, and a registration cannot be changed",
-            advice="to get the existing receipt, leave out --title, including when you produce the batch. To "
+            advice="to get the existing receipt, leave out --title both here and when you produce the batch. To "
             "publish a new version with this title, add --replaces with the existing link",
         )
 

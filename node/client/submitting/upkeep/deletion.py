@@ -131,7 +131,7 @@ def _advice(batch: Delivered) -> str:
     if UploadState.WITHDRAWN in {batch.files, batch.labels, batch.model}:
         return "If the withdrawal is final, delete the folder yourself"
     command = "facechain submit --encrypt" if batch.is_encrypted else "facechain submit"
-    return f"Upload the files with `{command}`, or move the folder elsewhere, because it may be the only copy"
+    return f"The folder may be the only copy, so upload the files with `{command}` or move it elsewhere"
 
 
 def _loss_without_files(batch: Delivered, folder: FolderContents) -> str | None:

@@ -63,7 +63,7 @@ class BatchWithdrawn(RefusedError):
 
 @old_keywords(group="batch")
 def is_final(batch: OutboxBatch) -> bool:
-    """Return whether a batch has been seen below a checkpoint, so that only a restore can lose it."""
+    """Return whether a batch has been seen below a checkpoint, in which case only restoring a backup can lose it."""
     return (batch.path / FINAL_FILE).exists()
 
 

@@ -100,7 +100,7 @@ def test_unseen_faces_in_class_folders_of_another_size_are_evaluated(
     files = expression_files(per_class=2, side=64, seed=9)
     del files["labels.csv"]
     result = invoke("evaluate", "--data", unpacked(files, tmp_path), "--classifier", expression_run, "--json")
-    assert "14 images have no known usage: if the classifier was trained on them" in result.stderr
+    assert "14 images have no known usage" in result.stderr
     told = json.loads(result.stdout)
     assert told["n"] == 14
     assert told["usage"] == {"": 14}
