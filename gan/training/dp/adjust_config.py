@@ -6,21 +6,10 @@ adjusted configuration.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from dataclasses import replace
-from typing import NamedTuple
 
 from facechain.gan.errors import ConfigError
 from facechain.gan.model.config import Family, Init, LossConfig, LossKind, TrainingConfig
-
-
-class _Change(NamedTuple):
-    """A setting that private training has to change."""
-
-    text: str
-    """How messages describe the change."""
-    got: str
-    """How an error's `got` field describes it. Programs may compare this, so it must not be reworded."""
 
 
 def private_recipe(config: TrainingConfig) -> TrainingConfig:
@@ -66,33 +55,24 @@ def changes(before: TrainingConfig) -> tuple[str, ...]:
 
     Returns one sentence for the user per change. The function `private_recipe` makes these changes.
     """
-    return tuple(change.text for change in _changes(before))
-
-
-def _changes(before: TrainingConfig) -> Iterator[_Change]:
+    notes = []
     if before.loss.kind is not LossKind.BCE and not before.adapt:
-        yield _Change(
-            text="loss: using non-saturating cross-entropy without label smoothing, because relativistic pairing "
-            "would expose the scores of real images to the generator",
-            got="loss: relativistic pairing shows the generator scores of real images; "
-            "non-saturating cross-entropy without smoothed labels instead",
+        notes.append(
+            "loss: using non-saturating cross-entropy without label smoothing, because relativistic pairing "
+            "would expose the scores of real images to the generator"
         )
     if before.loss.penalised and not before.adapt:
-        yield _Change(
-            text="R1 and R2 are disabled, because they need second derivatives, which per-record gradients "
-            "do not support",
-            got="R1 and R2 are off: they differentiate twice, which gradients per record do not allow",
+        notes.append(
+            "R1 and R2 are disabled, because they need second derivatives, which per-record gradients "
+            "do not support"
         )
     if before.discriminator.init is not Init.DCGAN and not before.adapt:
-        yield _Change(
-            text="the discriminator starts with DCGAN's small weights, so that less of its gradient is lost to clipping",
-            got="the discriminator starts with DCGAN's small weights, so that clipping leaves more of its gradients",
+        notes.append(
+            "the discriminator starts with DCGAN's small weights, so that less of its gradient is lost to clipping"
         )
     if before.bf16:
-        yield _Change(
-            text="using float32 instead of bfloat16, so that gradient clipping is computed accurately",
-            got="float32 instead of bfloat16: clipping bounds what is computed, so it is computed exactly",
-        )
+        notes.append("using float32 instead of bfloat16, so that gradient clipping is computed accurately")
+    return tuple(notes)
 
 
 def check_recipe(config: TrainingConfig) -> None:
@@ -104,5 +84,5 @@ def check_recipe(config: TrainingConfig) -> None:
             advice="apply private_recipe first",
         ).with_values(
             expected="one that private_recipe leaves as it is",
-            got="; ".join(change.got for change in _changes(config)) or config.preset,
+            got="; ".join(changes(config)) or config.preset,
         )
