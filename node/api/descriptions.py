@@ -128,7 +128,7 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "get_batch_labels": "`id` is the id of any part. The file is sent as a download, and the node does not request it "
     "from peers. Check the file against `published_labels_sha256` in the batch's clustering stage.",
     "put_batch_labels": "`id` is the id of the batch's first part. The file must have the recorded SHA-256 and size, "
-    "and must not exceed 16 MiB. It counts against `uploaded_images_mib`. The node deletes the file when an image of the "
+    "and must not exceed 16 MiB. It counts against `uploaded_images_mib`. The node deletes the file when any image in the "
     "batch is erased.",
     "get_attachment": "`id` is the id of any part. The file is sent as a download, and the node does not request it "
     "from peers. Check the file against its hash. Without `offset`, a file of 4 MiB or more counts against "

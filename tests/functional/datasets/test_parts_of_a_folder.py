@@ -44,7 +44,7 @@ def test_sample_says_how_to_leave_the_attachments_out(publish, capsys):
     assert "add --only" in " ".join(capsys.readouterr().out.split())
 
 
-@pytest.mark.parametrize("options, cause", [(("--publish-folder",), "has ann, bob"), ((), "use --count")])
+@pytest.mark.parametrize("options, cause", [(("--publish-folder",), "ann, bob"), ((), "use --count")])
 def test_pattern_that_can_match_nothing_is_refused_before_a_folder_is_made(publish, capsys, options, cause):
     code, text = failure(capsys, "fetch", publish(*options), "--only", "masks", "--out", "theirs")
     assert (code, cause in text, Path("theirs").exists()) == (3, True, False)

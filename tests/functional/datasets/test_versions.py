@@ -199,7 +199,7 @@ def test_submit_counts_the_images_that_are_gone(publish, image_node, capsys, *, 
     assert (receipt[state], "failed" in receipt["objects"]) == (2, False)
     assert run(submit(faces(2), "--wait", str(blocks))) == 0
     said = report(capsys)
-    assert ("PUBLISHED" in said, f"{state} already" in said, "nobody can fetch" in said) == (
+    assert ("PUBLISHED" in said, f"already {state}" in said, "nobody can fetch" in said) == (
         False,
         True,
         True,

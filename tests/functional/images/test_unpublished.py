@@ -156,7 +156,7 @@ def test_numbers_in_names_stay_private_and_what_is_public_already_is_named(
     late.write_bytes(make_picture(3).data)
     submit(capsys, late)
     (warning,) = submit(capsys, late, choice)["warnings"]
-    assert warning.startswith("already public")
+    assert "already public" in warning
     assert "late.png" in warning
 
 

@@ -132,7 +132,7 @@ def test_passphrases_that_differ_are_asked_for_again(tmp_path: Path) -> None:
     [
         (("key", "show", "nobody"), 1, r"error: key 'nobody' not found: there is no file .*\nnext: .*"),
         (("key", "new", "bad/name"), 3, r"error: 'bad/name' is not a valid key name\nnext: use .*"),
-        (("key", "new", "alice"), 3, r"error: the new passphrase for key alice is needed, .*\nnext: .*"),
+        (("key", "new", "alice"), 3, r"error: .*key alice.*--passphrase-file.*\nnext: .*--no-passphrase.*"),
     ],
 )
 def test_failures_are_a_cause_a_step_and_a_code(

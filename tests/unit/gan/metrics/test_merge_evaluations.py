@@ -54,7 +54,7 @@ def test_an_evaluation_of_something_else_is_not_joined(run_folder: Path, data: P
     assert run_command(*arguments, "--out", tmp_path / "first").exit_code == 0
     other = run_command(*arguments, "--seed", 1, "--beside", tmp_path / "first")
     assert isinstance(other.exception, ReportError)
-    assert "another seed" in str(other.exception)
+    assert "seed: 0" in str(other.exception)
     (tmp_path / "empty").mkdir()
     assert isinstance(run_command(*arguments, "--beside", tmp_path / "empty").exception, ReportError)
     document = json.loads((tmp_path / "first/evaluation.json").read_text())

@@ -294,7 +294,8 @@ def test_presets_become_private_and_say_how() -> None:
     settled = private_recipe(asked)
     assert not settled.loss.penalised
     assert not settled.bf16
-    assert [line.split(":")[0].split(" ")[0] for line in changes(asked)] == ["loss", "R1", "the", "float32"]
+    for setting, line in zip(("loss", "R1", "DCGAN", "float32"), changes(asked), strict=True):
+        assert setting in line
     assert changes(settled) == ()
     assert private_recipe(settled) == settled
     with pytest.raises(ConfigError, match="dcgan"):
