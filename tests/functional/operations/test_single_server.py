@@ -89,7 +89,7 @@ def test_init_replaces_nothing(lab, capsys, name):
 @pytest.mark.parametrize(
     "options, cause",
     [
-        ((), "passphrase for key admin and key publisher is needed"),
+        ((), "passphrase for key admin and key publisher"),
         (("--no-passphrase", "--public-url", "faces.example.org"), "--public-url must be a URL"),
         (("--no-passphrase", "--name", "Lab; faces"), "--name is also the author's name"),
         (("--no-passphrase", "--param", "quorum=2"), "quorum"),

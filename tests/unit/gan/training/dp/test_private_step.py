@@ -257,7 +257,7 @@ def test_a_record_is_one_image_or_all_images_of_one_person():
     faces = replace(made_faces(people=4, per_person=1), identities=("b", "a", "c", "b"))
     assert list(map(list, records_of(faces, PrivacyUnit.IMAGE))) == [[0], [1], [2], [3]]
     assert list(map(list, records_of(faces, PrivacyUnit.IDENTITY))) == [[1], [0, 3], [2]]
-    with refused(PrivacyError, r"1 images.*labels\.csv", expected="labels.csv", got=1):
+    with refused(PrivacyError, r"for 1 .*labels\.csv", expected="labels.csv", got=1):
         records_of(replace(faces, identities=("b", "", "c", "b")), PrivacyUnit.IDENTITY)
 
 
