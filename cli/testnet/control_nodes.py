@@ -28,7 +28,7 @@ from .face_producer import producer_arguments
 from .fork_detection import Agreement
 from .node_status import NodeSnapshot
 from .placement_and_partitions import LOOPBACK, environment_of
-from .process import facechain_command, send, spawn, uninterrupted
+from .process import facechain_command, has_exited, send, spawn, uninterrupted
 from .state_file import FolderLock, NetworkRecord, NodeRecord
 
 START_SECONDS: Final = 60.0
@@ -182,7 +182,7 @@ class TrialNetwork:
             addresses = _run_file(run_file)
             if addresses.get("pid") == child.pid:
                 break
-            if child.poll() is not None:
+            if has_exited(child):
                 raise RefusedError(
                     f"{name} failed to start, with exit code {child.returncode}: " + self.last_words(name)
                 )
@@ -247,7 +247,7 @@ class TrialNetwork:
         """Return whether the node's process is running."""
         child, process = self._children.get(name), self.node(name).process
         if child is not None:
-            child.poll()  # reap the child if it has exited
+            has_exited(child)  # reaps it, so that it no longer counts as running
         return process is not None and process.runs(str(self.record.data_dir(name).root))
 
     def poll_nodes(self) -> tuple[NodeSnapshot, ...]:

@@ -99,6 +99,15 @@ def uninterrupted() -> Iterator[None]:
             signal.raise_signal(received)
 
 
+def has_exited(child: subprocess.Popen[bytes]) -> bool:
+    """Return whether a child process has exited, and reap it if it has.
+
+    A KeyboardInterrupt inside `Popen.poll` can leave the child's internal lock held, and `wait` then never returns.
+    """
+    with uninterrupted():
+        return child.poll() is not None
+
+
 @contextmanager
 def interrupt_on_termination() -> Iterator[None]:
     """Raise KeyboardInterrupt on SIGINT, SIGTERM and SIGHUP inside the `with` block, so that clean-up code runs.

@@ -14,6 +14,7 @@ from facechain.cli.testnet.process import (
     ProcessId,
     clean_environment,
     facechain_command,
+    has_exited,
     interrupt_on_termination,
     run_if_killed,
     send,
@@ -191,3 +192,20 @@ def test_a_guard_that_is_interrupted_while_it_starts_does_nothing(
             pytest.fail("the interrupt came too late")
     assert [guard.wait(timeout=30) for guard in guards] == [0]
     assert not (tmp_path / "ran").exists()
+
+
+def test_a_child_can_be_waited_for_after_ctrl_c_interrupts_a_poll() -> None:
+    def press_ctrl_c_once_popen_has_its_lock(_frame, event, function):
+        if event == "c_return" and function.__name__ == "acquire":
+            sys.setprofile(None)
+            signal.raise_signal(signal.SIGINT)
+
+    child = subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE)
+    sys.setprofile(press_ctrl_c_once_popen_has_its_lock)
+    try:
+        with pytest.raises(KeyboardInterrupt):
+            has_exited(child)
+    finally:
+        sys.setprofile(None)
+    child.communicate(b"\n", timeout=60)
+    assert has_exited(child)
