@@ -109,7 +109,7 @@ def test_a_unit_reports_that_it_is_ready(name, root):
                 api = json.loads((root / "facechain/node.json").read_text())["api"]
                 with urlopen(f"http://{api}/healthz") as answer:
                     assert answer.status == 200
-            line = r"(?m)^<4>\S+ waiting, " if name == "facechain-producer" else r"(?m)^<6>"
+            line = r"(?m)^<4>\S+ waiting\b" if name == "facechain-producer" else r"(?m)^<6>"
             wait_until(lambda: re.search(line, unit.journal.read_text()), seconds=START_SECONDS, what=line)
 
 

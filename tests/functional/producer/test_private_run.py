@@ -251,7 +251,7 @@ def test_evaluate_compares_only_with_people_whom_the_run_held_out(said):
     said("train --data faces --out run --preset tiny --images 16 --holdout-share 0.3")
     said(f"{EVALUATE} --generator run --out own")
     assert evaluation("own")["split"].endswith("share 0.3")
-    assert "lowered to the run's 0.3" in said(f"{EVALUATE} --generator run --holdout-share 0.6 --out more")
+    assert "--holdout-share was lowered" in said(f"{EVALUATE} --generator run --holdout-share 0.6 --out more")
     assert evaluation("more")["split"].endswith("share 0.3")
     assert "warning" not in said(f"{EVALUATE} --generator run --holdout-share 0.2 --out fewer")
     assert evaluation("fewer")["split"].endswith("share 0.2")

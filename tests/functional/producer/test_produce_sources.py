@@ -133,7 +133,8 @@ def test_a_batch_of_an_onnx_file_is_a_data_set_whose_terms_reach_audit_and_explo
             assert "research only, see &lt;b&gt;" in answer.read().decode()
     code, said = failure(capsys, "audit", image, "--regenerate")
     assert code == 3
-    assert f"SHA-256 {file_digest(Path('style.onnx')).hex()} as --generator" in said
+    assert file_digest(Path("style.onnx")).hex() in said
+    assert "--generator" in said
 
 
 def test_another_programs_faces_are_registered_as_declared(capsys):

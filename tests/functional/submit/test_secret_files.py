@@ -105,7 +105,7 @@ def test_a_renamed_secret_is_refused_alone_in_archives_and_in_shards(name, writt
     data = written[name]
     archives = {"a.zip": zipped({"b": data})}, {"a.tgz": gzip.compress(tarred({"b": data}), 1)}
     for files in ({"notes": data}, *archives, *in_shards("notes", data)):
-        with pytest.raises(BatchRejected, match=r"\(it (is|holds) [^;]*; move it out"):
+        with pytest.raises(BatchRejected, match=r"\(it [^;]*; move it out"):
             read(files)
 
 

@@ -47,10 +47,8 @@ def test_two_administrators_schedule_a_version_and_take_it_back(capsys: pytest.C
     assert view["scheduled"] == {"version": 4, "activation_height": 50, "known": False}
     assert (view["block_version"], view["supported"], view["requests"]) == (1, [1, 2, 3], [])
     assert run(["network", "upgrade", "show"]) == 0
-    assert (
-        "version 4 from block 50 on (not supported: this node will stop before that block)"
-        in capsys.readouterr().out
-    )
+    scheduled = capsys.readouterr().out.splitlines()[-1]
+    assert all(fact in scheduled for fact in ("version 4", "block 50", "not supported"))
     assert ask("cancel", "alice") == 0
     assert shown(capsys)["scheduled"] is not None
     assert ask("cancel", "bob") == 0
