@@ -284,7 +284,7 @@ class Regenerator:
             return found
         if not (names_portraits(provenance) or self._policy.regenerate):
             return not_tried(
-                "its generator is not the built-in `portraits`, so it only runs with --regenerate"
+                "its generator is not the built-in `portraits`; to run it anyway, pass --regenerate"
             )
         async with self._opening:
             if provenance.batch not in self._parts:
