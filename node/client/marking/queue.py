@@ -18,7 +18,6 @@ from __future__ import annotations
 import asyncio
 import json
 import sqlite3
-import threading
 import time
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager, closing, contextmanager
@@ -31,6 +30,7 @@ from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.files.atomic_write import sync_folder
 from facechain.media.files.locks import file_lock
 from facechain.media.marks.generator_model import Model
+from facechain.media.system.fork_barrier import lock_that_delays_forks
 from facechain.node.client.base.errors import RefusedError
 from facechain.node.client.submitting.outbox.store import FOLDER, PRIVATE_MODE
 
@@ -173,7 +173,8 @@ class ImageQueue:
     def __init__(self, folder: Path, connection: sqlite3.Connection) -> None:
         self.folder = folder
         self._connection = connection
-        self._lock = threading.Lock()
+        # A child that is forked during a write inherits SQLite's record of that write, and finds the database busy.
+        self._lock = lock_that_delays_forks()
         self._counter = WatermarkCounter(folder)
 
     @classmethod

@@ -62,3 +62,32 @@ def test_inherited_client_works_once_the_child_opens_it_again(image_node, tmp_pa
         check=False,
     )
     assert done.stdout.splitlines() == ["True", "True", "not-found 0", "True", "0 True 0 0"], done.stderr
+
+
+FORK_DURING_A_WRITE = """
+import os, signal, sys, threading
+from pathlib import Path
+from facechain.node.client.marking.queue import ImageQueue
+
+folder, writing, forking = Path(sys.argv[1]), threading.Event(), threading.Event()
+queue = ImageQueue.open(folder)
+
+def write():
+    with queue.transaction():
+        writing.set()
+        forking.wait()
+
+threading.Thread(target=write).start()
+writing.wait()
+os.register_at_fork(before=forking.set)
+if not (child := os.fork()):
+    signal.alarm(30)
+    os._exit(ImageQueue.open(folder).count())
+print(os.waitpid(child, 0)[1], queue.count())
+"""
+
+
+def test_a_child_can_open_the_queue_although_it_was_forked_during_a_write(tmp_path):
+    command = [sys.executable, "-c", FORK_DURING_A_WRITE, tmp_path / "outbox/marking/key"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.stdout.split() == ["0", "0"], done.stderr
