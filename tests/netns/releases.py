@@ -14,7 +14,7 @@ NEWEST: Final[Mapping[int, str]] = {
     2: "9a03716a8d93afe5b9db0108f987fe259c79a96f",
     3: "3ff30c2a1b3ef68d497feeee23e44257ea995112",
     4: "a69a2232d4d25b31d4903b60477ecb031f286695",
-    5: "03173fc8fde394b49f9cc021e22983790242612c",
+    5: "d6532dd30532707b5e6fd1d257431bdf0f4aa696",
 }
 """The newest release whose highest version of the wire is this one. Each release updates the last row, or adds one."""
 
