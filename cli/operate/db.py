@@ -37,8 +37,9 @@ if TYPE_CHECKING:
     from facechain.node.maintenance.lost_blocks import BeforeDrop, DroppedBlocks
     from facechain.node.maintenance.progress import Progress
     from facechain.node.maintenance.verify_report import Check, VerifyReport
-    from facechain.node.recovery import Loss
     from facechain.node.settings.data_dir import DataDir
+
+    from .recovery import Loss
 
 MISSING_SHOWN_MAX: Final = 30
 _LABELS: Final = {
@@ -336,7 +337,8 @@ def restore(
     """
     from facechain.node.maintenance.backups.restore import restore as put_back
     from facechain.node.maintenance.backups.restore import restore_only_uploads
-    from facechain.node.recovery import review_restore, steps_after
+
+    from .recovery import review_restore, steps_after
 
     if uploads_only and (replace or abandon_final_blocks):
         raise UsageError(
@@ -375,7 +377,7 @@ def restore(
 
 def _give_up(data_dir: DataDir, *, is_waived: bool, as_json: bool) -> None:
     """Abandon the lost final blocks without a backup, after listing them and asking for confirmation."""
-    from facechain.node.recovery import give_up, steps_after
+    from .recovery import give_up, steps_after
 
     def ask(loss: Loss) -> None:
         compared = f", which the node at {loss.node} does not have" if loss.node else ""
@@ -480,7 +482,8 @@ def rollback(
 def _warn_of_votes(data_dir: DataDir) -> None:
     """Say how to release the keys that have voted for blocks which were just dropped."""
     from facechain.node.maintenance.lost_blocks import reading_store
-    from facechain.node.recovery import stored_refusals
+
+    from .recovery import stored_refusals
 
     with reading_store(data_dir.store) as reader:
         _warn(stored_refusals(data_dir, reader))

@@ -178,8 +178,9 @@ def _examine_stored_votes(layout: DataDir, settings: NodeConfig | None = None) -
     from facechain.node.maintenance.errors import MaintenanceRefused
     from facechain.node.maintenance.lost_blocks import reading_store
     from facechain.node.maintenance.stored_chain import chain_in
-    from facechain.node.recovery import stored_refusals
     from facechain.node.store.errors import StoreError
+
+    from .recovery import stored_refusals
 
     with (
         suppress(MaintenanceRefused, ConsensusError, StoreError, OSError),

@@ -165,7 +165,8 @@ def _run(config: NodeConfig, passphrases: Passphrases, *, named: Container[str])
     from facechain.node.run import run_node
     from facechain.node.settings.network_filesystem_warning import warn_of_share
     from facechain.node.settings.signing_certificates import is_certificate_named
-    from facechain.node.upload_registration import MarkingClients, register
+
+    from .upload_registration import MarkingClients, register
 
     config.layout.create()
     genesis = obtain_genesis(config, approves=_approves)

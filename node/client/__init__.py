@@ -1,7 +1,7 @@
 """The Python client of a node: `from facechain.node.client import NodeClient` (docs/client.md).
 
 The commands and other programs use this package to call a node's HTTP API. The node itself uses it in
-`node.upload_registration`, to register the images that it marks.
+`cli.operate.upload_registration`, to register the images that it marks.
 
     asynchronous, synchronous   `AsyncNodeClient` and its blocking wrapper `NodeClient`
     marking                     marking and registering an image in one call

@@ -1,6 +1,6 @@
 """Defines the interface through which the API marks an uploaded image as AI-generated and registers it.
 
-`node.upload_registration` implements the interface.
+`cli.operate.upload_registration` implements the interface.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Compares the recorded checkpoint votes with a chain that may be older, as after `db restore`.
 
 A key that has voted for a block which the chain lacks does not vote again. The block comes back if any other
-node has it. Otherwise the operator must give it up (`node.recovery`), and with it the promise that it was final.
+node has it. Otherwise the operator must give it up (`cli.operate.recovery`), and with it the promise that it was final.
 """
 
 from __future__ import annotations

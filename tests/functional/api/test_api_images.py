@@ -12,10 +12,10 @@ import pytest
 
 from facechain.cli.common import registrar
 from facechain.cli.main import run
+from facechain.cli.operate.upload_registration import register
 from facechain.node.api.auth.named_tokens import Scope, Tokens
 from facechain.node.api.handlers import register_images
 from facechain.node.api.routes import ROUTES, Access
-from facechain.node.upload_registration import register
 from support.api import Served, bearer, serve
 from support.api_thread import ApiThread
 from support.chain import STRANGER, SUBMITTER, make_genesis

@@ -14,6 +14,7 @@ import aiohttp
 import pytest
 from cryptography.hazmat.primitives.serialization import load_der_public_key
 
+from facechain.cli.operate.upload_registration import MarkingClients, register
 from facechain.consensus.base.signing import LedgerKey
 from facechain.media.marks import certificates
 from facechain.media.marks.mark_summary import read_marks
@@ -22,7 +23,6 @@ from facechain.node.chain.final_block import LostBlock
 from facechain.node.keys.external_signer_key import CommandPrivateKey
 from facechain.node.maintenance.doctor_checks import examine_files
 from facechain.node.settings.config import NodeConfig
-from facechain.node.upload_registration import MarkingClients, register
 from support.api import bearer, serve
 from support.chain import SUBMITTER, make_genesis
 from support.deadline import wait_until

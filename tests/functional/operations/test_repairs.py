@@ -11,6 +11,7 @@ import click
 import pytest
 
 from facechain.cli.main import run
+from facechain.cli.operate.recovery import give_up
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Cancel
 from facechain.node import repair_advice
@@ -29,7 +30,6 @@ from facechain.node.maintenance.errors import MaintenanceRefused
 from facechain.node.maintenance.lost_blocks import reading_store, record_of
 from facechain.node.mining import catch_up
 from facechain.node.mining.recent_peers import RecentPeers
-from facechain.node.recovery import give_up
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.last_start import note_start
 from facechain.node.store.lmdb_store import LmdbStore

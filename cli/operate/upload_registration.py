@@ -4,8 +4,8 @@ The work is done by the client library. It talks to this same node, so an image 
 submitted it. This module limits uploaded archives, decides how long the signing key attached to an API token
 stays in memory, and converts the client's errors to HTTP responses.
 
-It is the only part of the node that imports the client library. The API does not import this module either:
-the code that starts a node passes the API the function `register` and a `MarkingClients`.
+It needs both the client and the node's internals, so it lives above them, with the commands. The API cannot import
+it: `node start` passes the API the function `register` and a `MarkingClients`.
 """
 
 from __future__ import annotations
@@ -36,34 +36,44 @@ from facechain.media.files.zip_archive import (
 )
 from facechain.media.option_advice import spelled_for
 from facechain.media.system.install_advice import install_advice
-
-from .api.base.error_responses import RULE_STATUS, ApiProblem
-from .api.base.limits import RECEIPT_WAIT_SECONDS, RETRY_AFTER_SECONDS
-from .api.base.marking_interface import MarkingStatus
-from .api.base.upload_decoding_queue import UploadDecoder
-from .client.asynchronous import AsyncNodeClient
-from .client.base.asyncio_bridge import in_thread
-from .client.base.checkpoint_status import MARGIN_BLOCKS
-from .client.base.errors import CheckFailedError, ClientError, NotFoundError, NoWatermarkError, UsageError
-from .client.base.final_blocks import FinalBlocksLost
-from .client.base.low_level_client import NodeApi
-from .client.base.node_requests import NodeRefused
-from .client.marking.asynchronous import AsyncMarkingClient
-from .client.marking.idempotency_cache import IdempotencyKeyReusedError
-from .client.marking.queue import BacklogFullError, ImageQueue, keys_with_backlog, open_queues, queue_folder
-from .client.marking.queue_delivery import QueueKey, QueueSender
-from .keys.external_signer_key import KeySigningError
-from .keys.owner_only_files import UnsafePermissions
-from .settings.signing_certificates import CertificateWatch, certificate_files
+from facechain.node.api.base.error_responses import RULE_STATUS, ApiProblem
+from facechain.node.api.base.limits import RECEIPT_WAIT_SECONDS, RETRY_AFTER_SECONDS
+from facechain.node.api.base.marking_interface import MarkingStatus
+from facechain.node.api.base.upload_decoding_queue import UploadDecoder
+from facechain.node.client.asynchronous import AsyncNodeClient
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.checkpoint_status import MARGIN_BLOCKS
+from facechain.node.client.base.errors import (
+    CheckFailedError,
+    ClientError,
+    NotFoundError,
+    NoWatermarkError,
+    UsageError,
+)
+from facechain.node.client.base.final_blocks import FinalBlocksLost
+from facechain.node.client.base.low_level_client import NodeApi
+from facechain.node.client.base.node_requests import NodeRefused
+from facechain.node.client.marking.asynchronous import AsyncMarkingClient
+from facechain.node.client.marking.idempotency_cache import IdempotencyKeyReusedError
+from facechain.node.client.marking.queue import (
+    BacklogFullError,
+    ImageQueue,
+    keys_with_backlog,
+    open_queues,
+    queue_folder,
+)
+from facechain.node.client.marking.queue_delivery import QueueKey, QueueSender
+from facechain.node.keys.external_signer_key import KeySigningError
+from facechain.node.keys.owner_only_files import UnsafePermissions
+from facechain.node.settings.signing_certificates import CertificateWatch, certificate_files
 
 if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
+    from facechain.node.api.base.marking_interface import MarkChoices, MarkedUpload, RegistrationCredentials
+    from facechain.node.image_store.storage.comparison_thumbnails import References
+    from facechain.node.settings.config import NodeConfig
 
-    from .api.base.marking_interface import MarkChoices, MarkedUpload, RegistrationCredentials
-    from .image_store.storage.comparison_thumbnails import References
-    from .settings.config import NodeConfig
-
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("facechain.node.upload_registration")  # the name that operators configure
 
 FILES_MAX: Final = 16_384
 UNPACKED_BYTES_MAX: Final = 2**28

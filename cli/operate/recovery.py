@@ -6,6 +6,8 @@ for a lost block refuses to vote for another (`client.witnessing.lost_votes`). `
 else releases a vote. The chain itself stays as it is.
 
 A witness may have a data directory of its own, without a store. There, the votes are compared with the running node.
+
+This module needs both the client and the node's internals, so it lives above them, with the commands.
 """
 
 from __future__ import annotations
@@ -19,40 +21,46 @@ from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Plan, Step, StepKind
 from facechain.media.files.atomic_write import sync_folder
 from facechain.media.files.synced import sync_files
-
-from .chain.final_block import LostBlock
-from .client.auditing.trust.trust_store import TrustStore
-from .client.base.api_tokens import ask_node
-from .client.base.default_node import default_address
-from .client.base.errors import CheckFailedError, ClientError, UnreachableError
-from .client.base.low_level_client import NodeApi
-from .client.base.node_url import without_credentials
-from .client.submitting.outbox.store import Outbox
-from .client.submitting.statement_signing import check_network
-from .client.submitting.upkeep.lost_batches import forget_finality
-from .client.witnessing.lost_votes import (
+from facechain.node.chain.final_block import LostBlock
+from facechain.node.client.auditing.trust.trust_store import TrustStore
+from facechain.node.client.base.api_tokens import ask_node
+from facechain.node.client.base.default_node import default_address
+from facechain.node.client.base.errors import CheckFailedError, ClientError, UnreachableError
+from facechain.node.client.base.low_level_client import NodeApi
+from facechain.node.client.base.node_url import without_credentials
+from facechain.node.client.submitting.outbox.store import Outbox
+from facechain.node.client.submitting.statement_signing import check_network
+from facechain.node.client.submitting.upkeep.lost_batches import forget_finality
+from facechain.node.client.witnessing.lost_votes import (
     KeyVotes,
     ask_for_lost_votes,
     describe_refusal,
     lost_votes,
     read_votes,
 )
-from .client.witnessing.vote_file import FOLDER
-from .index.block_store import operator_refusals
-from .index.chain_index import ChainReader
-from .maintenance.backups.backup import Backup
-from .maintenance.backups.loss_plan import backups_near, describe_loss, find_backup
-from .maintenance.errors import MaintenanceRefused
-from .maintenance.lost_blocks import empty_chain, reading_store, record_of
-from .maintenance.open_store import check_mounted, exclusive_access
-from .maintenance.stored_chain import StoredChain, chain_in
-from .mining.recent_peers import RecentPeers
-from .repair_advice import DOCTOR, Notice, abandon_command, absent_peers, command_in, restore_store
-from .settings.data_dir import DataDir
-from .settings.genesis_file import read_genesis
-from .settings.last_start import belongs_to_node, running_api
-from .store.catch_up_marker import CATCH_UP_NAME
-from .store.interface import Reader
+from facechain.node.client.witnessing.vote_file import FOLDER
+from facechain.node.index.block_store import operator_refusals
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.maintenance.backups.backup import Backup
+from facechain.node.maintenance.backups.loss_plan import backups_near, describe_loss, find_backup
+from facechain.node.maintenance.errors import MaintenanceRefused
+from facechain.node.maintenance.lost_blocks import empty_chain, reading_store, record_of
+from facechain.node.maintenance.open_store import check_mounted, exclusive_access
+from facechain.node.maintenance.stored_chain import StoredChain, chain_in
+from facechain.node.mining.recent_peers import RecentPeers
+from facechain.node.repair_advice import (
+    DOCTOR,
+    Notice,
+    abandon_command,
+    absent_peers,
+    command_in,
+    restore_store,
+)
+from facechain.node.settings.data_dir import DataDir
+from facechain.node.settings.genesis_file import read_genesis
+from facechain.node.settings.last_start import belongs_to_node, running_api
+from facechain.node.store.catch_up_marker import CATCH_UP_NAME
+from facechain.node.store.interface import Reader
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
