@@ -19,9 +19,9 @@ from facechain.cli.common.submit_image_batch import (
     submit_request,
 )
 from facechain.cli.common.submit_statement import Signing
-from facechain.node.client.base.hash_parsing import HASH_DIGITS
-from facechain.node.client.submitting.outbox.store import Outbox
-from facechain.node.client.submitting.request import SubmitRequest
+from facechain.client.base.hash_parsing import HASH_DIGITS
+from facechain.client.submitting.outbox.store import Outbox
+from facechain.client.submitting.request import SubmitRequest
 
 if TYPE_CHECKING:
     from facechain.cli.common.options import Command
@@ -29,18 +29,18 @@ if TYPE_CHECKING:
     from facechain.cli.common.regeneration import RegenerationOptions
     from facechain.cli.common.submit_image_batch import SubmissionTarget
     from facechain.cli.output_formatting.answer import Answer
+    from facechain.client.auditing.image.audit import Audit
+    from facechain.client.base.low_level_client import NodeApi
+    from facechain.client.batch.batch_reader import BatchFolder
+    from facechain.client.detecting import Detected
+    from facechain.client.submitting.outbox.store import OutboxBatch
+    from facechain.client.submitting.receipts import SubmissionReceipt
     from facechain.consensus.audit.extract_provenance import Provenance
     from facechain.consensus.audit.verify_absence import JudgedAbsence
     from facechain.consensus.base.signing import LedgerKey
     from facechain.consensus.enums_and_permissions import Kind
     from facechain.consensus.payloads import AnyPayload
     from facechain.media.watermark.trustmark_reader import TrustMarkReader
-    from facechain.node.client.auditing.image.audit import Audit
-    from facechain.node.client.base.low_level_client import NodeApi
-    from facechain.node.client.batch.batch_reader import BatchFolder
-    from facechain.node.client.detecting import Detected
-    from facechain.node.client.submitting.outbox.store import OutboxBatch
-    from facechain.node.client.submitting.receipts import SubmissionReceipt
     from facechain.node.settings.data_dir import DataDir
 
 checkpoint_option = path_option(
@@ -76,8 +76,8 @@ def images_of_batch(found: Audit, *, api: str, data_dir: DataDir) -> tuple[str, 
 
     `found` is the result of auditing a batch's id. If it is not about a batch, the tuple is empty.
     """
-    from facechain.node.client._compat import pixel_hashes
-    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.client._compat import pixel_hashes
+    from facechain.client.base.api_tokens import ask_node
 
     if found.image is not None:
         return ()
@@ -153,7 +153,7 @@ def submit_batch_folder(
 
 def read_folder(path: Path, progress: Progress, **choices: Any) -> BatchFolder:
     """Read a batch's images, and report on stderr which files were skipped."""
-    from facechain.node.client.submitting.planning import read_request
+    from facechain.client.submitting.planning import read_request
 
     say_skipped(folder := read_request(SubmitRequest(images=path, **choices), progress))
     return folder
@@ -176,7 +176,7 @@ def audit_many(
     """
     from facechain.cli.registry.audit_many import audit_list, read_subjects
     from facechain.cli.registry.audit_run import AuditRun, open_results
-    from facechain.node.client.auditing.image.regenerator import RegenerationPolicy
+    from facechain.client.auditing.image.regenerator import RegenerationPolicy
 
     with open_results(out, regenerate=False) as file:
         run = AuditRun(
@@ -207,7 +207,7 @@ def say_and_report(
 def is_many(subjects: Sequence[str]) -> bool:
     """Return whether the arguments of `facechain audit` can name several images."""
     from facechain.cli.registry.audit_many import STANDARD_INPUT
-    from facechain.node.client.auditing.data_set.subjects import DataSetSubject, listed_subject
+    from facechain.client.auditing.data_set.subjects import DataSetSubject, listed_subject
 
     is_list = len(subjects) > 1 or subjects[0] == STANDARD_INPUT
     return is_list or isinstance(listed_subject(subjects[0]), DataSetSubject)

@@ -17,15 +17,7 @@ from typing import Final
 
 import click
 
-from facechain.consensus.base.exit_codes import advice_of, cause_of
-from facechain.consensus.base.steps import Command, Step, StepKind
-from facechain.media.system.command_lines import join_words
-from facechain.media.system.gpus import GPU_OUT_OF_MEMORY, GPU_OUTAGE, OUTAGE_ADVICE
-from facechain.media.system.install_advice import install_advice, installed_opencv, opencv_repair_advice
-from facechain.media.system.limits import Refusal, find_refusal
-from facechain.media.system.process_setup import is_in_missing_home
-from facechain.media.system.systemd import Priority, with_priority
-from facechain.node.client.base.errors import (
+from facechain.client.base.errors import (
     GOT_CHARACTERS_MAX,
     CheckFailedError,
     ClientError,
@@ -35,6 +27,14 @@ from facechain.node.client.base.errors import (
     UnreachableError,
     UsageError,
 )
+from facechain.consensus.base.exit_codes import advice_of, cause_of
+from facechain.consensus.base.steps import Command, Step, StepKind
+from facechain.media.system.command_lines import join_words
+from facechain.media.system.gpus import GPU_OUT_OF_MEMORY, GPU_OUTAGE, OUTAGE_ADVICE
+from facechain.media.system.install_advice import install_advice, installed_opencv, opencv_repair_advice
+from facechain.media.system.limits import Refusal, find_refusal
+from facechain.media.system.process_setup import is_in_missing_home
+from facechain.media.system.systemd import Priority, with_priority
 
 from .terminal_text import for_stderr, next_lines
 

@@ -18,18 +18,18 @@ from typing import Final
 
 import click
 
+from facechain.client.base.default_node import default_address
+from facechain.client.base.errors import ClientError, UnreachableError
+from facechain.client.base.final_blocks import RESUME_AFTER_REPAIR, FinalBlocksLost
+from facechain.client.base.links import is_local_link, read_link
+from facechain.client.base.node_requests import TOKEN_CODE, NodeRefused
+from facechain.client.base.node_url import DEFAULT_API, base_url, without_credentials
+from facechain.client.submitting.delivery import RESUME_ADVICE
+from facechain.client.submitting.key_rotation_lookup import NO_ROLE
 from facechain.consensus.base.exit_codes import ReportedError
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind, joined, kind_of, steps_of
 from facechain.media.dataset.link import is_web_address
 from facechain.media.system.trial_advice import QUICK_WAY, own_server
-from facechain.node.client.base.default_node import default_address
-from facechain.node.client.base.errors import ClientError, UnreachableError
-from facechain.node.client.base.final_blocks import RESUME_AFTER_REPAIR, FinalBlocksLost
-from facechain.node.client.base.links import is_local_link, read_link
-from facechain.node.client.base.node_requests import TOKEN_CODE, NodeRefused
-from facechain.node.client.base.node_url import DEFAULT_API, base_url, without_credentials
-from facechain.node.client.submitting.delivery import RESUME_ADVICE
-from facechain.node.client.submitting.key_rotation_lookup import NO_ROLE
 from facechain.node.keys.keystore import KeyNotFound, Keystore
 from facechain.node.settings.data_dir import DataDir, default_data_dir
 from facechain.node.settings.last_start import configured_api, has_node

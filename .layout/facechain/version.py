@@ -35,7 +35,16 @@ ARCHIVED: Final = "$Format:%ct %H %D$"
 _GIVEN: Final = "FACECHAIN_BUILD_VERSION"
 """The environment variable that gives the version to a build in which git cannot be asked."""
 
-_PACKAGED: Final = (".layout/facechain", "cli", "consensus", "gan", "media", "node", "pyproject.toml")
+_PACKAGED: Final = (
+    ".layout/facechain",
+    "cli",
+    "client",
+    "consensus",
+    "gan",
+    "media",
+    "node",
+    "pyproject.toml",
+)
 _COMMITS_READ: Final = 500
 """How many commits are read to count those made in the same second. Git cannot make this many in a second."""
 

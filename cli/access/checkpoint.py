@@ -24,16 +24,16 @@ from facechain.cli.common.output import columns, emit, facts, say
 from facechain.cli.common.submit_statement import Signing, report_decision, report_receipt, statement_options
 from facechain.cli.errors import NotFoundError, UsageError
 from facechain.cli.terminal_text import next_lines
+from facechain.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS
 from facechain.media.system.signals import call_on_signals
 from facechain.media.system.systemd import notify_ready
-from facechain.node.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS
 from facechain.node.settings.data_dir import known_network
 
 if TYPE_CHECKING:
-    from facechain.node.client.base.checkpoint_status import Checkpoints, EndorsedBlock
-    from facechain.node.client.base.low_level_client import NodeApi
-    from facechain.node.client.submitting.statement_signing import Author
-    from facechain.node.client.witnessing.witness import WitnessReport
+    from facechain.client.base.checkpoint_status import Checkpoints, EndorsedBlock
+    from facechain.client.base.low_level_client import NodeApi
+    from facechain.client.submitting.statement_signing import Author
+    from facechain.client.witnessing.witness import WitnessReport
     from facechain.node.settings.data_dir import DataDir
 
 
@@ -58,8 +58,8 @@ def create(*, height: int | None, signing: Signing) -> None:
     records each vote in the data directory, and never signs for two different chains. If the node already has
     this key's vote for that block, the command reports that and exits successfully.
     """
-    from facechain.node.client.base.admin_approval_counts import votes_for_checkpoint
-    from facechain.node.client.witnessing.checkpoint_signer import create_checkpoint
+    from facechain.client.base.admin_approval_counts import votes_for_checkpoint
+    from facechain.client.witnessing.checkpoint_signer import create_checkpoint
 
     author, data_dir = signing.author(), signing.data_dir
     signed_height, status = signing.ask(
@@ -136,7 +136,7 @@ def witness(
 
     It signs blocks with registrations, so that their proofs verify on other machines within minutes.
     """
-    from facechain.node.client.submitting.statement_signing import Author
+    from facechain.client.submitting.statement_signing import Author
 
     if every & (every - 1):
         raise UsageError(
@@ -156,8 +156,8 @@ def witness(
 
 async def _witness(api: str, author: Author, data_dir: DataDir, **how: Any) -> None:
     """Follow the chain of the node at `api` and sign checkpoints with `author`'s key, until SIGINT or SIGTERM."""
-    from facechain.node.client.base.api_tokens import client_for
-    from facechain.node.client.witnessing.witness import Witness
+    from facechain.client.base.api_tokens import client_for
+    from facechain.client.witnessing.witness import Witness
 
     def new_client() -> NodeApi:
         return client_for(api, data_dir)
@@ -178,8 +178,8 @@ def show(*, api: str, data_dir: DataDir, as_json: bool) -> None:
 
     The output also shows the latest block whose proof files can be verified on other machines.
     """
-    from facechain.node.client.administering.proof_reach import check_proof_reach
-    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.client.administering.proof_reach import check_proof_reach
+    from facechain.client.base.api_tokens import ask_node
 
     checkpoints = ask_node(api, data_dir, lambda client: client.checkpoints())
     reach = ask_node(api, data_dir, lambda client: check_proof_reach(client, checkpoints))

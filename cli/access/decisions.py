@@ -13,8 +13,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from facechain.cli.common.submit_statement import Signing
+    from facechain.client.administering.decisions import Decision
     from facechain.consensus.payloads import RoleApproval, RoleProposal
-    from facechain.node.client.administering.decisions import Decision
 
 
 def checked(payload: RoleProposal) -> RoleProposal:
@@ -32,7 +32,7 @@ def checked(payload: RoleProposal) -> RoleProposal:
 
 def submit_all(signing: Signing, steps: Sequence[tuple[str, RoleProposal | RoleApproval]]) -> int:
     """Submit each (description, payload), print how the decisions stand, and return the exit code."""
-    from facechain.node.client.administering.decisions import submit_decisions
+    from facechain.client.administering.decisions import submit_decisions
     from facechain.node.settings.quorum_advice import approve_command
 
     if not steps:

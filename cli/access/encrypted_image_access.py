@@ -28,9 +28,9 @@ from facechain.media.dataset.link import is_web_address
 from facechain.node.settings.data_dir import known_network
 
 if TYPE_CHECKING:
+    from facechain.client.base.low_level_client import NodeApi
+    from facechain.client.decrypting import DecryptionKey
     from facechain.consensus.payloads import ViewGrant
-    from facechain.node.client.base.low_level_client import NodeApi
-    from facechain.node.client.decrypting import DecryptionKey
     from facechain.node.settings.data_dir import DataDir
 
 OUT = file_option(
@@ -127,7 +127,7 @@ def grant(
     A grant cannot be revoked, because the viewer may keep the content key. Once the chain passes the --until
     height, `view open` and `view show` reject the grant.
     """
-    from facechain.node.client.decrypting import draft_grant
+    from facechain.client.decrypting import draft_grant
 
     batch_id = read_hash("BATCH", batch_id_of(batch, signing.api, signing.data_dir))
     viewer_key = public_key(signing.data_dir, viewer)
@@ -185,9 +185,9 @@ def open_grant(
     GRANT is the id of the statement in which the batch's author gave you access (`view grant`). That
     statement contains the batch's key, encrypted for your view key.
     """
+    from facechain.client.base.api_tokens import ask_node
+    from facechain.client.decrypting import find_grant
     from facechain.media.dataset.seed_store import SeedStore
-    from facechain.node.client.base.api_tokens import ask_node
-    from facechain.node.client.decrypting import find_grant
     from facechain.node.keys import view_keys
     from facechain.node.keys.owner_only_files import create_private_file
 
@@ -260,7 +260,7 @@ def show(
     its record on the chain.
     """
     from facechain.cli.common.decrypted_images import fetch_images
-    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.client.base.api_tokens import ask_node
 
     if [view_key, content_key, key].count(None) != 2:
         raise UsageError("specify exactly one of --view-key, --content-key and --key")

@@ -31,7 +31,7 @@ from facechain.cli.errors import RefusedError, UsageError
 from facechain.consensus.enums_and_permissions import Kind
 
 if TYPE_CHECKING:
-    from facechain.node.client.administering.administrator_replacement import RotationNames
+    from facechain.client.administering.administrator_replacement import RotationNames
     from facechain.node.keys.keystore import KeyInfo, Keystore
     from facechain.node.settings.data_dir import DataDir
 
@@ -292,10 +292,10 @@ def rotate(
     because NEW cannot grant that access. If a node mines with the old key, make NEW its mining key. Restart any marking
     clients with NEW, and they will register the images that are still queued under the old key.
     """
+    from facechain.client.administering.proof_reach import has_checkpoint
+    from facechain.client.administering.role_checks import check_rotation
     from facechain.consensus.base.signing import Purpose
     from facechain.consensus.payloads import KeyRotate
-    from facechain.node.client.administering.proof_reach import has_checkpoint
-    from facechain.node.client.administering.role_checks import check_rotation
 
     old = signing.author()
     new = open_new_key(
@@ -315,8 +315,8 @@ def rotate(
 
 def _rotation_names(new_key: str, signing: Signing) -> RotationNames:
     """Collect the key names and the options that the user typed, for the commands in the advice."""
-    from facechain.node.client.administering.administrator_replacement import RotationNames
-    from facechain.node.client.base.node_url import without_credentials
+    from facechain.client.administering.administrator_replacement import RotationNames
+    from facechain.client.base.node_url import without_credentials
 
     def typed(parameter: str, value: object) -> tuple[str, ...]:
         return (f"--{parameter.replace('_', '-')}", str(value)) if is_typed(parameter) else ()

@@ -27,18 +27,18 @@ from facechain.cli.common.submit_statement import Signing, statement_options
 from facechain.cli.common.trusted_network import trusted_network
 from facechain.cli.errors import ExitCode, UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.client.auditing.trust.trust_store import TrustStore
+from facechain.client.submitting.confusable_key_names import role_for_name
 from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.enums_and_permissions import Kind, Role, RoleAction
 from facechain.media.files.synced import sync_output
-from facechain.node.client.auditing.trust.trust_store import TrustStore
-from facechain.node.client.submitting.confusable_key_names import role_for_name
 
 from .decisions import checked, submit_all
 from .stolen_key import describe_reinstatement, revoke_stolen, trace
 
 if TYPE_CHECKING:
-    from facechain.node.client.base.low_level_client import NodeApi
-    from facechain.node.client.base.responses import Proposal, Proposals, RoleHolding, Roles
+    from facechain.client.base.low_level_client import NodeApi
+    from facechain.client.base.responses import Proposal, Proposals, RoleHolding, Roles
     from facechain.node.settings.data_dir import DataDir
 
 ROLE_NAMES = ("admin", "producer", "submitter", "viewer")
@@ -111,8 +111,8 @@ def propose(
 
     SUBJECT is a public key, or the name of a key on this machine.
     """
+    from facechain.client.administering.role_checks import check_proposal
     from facechain.consensus.payloads import RoleProposal
-    from facechain.node.client.administering.role_checks import check_proposal
 
     if grant == revoke:
         raise UsageError(f"specify either --grant or --revoke{', not both' if grant else ''}")
@@ -158,9 +158,9 @@ def quorum(*, number: int, note: str, signing: Signing) -> None:
     NUMBER must be more than half of all administrators, and should be low enough that you can afford to lose
     a key. The current quorum has to approve the change. Requires protocol version 2.
     """
+    from facechain.client.administering.role_checks import check_quorum
     from facechain.consensus.payloads import RoleProposal
     from facechain.consensus.statement import ABSENT
-    from facechain.node.client.administering.role_checks import check_quorum
 
     payload = RoleProposal(
         action=RoleAction.QUORUM,
@@ -185,8 +185,8 @@ def quorum(*, number: int, note: str, signing: Signing) -> None:
 @statement_options
 def approve(*, proposal_id: str, signing: Signing, more: tuple[str, ...] = (), force: bool = False) -> int:
     """Approve one or more proposals; `facechain role list` shows the ids."""
+    from facechain.client.administering import role_checks
     from facechain.consensus.payloads import RoleApproval
-    from facechain.node.client.administering import role_checks
 
     proposals = [read_hash("PROPOSAL_ID", text) for text in dict.fromkeys((proposal_id, *more))]
     for proposal in proposals:
@@ -214,7 +214,7 @@ def approve(*, proposal_id: str, signing: Signing, more: tuple[str, ...] = (), f
 @json_option
 def list_roles(*, at: int | None, api: str, data_dir: DataDir, as_json: bool) -> None:
     """List the quorum, role holders and pending proposals."""
-    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.client.base.api_tokens import ask_node
 
     async def ask(client: NodeApi) -> tuple[Roles, Proposals]:
         return await client.roles(at), await client.proposals()
@@ -278,7 +278,7 @@ def prove(
     The proof is then checked against the headers in the data directory, as `facechain verify` would check it.
     """
     from facechain.cli.output_formatting.role_proof import judge
-    from facechain.node.client.auditing.trust.role_proof import fetch_with_headers
+    from facechain.client.auditing.trust.role_proof import fetch_with_headers
 
     trusted = trusted_network(network, data_dir)
     store = None if trusted is None else TrustStore(data_dir.audits, trusted)

@@ -21,11 +21,11 @@ from facechain.consensus.reinstatement import Target, split_targets
 from .decisions import checked, lacking_approvals, report_decisions, submit_all
 
 if TYPE_CHECKING:
-    from facechain.node.client.administering.decisions import Decision
-    from facechain.node.client.administering.revoking import Revocation
-    from facechain.node.client.administering.stolen_key import SuspectStatement, Theft
-    from facechain.node.client.base.responses import RoleHolding
-    from facechain.node.client.submitting.removals.withdrawal_targets import WithdrawalTarget
+    from facechain.client.administering.decisions import Decision
+    from facechain.client.administering.revoking import Revocation
+    from facechain.client.administering.stolen_key import SuspectStatement, Theft
+    from facechain.client.base.responses import RoleHolding
+    from facechain.client.submitting.removals.withdrawal_targets import WithdrawalTarget
     from facechain.node.settings.data_dir import DataDir
 
 _IMAGE_OF_BATCH: Final = re.compile(r"([0-9a-fA-F]{64}):([0-9]{1,7})")
@@ -62,8 +62,8 @@ def revoke_stolen(*, subject: str, suspect_since: int, note: str, signing: Signi
     covers the revocation. The exit code is 0 even while approvals or a block are pending, and 2 if the thief
     has already rotated to another key.
     """
-    from facechain.node.client.administering.revoking import revoke_stolen_key
-    from facechain.node.client.administering.role_checks import check_stolen_roles
+    from facechain.client.administering.revoking import revoke_stolen_key
+    from facechain.client.administering.role_checks import check_stolen_roles
 
     theft = _trace(subject, suspect_since, signing.api, signing.data_dir)
     proposals = [checked(item) for item in theft.revocations(note)]
@@ -91,7 +91,7 @@ def revoke_stolen(*, subject: str, suspect_since: int, note: str, signing: Signi
 
 
 def _report_revoked(signing: Signing, theft: Theft, results: list[tuple[str, Decision]]) -> int:
-    from facechain.node.client.administering.revoking import height_to_make_final
+    from facechain.client.administering.revoking import height_to_make_final
     from facechain.node.settings.quorum_advice import describe_not_final
 
     height = signing.ask(lambda client: height_to_make_final(client, theft))
@@ -255,7 +255,7 @@ def reinstate(
     role approve`. A target that is withdrawn again in the meantime stays withdrawn, and an erased file stays
     erased. Requires protocol version 3.
     """
-    from facechain.node.client.administering.reinstating import (
+    from facechain.client.administering.reinstating import (
         check_can_reinstate,
         choose_targets,
         draft_reinstatements,
@@ -296,8 +296,8 @@ def describe_reinstatement(count: int) -> str:
 
 
 def _trace(subject: str, since: int, api: str, data_dir: DataDir) -> Theft:
-    from facechain.node.client.administering.stolen_key import trace_theft
-    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.client.administering.stolen_key import trace_theft
+    from facechain.client.base.api_tokens import ask_node
 
     key = public_key(data_dir, subject)
     return ask_node(api, data_dir, lambda client: trace_theft(client, key, since))

@@ -6,14 +6,14 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
-from facechain.node.client.auditing.image.audit import Audit, audit_hash, audit_image
-from facechain.node.client.auditing.trust.trust_store import TrustStore, trust_store
+from facechain.client.auditing.image.audit import Audit, audit_hash, audit_image
+from facechain.client.auditing.trust.trust_store import TrustStore, trust_store
 
 from .hexadecimal import hash_or_file
 from .trusted_network import trusted_network
 
 if TYPE_CHECKING:
-    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.client.base.low_level_client import NodeApi
     from facechain.node.settings.data_dir import DataDir
 
 
@@ -23,7 +23,7 @@ def run_audit(subject: str, *, trust_network: str | None, api: str, data_dir: Da
     Raises:
         CommandError: the subject cannot be read, or the node cannot be reached.
     """
-    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.client.base.api_tokens import ask_node
 
     return ask_node(api, data_dir, image_look_up(subject, *network_and_trust_store(trust_network, data_dir)))
 
@@ -36,7 +36,7 @@ def image_look_up(
     Raises:
         UsageError: the subject is neither a hash nor a readable image.
     """
-    from facechain.node.client.auditing.image.image_reading import open_image
+    from facechain.client.auditing.image.image_reading import open_image
 
     named = hash_or_file(subject)
     if isinstance(named, bytes):

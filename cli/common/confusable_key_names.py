@@ -1,13 +1,13 @@
 """Asks a node whether a key's proposed display name could be confused with the name of another key.
 
-The `role` commands use these synchronous wrappers around `node.client.submitting.confusable_key_names`.
+The `role` commands use these synchronous wrappers around `client.submitting.confusable_key_names`.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from facechain.node.client.submitting.confusable_key_names import check_proposed_name, note_with_key_name
+from facechain.client.submitting.confusable_key_names import check_proposed_name, note_with_key_name
 
 if TYPE_CHECKING:
     from facechain.node.settings.data_dir import DataDir
@@ -18,7 +18,7 @@ def note_with_name(name: str, note: str, *, role: str, subject: bytes, api: str,
 
     The node is asked whether the name could be confused with that of another key.
     """
-    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.client.base.api_tokens import ask_node
 
     return ask_node(
         api, data_dir, lambda client: note_with_key_name(client, name, note, role=role, subject=subject)
@@ -27,6 +27,6 @@ def note_with_name(name: str, note: str, *, role: str, subject: bytes, api: str,
 
 def check_approval(proposal: bytes, *, api: str, data_dir: DataDir) -> None:
     """Raise CheckFailedError if the role proposal gives a key a name that resembles another key's name."""
-    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.client.base.api_tokens import ask_node
 
     ask_node(api, data_dir, lambda client: check_proposed_name(client, proposal))

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import click
 
 from facechain.cli.errors import UsageError
-from facechain.node.client.base.hash_parsing import hash_unless_file
+from facechain.client.base.hash_parsing import hash_unless_file
 
 from .options import add_options, bundle_options
 from .path_types import PATH_OR_TEXT

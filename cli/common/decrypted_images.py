@@ -6,13 +6,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from facechain.node.client.decrypting import DecryptionKey, SavedImages, save_images
+from facechain.client.decrypting import DecryptionKey, SavedImages, save_images
 
 from .hexadecimal import hash_or_file
 from .output import facts
 
 if TYPE_CHECKING:
-    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.client.base.low_level_client import NodeApi
 
 
 @dataclass(kw_only=True)

@@ -6,9 +6,9 @@ from collections.abc import Iterable
 from typing import Any
 
 from facechain.cli.errors import UsageError
+from facechain.client.base.errors import ClientError
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.media.errors import ExplainedError
-from facechain.node.client.base.errors import ClientError
 
 from .output import say_error
 

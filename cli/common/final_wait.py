@@ -13,9 +13,9 @@ from .options import DefaultTimeout
 from .output import say, say_detail, say_warning
 
 if TYPE_CHECKING:
-    from facechain.node.client.base.checkpoint_status import Checkpoints, Overdue
-    from facechain.node.client.base.low_level_client import NodeApi
-    from facechain.node.client.submitting.receipts import SubmissionReceipt
+    from facechain.client.base.checkpoint_status import Checkpoints, Overdue
+    from facechain.client.base.low_level_client import NodeApi
+    from facechain.client.submitting.receipts import SubmissionReceipt
 
     from .submit_image_batch import SubmissionTarget
 
@@ -44,9 +44,9 @@ def await_checkpoint(
     resume: Step | None = None,
 ) -> None:
     """Wait as `wait_until_final` does, and report on stderr why that may take long, and when it has ended."""
-    from facechain.node.client.base.node_requests import line_of, persistent_for
-    from facechain.node.client.submitting.finality import wait_until_final
-    from facechain.node.client.witnessing.overdue import explain_overdue
+    from facechain.client.base.node_requests import line_of, persistent_for
+    from facechain.client.submitting.finality import wait_until_final
+    from facechain.client.witnessing.overdue import explain_overdue
 
     if not is_quiet:
         say_detail("waiting for a checkpoint, which can take several minutes")

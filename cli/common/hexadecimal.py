@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from facechain.cli.errors import UsageError
-from facechain.node.client.base.hash_parsing import HASH_DIGITS, hash_fault, hash_unless_file, parse_hash
+from facechain.client.base.hash_parsing import HASH_DIGITS, hash_fault, hash_unless_file, parse_hash
 
 if TYPE_CHECKING:
     from facechain.node.settings.data_dir import DataDir
@@ -23,9 +23,9 @@ def read_hash(what: str, text: str) -> bytes:
 
 def batch_id_of(text: str, api: str, data_dir: DataDir) -> str:
     """Return the batch's id in hex if `text` is a link, and otherwise `text`. The node must be on the link's network."""
+    from facechain.client.base.api_tokens import ask_node
+    from facechain.client.base.links import linked_batch_id, read_link
     from facechain.media.dataset.link import is_web_address
-    from facechain.node.client.base.api_tokens import ask_node
-    from facechain.node.client.base.links import linked_batch_id, read_link
 
     if not is_web_address(text):
         return text

@@ -17,10 +17,10 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from facechain.cli.errors import UsageError, changed_command
+from facechain.client.base.hash_parsing import parse_hash
 from facechain.consensus.base.steps import Command, Step
 from facechain.media.system.systemd import unit_of_credential
 from facechain.media.system.trial_advice import TRIAL_KEY, TRIAL_NETWORK
-from facechain.node.client.base.hash_parsing import parse_hash
 
 from .hexadecimal import read_hash
 from .output import say_detail, say_warning

@@ -29,13 +29,13 @@ from .output import say
 from .watermark_options import trustmark_models_option
 
 if TYPE_CHECKING:
+    from facechain.client.auditing.image.regeneration_result import Reproduction
+    from facechain.client.auditing.image.regenerator import RegenerationPolicy
     from facechain.consensus.audit.extract_provenance import Provenance
     from facechain.consensus.image_records import Record
     from facechain.gan.faces.regenerate_image import ImageRegenerator, Regeneration
     from facechain.media.pixels.pixel_hashing import Pixels
     from facechain.media.verdict.examine_image import AuditedImage
-    from facechain.node.client.auditing.image.regeneration_result import Reproduction
-    from facechain.node.client.auditing.image.regenerator import RegenerationPolicy
     from facechain.node.settings.data_dir import DataDir
 
 CANNOT_REGENERATE: Final = "without it, the image cannot be regenerated or attested"
@@ -109,8 +109,8 @@ def regenerate_registered(
     Raises:
         CommandError: the registration names no model or seed, or the right model or seed was not given.
     """
+    from facechain.client.auditing.image.image_reading import registered_pixels
     from facechain.media.portraits.recipe import CannotRegenerate, check_generated
-    from facechain.node.client.auditing.image.image_reading import registered_pixels
 
     try:
         check_generated(provenance)
@@ -125,7 +125,7 @@ def regenerate_registered(
 @old_keywords(means="regeneration")
 def regeneration_policy(regeneration: RegenerationOptions, *, regenerate: bool | None) -> RegenerationPolicy:
     """Return what the client library needs to generate images again, also with the generators that only `gan` runs."""
-    from facechain.node.client.auditing.image.regenerator import RegenerationPolicy
+    from facechain.client.auditing.image.regenerator import RegenerationPolicy
 
     generators = _Generators(regeneration)
     return RegenerationPolicy(
@@ -181,8 +181,8 @@ class _Generators:
     def compare(
         self, provenance: Provenance, seed: bytes, record: Record, image: AuditedImage | None
     ) -> Reproduction:
-        from facechain.node.client.auditing.image.image_reading import registered_pixels
-        from facechain.node.client.auditing.image.regeneration_result import Reproduction, outcome_of
+        from facechain.client.auditing.image.image_reading import registered_pixels
+        from facechain.client.auditing.image.regeneration_result import Reproduction, outcome_of
 
         pixels = registered_pixels(image, record.pixel_hash)
         found = self.regenerate(provenance, seed, record, pixels)
@@ -263,9 +263,9 @@ def _computer(details: Mapping[str, str]) -> str:
 
 
 def _seed(provenance: Provenance, given: str | None, *, api: str, data_dir: DataDir) -> bytes:
+    from facechain.client.auditing.image.published_seed import published_seed
+    from facechain.client.base.api_tokens import ask_node
     from facechain.media.portraits.recipe import CannotRegenerate, checked_seed
-    from facechain.node.client.auditing.image.published_seed import published_seed
-    from facechain.node.client.base.api_tokens import ask_node
 
     seed = _parsed_seed(given)
     if seed is None and provenance.header.public:

@@ -15,9 +15,9 @@ from .trusted_network import node_client
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from facechain.client.auditing.data_set.results import BatchAudit, DataSetAudit
+    from facechain.client.auditing.image.audit import Audit
     from facechain.consensus.audit.verify_absence import JudgedAbsence
-    from facechain.node.client.auditing.data_set.results import BatchAudit, DataSetAudit
-    from facechain.node.client.auditing.image.audit import Audit
     from facechain.node.settings.data_dir import DataDir
 
 
@@ -30,7 +30,7 @@ def write_proof(
     data_dir: DataDir,
 ) -> None:
     """Write the proof of an audit's result to `path`, or report on stderr why there is no proof."""
-    from facechain.node.client.auditing.image.proof_files import NoProof
+    from facechain.client.auditing.image.proof_files import NoProof
 
     try:
         with node_client(api, data_dir, trust_network) as node:

@@ -25,15 +25,15 @@ from .progress import bars as bars  # noqa: PLC0414 - exported
 from .questions import can_ask, confirm_signing, is_script
 
 if TYPE_CHECKING:
+    from facechain.client.base.low_level_client import NodeApi
+    from facechain.client.batch.batch_reader import BatchFolder
+    from facechain.client.submitting.likely_mistakes import LikelyMistake
+    from facechain.client.submitting.outbox.store import Outbox
+    from facechain.client.submitting.receipts import SubmissionReceipt
+    from facechain.client.submitting.request import SubmitRequest
+    from facechain.client.submitting.submitter import RunBlocking, Submitter
     from facechain.consensus.base.signing import LedgerKey
     from facechain.media.dataset.folder_listing import Counted
-    from facechain.node.client.base.low_level_client import NodeApi
-    from facechain.node.client.batch.batch_reader import BatchFolder
-    from facechain.node.client.submitting.likely_mistakes import LikelyMistake
-    from facechain.node.client.submitting.outbox.store import Outbox
-    from facechain.node.client.submitting.receipts import SubmissionReceipt
-    from facechain.node.client.submitting.request import SubmitRequest
-    from facechain.node.client.submitting.submitter import RunBlocking, Submitter
     from facechain.node.settings.data_dir import DataDir
 
 T = TypeVar("T")
@@ -58,13 +58,13 @@ class SubmissionTarget:
 
     @property
     def outbox(self) -> Outbox:
-        from facechain.node.client.submitting.outbox.store import Outbox
+        from facechain.client.submitting.outbox.store import Outbox
 
         return Outbox.of(self.data_dir)
 
     def ask(self, action: Callable[[NodeApi], Awaitable[T]]) -> T:
         """Run `action` with a client of the node, and return its result."""
-        from facechain.node.client.base.api_tokens import ask_node
+        from facechain.client.base.api_tokens import ask_node
 
         return ask_node(self.api, self.data_dir, action)
 
@@ -184,7 +184,7 @@ def warn_and_ask(
     asked = (mistake.is_about_privacy if is_script() else mistake.is_asked_about for mistake in mistakes)
     is_due = must_ask or (may_ask and can_ask() and any(asked))
     if is_due and folder is not None:
-        from facechain.node.client.batch.batch_listing import attached_folders, registered_folders
+        from facechain.client.batch.batch_listing import attached_folders, registered_folders
 
         for line in facts(listing_rows(registered_folders(folder), attached_folders(folder))):
             say(line)
@@ -215,7 +215,7 @@ def read_predecessor(text: str | None, target: SubmissionTarget) -> bytes | None
 
     If the node is reachable, a wrong id is rejected here, before any other work is done.
     """
-    from facechain.node.client.submitting.predecessor import replaced_id
+    from facechain.client.submitting.predecessor import replaced_id
 
     if text is None:
         return None
@@ -262,8 +262,8 @@ class SubmissionReporter:
 
     def submitter(self, client: NodeApi, open_key: Callable[[], LedgerKey]) -> Submitter:
         """Return a submitter for the data directory's outbox, which reports here."""
-        from facechain.node.client.base.node_requests import persistent_for
-        from facechain.node.client.submitting.submitter import Submitter
+        from facechain.client.base.node_requests import persistent_for
+        from facechain.client.submitting.submitter import Submitter
 
         return Submitter(
             client=persistent_for(client, self._target.timeout),
@@ -286,7 +286,7 @@ class SubmissionReporter:
         self._warned.update(warnings)
 
     def _fail(self, error: CommandError, receipt: SubmissionReceipt | None) -> None:
-        from facechain.node.client.submitting.delivery import add_resume_advice
+        from facechain.client.submitting.delivery import add_resume_advice
 
         add_resume_advice(error)
         if receipt is not None:

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 import click
 
 from facechain.cli.errors import CommandError
+from facechain.client.base.final_blocks import check_final_blocks
+from facechain.client.base.hash_parsing import hash_unless_file
 from facechain.media.dataset.link import is_web_address
-from facechain.node.client.base.final_blocks import check_final_blocks
-from facechain.node.client.base.hash_parsing import hash_unless_file
 from facechain.node.settings.data_dir import known_network
 
 from .final_wait import await_checkpoint
@@ -26,16 +26,16 @@ from .questions import can_ask, confirm_signing
 from .submit_image_batch import SubmissionTarget
 
 if TYPE_CHECKING:
+    from facechain.client.base.admin_approval_counts import Approvals
+    from facechain.client.base.low_level_client import NodeApi
+    from facechain.client.base.responses import StatementStatus
+    from facechain.client.submitting.outbox.store import Outbox
+    from facechain.client.submitting.removals.shared_images import LossGuard
+    from facechain.client.submitting.removals.withdrawal_targets import WithdrawalTarget
+    from facechain.client.submitting.statement_signing import Author
     from facechain.consensus.base.signing import LedgerKey
     from facechain.consensus.enums_and_permissions import Kind
     from facechain.consensus.payloads import AnyPayload
-    from facechain.node.client.base.admin_approval_counts import Approvals
-    from facechain.node.client.base.low_level_client import NodeApi
-    from facechain.node.client.base.responses import StatementStatus
-    from facechain.node.client.submitting.outbox.store import Outbox
-    from facechain.node.client.submitting.removals.shared_images import LossGuard
-    from facechain.node.client.submitting.removals.withdrawal_targets import WithdrawalTarget
-    from facechain.node.client.submitting.statement_signing import Author
     from facechain.node.settings.data_dir import DataDir
 
 T = TypeVar("T")
@@ -63,13 +63,13 @@ class Signing:
 
     @property
     def outbox(self) -> Outbox:
-        from facechain.node.client.submitting.outbox.store import Outbox
+        from facechain.client.submitting.outbox.store import Outbox
 
         return Outbox.of(self.data_dir)
 
     def author(self, opened: LedgerKey | None = None) -> Author:
         """Load the key that `--key` names, unless it is `opened`, to sign for the network of the data directory."""
-        from facechain.node.client.submitting.statement_signing import Author
+        from facechain.client.submitting.statement_signing import Author
 
         return Author(
             key=opened or self.open_key(), network_id=known_network(self.data_dir), outbox=self.outbox.root
@@ -80,7 +80,7 @@ class Signing:
 
         A node that has lost final blocks is not asked, because it may lack what the statement is about.
         """
-        from facechain.node.client.base.api_tokens import ask_node
+        from facechain.client.base.api_tokens import ask_node
 
         async def checked(client: NodeApi) -> T:
             check_final_blocks(await client.status(), is_removal=self.is_removal)
@@ -106,7 +106,7 @@ class Signing:
 
         If the signing key is already decrypted, pass it as `author`.
         """
-        from facechain.node.client.base.admin_approval_counts import approvals_of
+        from facechain.client.base.admin_approval_counts import approvals_of
 
         signer = self.author(author)
         status = self.ask_and_wait(
@@ -192,7 +192,7 @@ def loss_guard(question: str, *, instead: Sequence[str], force: bool, is_waived:
     `instead` lists commands that the user could run instead. They are printed only if the user named a whole
     batch, and `force` is false.
     """
-    from facechain.node.client.submitting.removals.shared_images import LossGuard
+    from facechain.client.submitting.removals.shared_images import LossGuard
 
     def before_loss(is_image: bool) -> None:  # noqa: FBT001 - a callback
         for line in () if is_image or force else instead:
@@ -204,7 +204,7 @@ def loss_guard(question: str, *, instead: Sequence[str], force: bool, is_waived:
 
 def read_target(text: str) -> WithdrawalTarget:
     """Parse the argument that says what to withdraw or erase: a statement's id, an image's hash or an image's path."""
-    from facechain.node.client.auditing.image import bulk_inputs
+    from facechain.client.auditing.image import bulk_inputs
 
     return bulk_inputs.read_target(hash_unless_file(text) or Path(text))
 
@@ -248,7 +248,7 @@ def report_receipt(
     If it is an administrator's proposal or vote, also print how many of the required approvals the decision
     has.
     """
-    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.client.base.api_tokens import ask_node
 
     try:
         approvals = ask_node(api, data_dir, ask_approvals)
@@ -264,7 +264,7 @@ def report_receipt(
 
 def report_decision(approvals: Approvals, *, as_json: bool) -> None:
     """Print the state of a decision for which no new statement was needed, with the JSON fields of a receipt."""
-    from facechain.node.client.base.responses import Receipt
+    from facechain.client.base.responses import Receipt
 
     content = {"id": None, "receipt": Receipt.QUEUED.value, "height": None, "confirmations": 0}
     emit(content | _approvals_json(approvals), as_json=as_json, lines=facts([("decision", approvals)]))

@@ -7,15 +7,15 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from facechain.cli.errors import UsageError
+from facechain.client.auditing.trust import trust_store
+from facechain.client.base.hash_parsing import hash_unless_file
+from facechain.client.base.node_url import API_VARIABLE
 from facechain.media.dataset.link import is_web_address
-from facechain.node.client.auditing.trust import trust_store
-from facechain.node.client.base.hash_parsing import hash_unless_file
-from facechain.node.client.base.node_url import API_VARIABLE
 
 from .options import is_typed, unnamed_api
 
 if TYPE_CHECKING:
-    from facechain.node.client.synchronous import NodeClient
+    from facechain.client.synchronous import NodeClient
     from facechain.node.settings.data_dir import DataDir
 
 
@@ -25,7 +25,7 @@ def trusted_network(text: str | None, data_dir: DataDir) -> bytes | None:
     If `text` is None, the data directory's genesis file is used. Return None if that is missing too.
     """
     if text is not None and is_web_address(text):
-        from facechain.node.client.base.links import read_link
+        from facechain.client.base.links import read_link
 
         if (network := read_link(text).network) is None:
             raise UsageError(
@@ -50,8 +50,8 @@ def is_api_named(api: str) -> bool:
 
 def node_client(api: str, data_dir: DataDir, trust_network: str | None = None) -> NodeClient:
     """Return a client of the node at `api` that trusts the network in `--trust-network`. Use it in a `with` block."""
-    from facechain.node.client.base.node_requests import COMMAND_PATIENCE_SECONDS
-    from facechain.node.client.synchronous import NodeClient
+    from facechain.client.base.node_requests import COMMAND_PATIENCE_SECONDS
+    from facechain.client.synchronous import NodeClient
 
     network = named_network(trust_network, data_dir)
     address = api if is_api_named(api) else None

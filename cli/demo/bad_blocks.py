@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Final
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from facechain.cli.errors import CheckFailedError
+from facechain.client.base.low_level_client import NodeApi
 from facechain.consensus.base.signing import LedgerKey, NodeKey
 from facechain.consensus.block import Header, SealedHeader, seal_header
 from facechain.consensus.proof_of_work import meets_target
-from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.settings.value_types import Endpoint
 from facechain.node.wire.errors import ConnectionClosed, DisconnectReason
 from facechain.node.wire.handshake import LocalNode

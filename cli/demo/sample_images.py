@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from facechain.node.client.base.low_level_client import NodeApi
-from facechain.node.client.base.responses import Fields
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.base.responses import Fields
 
 if TYPE_CHECKING:
     from PIL.Image import Image

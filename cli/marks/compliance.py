@@ -22,8 +22,8 @@ from facechain.cli.common.trusted_network import node_client
 from facechain.cli.common.watermark_options import trustmark_models_option
 from facechain.cli.errors import ExitCode
 from facechain.cli.output_formatting.compliance import compliance_lines
+from facechain.client.compliance import SAMPLE_IMAGES
 from facechain.media.watermark.trustmark_reader import TrustMarkReader
-from facechain.node.client.compliance import SAMPLE_IMAGES
 
 if TYPE_CHECKING:
     from facechain.media.marks.facts.trust_lists import TrustLists

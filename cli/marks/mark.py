@@ -146,10 +146,10 @@ def mark(
     If you mark an edited version of one of your own images, --watermark replaces the old watermark. If your data
     directory has no record of that watermark, the command asks the node at --api whether it belongs to --author.
     """
+    from facechain.client.base.api_tokens import ask_node
+    from facechain.client.marking.recognize_own_images import recording_watermarks
     from facechain.media.marks.manifest_builder import Origin
     from facechain.media.marks.mark_folder import mark_files
-    from facechain.node.client.base.api_tokens import ask_node
-    from facechain.node.client.marking.recognize_own_images import recording_watermarks
 
     options = _options(
         watermark,

@@ -656,7 +656,7 @@ def import_command(*, file: Path, expect: str, data_dir: DataDir, as_json: bool)
 
 
 def _hash(text: str) -> bytes:
-    from facechain.node.client.base.hash_parsing import parse_hash
+    from facechain.client.base.hash_parsing import parse_hash
 
     value = parse_hash(text)
     if value is None:

@@ -15,14 +15,14 @@ import click
 from facechain.cli.common.options import examples, json_option, node_settings_options
 from facechain.cli.common.output import columns, emit
 from facechain.cli.errors import CommandError, ExitCode, NotFoundError
+from facechain.client.base.node_url import API_VARIABLE
 from facechain.consensus.base.exit_codes import ReportedError, advice_of
 from facechain.consensus.base.steps import Step, step_lines
-from facechain.node.client.base.node_url import API_VARIABLE
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.client.base.low_level_client import NodeApi
     from facechain.node.maintenance.doctor_findings import DoctorFinding
     from facechain.node.settings.config import NodeConfig
     from facechain.node.settings.data_dir import DataDir
@@ -69,8 +69,8 @@ def _advice_lines(finding: DoctorFinding) -> list[str]:
 
 def _examine_client(settings: NodeConfig) -> list[DoctorFinding]:
     """Check a client's or a witness's data directory, and ask the node that its other commands ask."""
-    from facechain.node.client.base.api_tokens import ask_node
-    from facechain.node.client.base.default_node import default_address
+    from facechain.client.base.api_tokens import ask_node
+    from facechain.client.base.default_node import default_address
     from facechain.node.maintenance.doctor_checks import examine_user_files
     from facechain.node.maintenance.doctor_findings import good, warning
     from facechain.node.maintenance.doctor_installation import examine_installation, uses_node
@@ -94,8 +94,8 @@ def _examine_client(settings: NodeConfig) -> list[DoctorFinding]:
 
 async def _examine_used_node(layout: DataDir, client: NodeApi) -> list[DoctorFinding]:
     """Check what a client or a witness needs from its node. The node's other problems are for its operator."""
+    from facechain.client.submitting.statement_signing import check_network
     from facechain.consensus.base.errors import ConsensusError
-    from facechain.node.client.submitting.statement_signing import check_network
     from facechain.node.maintenance.doctor_findings import good, warning
     from facechain.node.maintenance.doctor_installation import uses_node
     from facechain.node.maintenance.doctor_status_checks import examine_growth
@@ -171,8 +171,8 @@ def _examine_secrets(settings: NodeConfig) -> list[DoctorFinding]:
 
 def _examine_stored_votes(layout: DataDir, settings: NodeConfig | None = None) -> list[DoctorFinding]:
     """Compare the recorded votes and decisions with the chain of a stopped node, and check its quorum and producers."""
+    from facechain.client.administering.lost_decisions import describe_unstored_decisions
     from facechain.consensus.base.errors import ConsensusError
-    from facechain.node.client.administering.lost_decisions import describe_unstored_decisions
     from facechain.node.maintenance.doctor_findings import warning
     from facechain.node.maintenance.doctor_quorum_checks import examine_quorum
     from facechain.node.maintenance.errors import MaintenanceRefused
@@ -202,7 +202,7 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
 
     `user` describes the process that has the store open.
     """
-    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.client.base.api_tokens import ask_node
     from facechain.node.maintenance.doctor_checks import examine_checkpoint, examine_peers, examine_uploads
     from facechain.node.maintenance.doctor_findings import good, problem
     from facechain.node.maintenance.doctor_peer_versions import examine_peer_versions
@@ -304,8 +304,8 @@ def _examine_producers(
 
 
 def _examine_batch_folders(layout: DataDir) -> list[DoctorFinding]:
-    from facechain.node.client.submitting.outbox.store import Outbox
-    from facechain.node.client.submitting.upkeep.folder_draft import describe_damaged_folders
+    from facechain.client.submitting.outbox.store import Outbox
+    from facechain.client.submitting.upkeep.folder_draft import describe_damaged_folders
     from facechain.node.maintenance.doctor_findings import warning
 
     damaged = describe_damaged_folders(Outbox.of(layout))
@@ -317,10 +317,10 @@ def _examine_batch_folders(layout: DataDir) -> list[DoctorFinding]:
 
 
 async def _examine_outbox(client: NodeApi, layout: DataDir) -> list[DoctorFinding]:
-    from facechain.node.client.administering.lost_decisions import find_lost_decisions
-    from facechain.node.client.marking.manage_queued_images import describe_lost_images
-    from facechain.node.client.submitting.outbox.store import Outbox
-    from facechain.node.client.submitting.upkeep.lost_batches import describe_lost
+    from facechain.client.administering.lost_decisions import find_lost_decisions
+    from facechain.client.marking.manage_queued_images import describe_lost_images
+    from facechain.client.submitting.outbox.store import Outbox
+    from facechain.client.submitting.upkeep.lost_batches import describe_lost
     from facechain.node.maintenance.doctor_findings import warning
     from facechain.node.repair_advice import command_in
 
@@ -345,8 +345,8 @@ async def _examine_outbox(client: NodeApi, layout: DataDir) -> list[DoctorFindin
 
 async def _examine_finality(client: NodeApi, layout: DataDir) -> list[DoctorFinding]:
     """Check that no registration is overdue, and that no witness of this data directory refuses to vote."""
-    from facechain.node.client.witnessing.lost_votes import find_refusals
-    from facechain.node.client.witnessing.overdue import FIRST_VOTE_ADVICE, explain_overdue
+    from facechain.client.witnessing.lost_votes import find_refusals
+    from facechain.client.witnessing.overdue import FIRST_VOTE_ADVICE, explain_overdue
     from facechain.node.maintenance.doctor_checks import describe_checkpoint
     from facechain.node.maintenance.doctor_findings import good, warning
 
@@ -368,7 +368,7 @@ async def _examine_finality(client: NodeApi, layout: DataDir) -> list[DoctorFind
 
 
 async def _examine_proofs_and_protocol(client: NodeApi, data_dir: Path | None = None) -> list[DoctorFinding]:
-    from facechain.node.client.administering.proof_reach import check_proof_reach
+    from facechain.client.administering.proof_reach import check_proof_reach
     from facechain.node.maintenance.doctor_findings import good, warning
     from facechain.node.maintenance.doctor_quorum_checks import examine_protocol
 

@@ -14,7 +14,7 @@ from facechain.cli.common.questions import confirm_loss, yes_option
 from facechain.cli.errors import CommandError, NotFoundError, UsageError
 
 if TYPE_CHECKING:
-    from facechain.node.client.administering.hiding import HidingTarget
+    from facechain.client.administering.hiding import HidingTarget
     from facechain.node.settings.data_dir import DataDir
 
 
@@ -69,8 +69,8 @@ def hide_command(*, image: str, api: str, data_dir: DataDir, delete: bool = Fals
 
 
 def _warn_of_other_sets(target: HidingTarget, api: str, data_dir: DataDir) -> None:
-    from facechain.node.client.administering.hiding import thinned_sets
-    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.client.administering.hiding import thinned_sets
+    from facechain.client.base.api_tokens import ask_node
     from facechain.node.image_store.storage.operator_hidden import HiddenStatements
 
     hidden = HiddenStatements(data_dir.hidden_pictures).ids()
@@ -130,8 +130,8 @@ def _report(word: str, target: HidingTarget) -> None:
 
 def _find_with_hidden(image: str, api: str, data_dir: DataDir) -> HidingTarget:
     """Return what `_find` does, and also the named file or statement if it is hidden already."""
-    from facechain.node.client.administering.hiding import HidingTarget, hash_of_file
-    from facechain.node.client.base.hash_parsing import hash_unless_file
+    from facechain.client.administering.hiding import HidingTarget, hash_of_file
+    from facechain.client.base.hash_parsing import hash_unless_file
     from facechain.node.image_store.storage.operator_hidden import HiddenImages
 
     digest = hash_of_file(Path(image)) if Path(image).is_file() else hash_unless_file(image)
@@ -153,11 +153,11 @@ def _find_with_hidden(image: str, api: str, data_dir: DataDir) -> HidingTarget:
 def _find(text: str, api: str, data_dir: DataDir) -> HidingTarget:
     """Ask the node what `text` names. It is an image's path, a hash, an id, a batch's short id or a link."""
     from facechain.cli.common.hexadecimal import read_hash
+    from facechain.client.administering.hiding import find_file, find_target
+    from facechain.client.base.api_tokens import ask_node
+    from facechain.client.base.hash_parsing import parse_short_id
+    from facechain.client.base.links import read_batch_id, read_link
     from facechain.media.dataset.link import is_web_address
-    from facechain.node.client.administering.hiding import find_file, find_target
-    from facechain.node.client.base.api_tokens import ask_node
-    from facechain.node.client.base.hash_parsing import parse_short_id
-    from facechain.node.client.base.links import read_batch_id, read_link
 
     if is_web_address(text):
         digest = read_link(text).batch

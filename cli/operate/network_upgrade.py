@@ -45,8 +45,8 @@ def propose(*, version: int, height: int, signing: Signing) -> None:
     the scheduled upgrade. If none is scheduled, the command reports that there is nothing to do and exits
     successfully.
     """
-    from facechain.node.client.administering.role_checks import check_version
-    from facechain.node.client.base.admin_approval_counts import approvals_of_current_version
+    from facechain.client.administering.role_checks import check_version
+    from facechain.client.base.admin_approval_counts import approvals_of_current_version
 
     warn_of(check_version(version, height))
     try:
@@ -84,7 +84,7 @@ def cancel(*, signing: Signing) -> None:
 @json_option
 def show(*, api: str, data_dir: DataDir, as_json: bool) -> None:
     """Print the current version, the scheduled upgrade, and proposals that need more approvals."""
-    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.client.base.api_tokens import ask_node
 
     upgrades = ask_node(api, data_dir, lambda client: client.upgrades())
     scheduled = "nothing"

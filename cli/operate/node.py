@@ -30,8 +30,8 @@ from .node_status_and_stop import status, stop
 if TYPE_CHECKING:
     from collections.abc import Container
 
+    from facechain.client.witnessing.node_witness import NodeWitness
     from facechain.consensus.params import Genesis
-    from facechain.node.client.witnessing.node_witness import NodeWitness
     from facechain.node.service import NodeKeys
     from facechain.node.settings.config import NodeConfig
 
@@ -160,7 +160,7 @@ def _log_failure(config: NodeConfig, error: Exception) -> None:
 @tuned_interpreter()  # already for the imports, which take a tenth less time
 def _run(config: NodeConfig, passphrases: Passphrases, *, named: Container[str]) -> None:
     """Run the node. `named` lists the settings that the user set explicitly."""
-    from facechain.node.client.joining import obtain_genesis
+    from facechain.client.joining import obtain_genesis
     from facechain.node.node_logs import flush_log, start_logging
     from facechain.node.run import run_node
     from facechain.node.settings.network_filesystem_warning import warn_of_share
@@ -190,7 +190,7 @@ def _approves(genesis: Genesis) -> bool:
 
     Raises UsageError if the user must be asked and there is no terminal.
     """
-    from facechain.node.client.joining import is_users_network
+    from facechain.client.joining import is_users_network
 
     if is_users_network(genesis.network_id, os.environ):
         return True
@@ -236,8 +236,8 @@ def _witness(
     """Return the witness that the setting `witness_key` asks for, if any."""
     if config.witness_key is None:
         return None
-    from facechain.node.client.submitting.statement_signing import Author
-    from facechain.node.client.witnessing.node_witness import NodeWitness
+    from facechain.client.submitting.statement_signing import Author
+    from facechain.client.witnessing.node_witness import NodeWitness
 
     key = open_key(config.layout, config.witness_key, passphrases)
     return NodeWitness(

@@ -12,8 +12,8 @@ from facechain.cli.common.options import api_option, data_dir_option, examples, 
 from facechain.cli.common.output import columns, emit, facts, say
 from facechain.cli.errors import CheckFailedError, ExitCode, NotFoundError
 from facechain.cli.terminal_text import next_lines
-from facechain.node.client.base.errors import UnreachableError
-from facechain.node.client.base.node_url import without_credentials
+from facechain.client.base.errors import UnreachableError
+from facechain.client.base.node_url import without_credentials
 
 if TYPE_CHECKING:
     from facechain.node.settings.data_dir import DataDir
@@ -35,8 +35,8 @@ def status(*, api: str, data_dir: DataDir, as_json: bool, verbose: bool = False)
     If something is wrong with the node, the command explains what to do and exits with code 2. A stale chain
     tip, a mining key without the producer role and missing files only produce warnings.
     """
-    from facechain.node.client.base.api_tokens import ask_node
-    from facechain.node.client.base.newest_blocks import newest_blocks
+    from facechain.client.base.api_tokens import ask_node
+    from facechain.client.base.newest_blocks import newest_blocks
     from facechain.node.maintenance.doctor_status_checks import examine_miner, examine_status
     from facechain.node.settings.last_start import is_own_api
 
@@ -69,7 +69,7 @@ def _check_running(data_dir: DataDir) -> None:
 
     Its address must not be queried then, because another node may be using it by now.
     """
-    from facechain.node.client.base.connection_errors import START_THE_NODE
+    from facechain.client.base.connection_errors import START_THE_NODE
     from facechain.node.maintenance.find_and_stop_node import process_using_store
     from facechain.node.settings.last_start import has_opened_ports
 

@@ -203,7 +203,7 @@ def _call_api(
     query: Mapping[str, str] | None = None,
     content: Mapping[str, object] | None = None,
 ) -> dict[str, Any]:
-    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.client.base.api_tokens import ask_node
 
     answer: dict[str, Any] = ask_node(
         api,

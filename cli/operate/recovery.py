@@ -17,28 +17,28 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
-from facechain.consensus.base.exit_codes import advice_of
-from facechain.consensus.base.steps import Plan, Step, StepKind
-from facechain.media.files.atomic_write import sync_folder
-from facechain.media.files.synced import sync_files
-from facechain.node.chain.final_block import LostBlock
-from facechain.node.client.auditing.trust.trust_store import TrustStore
-from facechain.node.client.base.api_tokens import ask_node
-from facechain.node.client.base.default_node import default_address
-from facechain.node.client.base.errors import CheckFailedError, ClientError, UnreachableError
-from facechain.node.client.base.low_level_client import NodeApi
-from facechain.node.client.base.node_url import without_credentials
-from facechain.node.client.submitting.outbox.store import Outbox
-from facechain.node.client.submitting.statement_signing import check_network
-from facechain.node.client.submitting.upkeep.lost_batches import forget_finality
-from facechain.node.client.witnessing.lost_votes import (
+from facechain.client.auditing.trust.trust_store import TrustStore
+from facechain.client.base.api_tokens import ask_node
+from facechain.client.base.default_node import default_address
+from facechain.client.base.errors import CheckFailedError, ClientError, UnreachableError
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.base.node_url import without_credentials
+from facechain.client.submitting.outbox.store import Outbox
+from facechain.client.submitting.statement_signing import check_network
+from facechain.client.submitting.upkeep.lost_batches import forget_finality
+from facechain.client.witnessing.lost_votes import (
     KeyVotes,
     ask_for_lost_votes,
     describe_refusal,
     lost_votes,
     read_votes,
 )
-from facechain.node.client.witnessing.vote_file import FOLDER
+from facechain.client.witnessing.vote_file import FOLDER
+from facechain.consensus.base.exit_codes import advice_of
+from facechain.consensus.base.steps import Plan, Step, StepKind
+from facechain.media.files.atomic_write import sync_folder
+from facechain.media.files.synced import sync_files
+from facechain.node.chain.final_block import LostBlock
 from facechain.node.index.block_store import operator_refusals
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.maintenance.backups.backup import Backup

@@ -21,6 +21,29 @@ from io import BytesIO
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
+from facechain.client.asynchronous import AsyncNodeClient
+from facechain.client.base.asyncio_bridge import in_thread
+from facechain.client.base.checkpoint_status import MARGIN_BLOCKS
+from facechain.client.base.errors import (
+    CheckFailedError,
+    ClientError,
+    NotFoundError,
+    NoWatermarkError,
+    UsageError,
+)
+from facechain.client.base.final_blocks import FinalBlocksLost
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.base.node_requests import NodeRefused
+from facechain.client.marking.asynchronous import AsyncMarkingClient
+from facechain.client.marking.idempotency_cache import IdempotencyKeyReusedError
+from facechain.client.marking.queue import (
+    BacklogFullError,
+    ImageQueue,
+    keys_with_backlog,
+    open_queues,
+    queue_folder,
+)
+from facechain.client.marking.queue_delivery import QueueKey, QueueSender
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Command, Step, joined
 from facechain.consensus.withhold_or_erase_requests import FileState
@@ -40,29 +63,6 @@ from facechain.node.api.base.error_responses import RULE_STATUS, ApiProblem
 from facechain.node.api.base.limits import RECEIPT_WAIT_SECONDS, RETRY_AFTER_SECONDS
 from facechain.node.api.base.marking_interface import MarkingStatus
 from facechain.node.api.base.upload_decoding_queue import UploadDecoder
-from facechain.node.client.asynchronous import AsyncNodeClient
-from facechain.node.client.base.asyncio_bridge import in_thread
-from facechain.node.client.base.checkpoint_status import MARGIN_BLOCKS
-from facechain.node.client.base.errors import (
-    CheckFailedError,
-    ClientError,
-    NotFoundError,
-    NoWatermarkError,
-    UsageError,
-)
-from facechain.node.client.base.final_blocks import FinalBlocksLost
-from facechain.node.client.base.low_level_client import NodeApi
-from facechain.node.client.base.node_requests import NodeRefused
-from facechain.node.client.marking.asynchronous import AsyncMarkingClient
-from facechain.node.client.marking.idempotency_cache import IdempotencyKeyReusedError
-from facechain.node.client.marking.queue import (
-    BacklogFullError,
-    ImageQueue,
-    keys_with_backlog,
-    open_queues,
-    queue_folder,
-)
-from facechain.node.client.marking.queue_delivery import QueueKey, QueueSender
 from facechain.node.keys.external_signer_key import KeySigningError
 from facechain.node.keys.owner_only_files import UnsafePermissions
 from facechain.node.settings.signing_certificates import CertificateWatch, certificate_files
@@ -363,7 +363,7 @@ def _why_unavailable(error: Exception) -> str:
 
 
 def _has_expired(error: Exception) -> bool:
-    from facechain.media.marks.certificates import CertificateExpiredError  # noqa: PLC0415
+    from facechain.media.marks.certificates import CertificateExpiredError
 
     return isinstance(error, CertificateExpiredError)
 
@@ -373,7 +373,7 @@ def _signing_problem(error: Exception) -> ApiProblem:
 
     The HTTP error reveals neither local paths nor the output of an external signing command.
     """
-    from facechain.media.marks.signatures.time_stamps import TimeStampError  # noqa: PLC0415
+    from facechain.media.marks.signatures.time_stamps import TimeStampError
 
     _log.error("an image was not signed: %s", error)
     if isinstance(error, TimeStampError):

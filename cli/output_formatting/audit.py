@@ -1,10 +1,11 @@
-"""Formats the result of an audit as JSON and as text. The result itself is decided in `node.client.auditing`."""
+"""Formats the result of an audit as JSON and as text. The result itself is decided in `client.auditing`."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
+from facechain.client.auditing.image.audit import Audit, AuditedRegistration, Result
 from facechain.consensus.audit.anonymization_review_claims import (
     declared_review,
 )
@@ -20,7 +21,6 @@ from facechain.consensus.base.display import SHORT_ID_DIGITS, time_text
 from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.verdict.sentence_formatting import sentence
-from facechain.node.client.auditing.image.audit import Audit, AuditedRegistration, Result
 
 from .answer import (
     ONLY_A_CLAIM,
@@ -37,6 +37,7 @@ from .registration_rows import privacy_cautions, registration_rows, unconfirmed_
 from .short_texts import author_text
 
 if TYPE_CHECKING:
+    from facechain.client.auditing.image.regeneration_result import Reproduction
     from facechain.consensus.audit.batch_evidence import RegisteredBatch
     from facechain.consensus.audit.evidence_verification import Verdict
     from facechain.consensus.audit.extract_provenance import Provenance, StageFact
@@ -44,7 +45,6 @@ if TYPE_CHECKING:
     from facechain.consensus.audit.not_found_reliability import Search
     from facechain.media.matching.comparison import Comparison
     from facechain.media.verdict.registry_search import Candidate, Lookup
-    from facechain.node.client.auditing.image.regeneration_result import Reproduction
 
 PERCEPTUAL_HASH_BITS: Final = 256
 NONE_SHOWN: Final = "none shown"

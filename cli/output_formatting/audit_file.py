@@ -15,10 +15,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
 
 from facechain.cli.errors import ExitCode, UsageError
+from facechain.client.auditing.image.image_reading import read_image_file
+from facechain.client.base.hash_parsing import hash_unless_file
 from facechain.media.errors import FileRejected
 from facechain.media.pixels.pixel_hashing import file_hash
-from facechain.node.client.auditing.image.image_reading import read_image_file
-from facechain.node.client.base.hash_parsing import hash_unless_file
 
 from .audit_file_reader import read_audit_file
 from .bulk_audit_lines import (
@@ -35,7 +35,7 @@ from .bulk_audit_lines import (
 )
 
 if TYPE_CHECKING:
-    from facechain.node.client.auditing.image.bulk_audit import Audited
+    from facechain.client.auditing.image.bulk_audit import Audited
 
 CSV_SUFFIX: Final = ".csv"
 JSON_SUFFIXES: Final = frozenset({".jsonl", ".ndjson"})

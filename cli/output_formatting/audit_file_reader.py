@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import BinaryIO, Final
 
 from facechain.cli.errors import ExitCode, UsageError
+from facechain.client.base.hash_parsing import parse_hash
 from facechain.consensus.base.bounded_json import parse_json
-from facechain.node.client.base.hash_parsing import parse_hash
 
 from .bulk_audit_lines import COLUMNS, ResultRow, csv_heading
 

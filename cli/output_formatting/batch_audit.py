@@ -5,6 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
+from facechain.client.auditing.data_set.results import BatchAudit
+from facechain.client.auditing.image.bulk_audit import ImageProblem
+from facechain.client.base.node_url import without_credentials
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.audit.model_terms import batch_terms
 from facechain.consensus.audit.revocation import Reason
@@ -13,9 +16,6 @@ from facechain.media.dataset.layout import METADATA_FILE, PUBLISHED_LABELS_FILE
 from facechain.media.dataset.title import title_of
 from facechain.media.marks.generator_model import common_model, name_for_programs
 from facechain.media.verdict.sentence_formatting import sentence
-from facechain.node.client.auditing.data_set.results import BatchAudit
-from facechain.node.client.auditing.image.bulk_audit import ImageProblem
-from facechain.node.client.base.node_url import without_credentials
 
 from .answer import (
     FROM_LINK,

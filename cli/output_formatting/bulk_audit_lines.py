@@ -13,19 +13,19 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
+from facechain.client.base.errors import ExitCode
 from facechain.consensus.audit.model_terms import registered_terms
 from facechain.media.files.image_finder import SHOWN_MAX
 from facechain.media.files.spreadsheet_cells import without_formula
-from facechain.node.client.base.errors import ExitCode
 
 from .answer import first_word
 from .audit import audit_json, headline, reproduction_note, terminal_headline
 from .short_texts import images_text
 
 if TYPE_CHECKING:
+    from facechain.client.auditing.image.bulk_audit import Audited
+    from facechain.client.auditing.image.regeneration_result import Reproduction
     from facechain.consensus.audit.extract_provenance import Provenance
-    from facechain.node.client.auditing.image.bulk_audit import Audited
-    from facechain.node.client.auditing.image.regeneration_result import Reproduction
 
 UNREADABLE: Final = "unreadable"
 UNPROVEN: Final = "unproven"
@@ -181,7 +181,7 @@ def cell(value: object) -> str:
 
 def summary(rows: Iterable[ResultRow]) -> dict[str, Any]:
     """Return the number of images with each result, and the most severe exit code."""
-    from facechain.node.client.auditing.data_set.results import most_severe_code
+    from facechain.client.auditing.data_set.results import most_severe_code
 
     results: Counter[str] = Counter()
     codes: set[int] = set()

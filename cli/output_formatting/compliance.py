@@ -6,7 +6,7 @@ import textwrap
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from facechain.node.client.compliance.report import Compliance
+    from facechain.client.compliance.report import Compliance
 
 COLUMNS: Final = 100
 INDENT: Final = " " * 7

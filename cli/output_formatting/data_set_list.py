@@ -14,7 +14,7 @@ from facechain.media.dataset.download_size import rounded_size
 from .short_texts import author_text, images_text
 
 if TYPE_CHECKING:
-    from facechain.node.client.base.data_set_listing import ListedDataSet
+    from facechain.client.base.data_set_listing import ListedDataSet
 
 
 _TERMS_CHARACTERS_MAX: Final = 30

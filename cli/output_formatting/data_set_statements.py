@@ -6,6 +6,9 @@ import posixpath
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
+from facechain.client.auditing.data_set.results import BatchAudit, LooseAudit
+from facechain.client.auditing.image.bulk_audit import ImageProblem
+from facechain.client.auditing.image.regenerator import NOT_SAMPLED
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.base.display import date_text
 from facechain.consensus.base.steps import Step
@@ -13,9 +16,6 @@ from facechain.media.dataset.layout import FETCHED_FILES, HASHES_FILE, PRODUCED_
 from facechain.media.files.file_names import SYSTEM_FOLDER_NAMES, is_junk_file
 from facechain.media.files.image_finder import SHOWN_MAX, join_names
 from facechain.media.files.listed_paths import OWN_FILES, OWN_LIST, OWN_PROOF
-from facechain.node.client.auditing.data_set.results import BatchAudit, LooseAudit
-from facechain.node.client.auditing.image.bulk_audit import ImageProblem
-from facechain.node.client.auditing.image.regenerator import NOT_SAMPLED
 
 from .answer import ONLY_A_CLAIM, Row, offline_line
 from .audit import claims_seed
@@ -23,9 +23,9 @@ from .bulk_audit_lines import printable_name
 from .short_texts import images_text
 
 if TYPE_CHECKING:
+    from facechain.client.auditing.data_set.label_comparison import LabelCheck
     from facechain.consensus.audit.batch_evidence import RegisteredBatch
     from facechain.media.dataset.card_check import CardCheck
-    from facechain.node.client.auditing.data_set.label_comparison import LabelCheck
 
 WITHDRAWALS_UNPROVEN: Final = "The proof does not rule out withdrawals of individual images."
 

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.cli.common.output import columns
+from facechain.client.auditing.data_set.results import most_severe_code, severity_of
 from facechain.consensus.audit.combine_registrations import Result, author_label
 from facechain.consensus.audit.model_terms import registered_terms
 from facechain.consensus.audit.registration_tally import RegistrationTally
@@ -17,7 +18,6 @@ from facechain.consensus.base.steps import Step, StepKind
 from facechain.media.verdict.combine_signals import WATERMARK_LIMITS
 from facechain.media.verdict.results import Detection, Finding, Signal
 from facechain.media.verdict.sentence_formatting import sentence
-from facechain.node.client.auditing.data_set.results import most_severe_code, severity_of
 
 from .answer import (
     USUAL_STEPS,
@@ -41,8 +41,8 @@ from .registration_rows import privacy_cautions, registration_rows, unconfirmed_
 from .short_texts import images_text, remark_lines
 
 if TYPE_CHECKING:
+    from facechain.client.detecting import Detected
     from facechain.consensus.audit.extract_provenance import Provenance
-    from facechain.node.client.detecting import Detected
 
 _ASK_FOR_ORIGINAL: Final = Step(
     "if this is a copy, check the original file, because a copy can lose its marks"

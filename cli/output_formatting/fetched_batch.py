@@ -15,7 +15,7 @@ from .registration_rows import privacy_cautions, registration_rows
 from .short_texts import newer_version_lines
 
 if TYPE_CHECKING:
-    from facechain.node.client.fetching.results import FetchedBatch
+    from facechain.client.fetching.results import FetchedBatch
 
 
 def fetch_answer(fetched: FetchedBatch, check: Sequence[str], *, is_offline: bool, is_sample: bool) -> Answer:

@@ -6,17 +6,17 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from facechain.client.auditing.data_set.results import severity_of
 from facechain.consensus.audit.revocation import Cause, Reason
-from facechain.node.client.auditing.data_set.results import severity_of
 
 from .answer import remedy
 from .audit import terminal_headline
 from .short_texts import remark_lines
 
 if TYPE_CHECKING:
+    from facechain.client.auditing.image.audit import Audit
+    from facechain.client.auditing.image.bulk_audit import Audited
     from facechain.consensus.base.steps import Step
-    from facechain.node.client.auditing.image.audit import Audit
-    from facechain.node.client.auditing.image.bulk_audit import Audited
 
 
 class ImageFindings:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
+from facechain.client.base.errors import ExitCode
 from facechain.consensus.audit.model_terms import batch_terms
 from facechain.media.dataset.layout import FETCHED_FILES
 from facechain.media.dataset.title import title_of
-from facechain.node.client.base.errors import ExitCode
 
 from .answer import (
     FROM_LINK,
@@ -36,7 +36,7 @@ from .registration_rows import claims_text, privacy_cautions, registration_rows,
 from .short_texts import images_text
 
 if TYPE_CHECKING:
-    from facechain.node.client.auditing.data_set.results import BatchShare, LooseAudit
+    from facechain.client.auditing.data_set.results import BatchShare, LooseAudit
 
     from .image_findings import ImageFindings
 

@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, Any, Self
 
 from facechain.cli.common.output import facts
 from facechain.cli.errors import ExitCode
-from facechain.node.client.auditing.trust.role_proof import JudgedRole, judge_role
+from facechain.client.auditing.trust.role_proof import JudgedRole, judge_role
 
 if TYPE_CHECKING:
+    from facechain.client.auditing.trust.header_chain import HeaderChain
     from facechain.consensus.audit.light_client import LightClient
     from facechain.consensus.audit.role_and_header_files import RoleFile, RoleVerdict
-    from facechain.node.client.auditing.trust.header_chain import HeaderChain
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -3,8 +3,8 @@
 from collections import Counter
 from collections.abc import Iterator
 
+from facechain.client.base.versions import NewerVersion
 from facechain.media.files.image_finder import SHOWN_MAX
-from facechain.node.client.base.versions import NewerVersion
 
 
 def author_text(key: bytes, name: str | None) -> str:

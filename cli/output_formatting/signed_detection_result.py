@@ -14,8 +14,8 @@ from facechain.media.verdict.signed_result import MEANING
 from .answer import Answer
 
 if TYPE_CHECKING:
+    from facechain.client.auditing.image.detection_result_file import CheckedResult
     from facechain.media.verdict.signed_result import SignedResult
-    from facechain.node.client.auditing.image.detection_result_file import CheckedResult
 
 _RESULTS = {ExitCode.OK: "verified", ExitCode.FAILED: "failed", ExitCode.UNVOUCHED: "unvouched"}
 

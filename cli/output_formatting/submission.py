@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from facechain.cli.common.output import columns, facts, plain
+from facechain.client.base.links import is_local_link
+from facechain.client.submitting.uploads.upload_result import ONLY_LIST_HELD, UploadState
 from facechain.media.system.command_lines import quote_url
-from facechain.node.client.base.links import is_local_link
-from facechain.node.client.submitting.uploads.upload_result import ONLY_LIST_HELD, UploadState
 
 from .short_texts import author_text, images_text
 
@@ -15,10 +15,10 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
     from pathlib import Path
 
+    from facechain.client.submitting.planning import BatchPlan
+    from facechain.client.submitting.receipts import SubmissionReceipt
+    from facechain.client.submitting.request import SubmitRequest
     from facechain.media.dataset.file_list import FolderSummary
-    from facechain.node.client.submitting.planning import BatchPlan
-    from facechain.node.client.submitting.receipts import SubmissionReceipt
-    from facechain.node.client.submitting.request import SubmitRequest
 
 _LOCAL_LINK: Final = (
     "the link works on this machine only, until the node's public_url is set to a public address"
@@ -99,7 +99,7 @@ def plan_lines(
     if is_public and not request.upload:
         files = "not uploaded: the hashes are public, and the files may be uploaded later"
     author = author_text(request.author, author_name) if request.author else "not chosen yet; pass --key"
-    from facechain.node.client.batch.provenance_stages import is_statement_id
+    from facechain.client.batch.provenance_stages import is_statement_id
 
     has_earlier_model = plan.model is not None and is_statement_id(plan.model)
     rows: list[tuple[str, object]] = [] if plan.title is None else [("title", plan.title)]

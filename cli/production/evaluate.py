@@ -198,8 +198,8 @@ def evaluate(
 
 def _secret() -> bytes:
     """Return the author's secret for salts. It stays in the data directory, because --out may be published."""
+    from facechain.client.base.node_url import DATA_DIR_VARIABLE
     from facechain.media.dataset.seed_store import SeedStore
-    from facechain.node.client.base.node_url import DATA_DIR_VARIABLE
     from facechain.node.settings.data_dir import DataDir, default_data_dir
     from facechain.node.settings.run_as_data_dir_owner import acting_for_owner
 

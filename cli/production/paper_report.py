@@ -127,11 +127,11 @@ def mine_blocks(count: int) -> "MinedBlocks":
     The difficulty is the paper's: a hash with four leading hex zeros. The blocks have no bodies and are not
     signed.
     """
+    from facechain.client.submitting.batch_splitting import records_per_part
     from facechain.consensus.block import HEADER_VERSION, Header
     from facechain.consensus.params import Params
     from facechain.consensus.proof_of_work import target_to_bits
     from facechain.gan.report.mining_benchmark import HEX, PAPER_ZERO_DIGITS, MinedBlocks
-    from facechain.node.client.submitting.batch_splitting import records_per_part
 
     target = HEX ** (64 - PAPER_ZERO_DIGITS)
     previous, hashes, seconds, processor = bytes(32), 0, [], time.process_time()

@@ -42,8 +42,8 @@ from .producer_node import (
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from facechain.client.submitting.likely_mistakes import LikelyMistake
     from facechain.gan.batch.producer import BatchProducer
-    from facechain.node.client.submitting.likely_mistakes import LikelyMistake
     from facechain.node.settings.data_dir import DataDir
 
 
@@ -138,14 +138,14 @@ def _check_plan(
 
 
 def _framing_mistakes(producer: "BatchProducer") -> "list[LikelyMistake]":
-    from facechain.node.client.submitting.likely_mistakes import LikelyMistake
+    from facechain.client.submitting.likely_mistakes import LikelyMistake
 
     return [] if producer.framing_warning is None else [LikelyMistake(warning=producer.framing_warning)]
 
 
 def _folder_of_title(title: str | None) -> Path:
     """Return the default of --out. It is the same each time, so that the same command continues a stopped run."""
-    from facechain.node.client.base.title_folders import folder_of_title
+    from facechain.client.base.title_folders import folder_of_title
 
     if title is None:
         raise UsageError(

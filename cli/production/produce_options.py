@@ -38,7 +38,7 @@ from facechain.cli.common.submit_options import replaces_option, title_option, v
 from facechain.cli.common.watermark_options import watermark_options
 from facechain.cli.errors import UsageError
 from facechain.cli.help_pages import USUAL
-from facechain.node.client.submitting.request import SubmitRequest
+from facechain.client.submitting.request import SubmitRequest
 from facechain.node.settings.data_dir import known_network
 
 from .image_source import SourceOptions
@@ -192,12 +192,12 @@ class ProducerOptions:
 
         `begun_with` is the SHA-256 of the generator of a stopped run. The node at `api` is asked about the seed.
         """
+        from facechain.client.submitting.outbox.seed_uses import uses_before_producing
+        from facechain.client.submitting.outbox.store import Outbox
+        from facechain.client.submitting.upkeep.folder_draft import draft_of_folder
         from facechain.gan.batch.imagestore import ImageStore
         from facechain.gan.producer_setup import ProducerSetup
         from facechain.media.dataset.seed_store import SeedStore
-        from facechain.node.client.submitting.outbox.seed_uses import uses_before_producing
-        from facechain.node.client.submitting.outbox.store import Outbox
-        from facechain.node.client.submitting.upkeep.folder_draft import draft_of_folder
 
         batch, choice, cluster = self.batch, self.origin.choice, self.cluster
         watermarks = self.watermark.open()

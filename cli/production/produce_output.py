@@ -12,9 +12,9 @@ from facechain.media.dataset.layout import CLUSTERING_FOLDER, MEDOIDS_FILE
 from facechain.media.dataset.published_model import RISKS
 
 if TYPE_CHECKING:
+    from facechain.client.submitting.receipts import SubmissionReceipt
     from facechain.gan.batch.produce import ProducedBatch
     from facechain.gan.batch.producer import BatchProducer
-    from facechain.node.client.submitting.receipts import SubmissionReceipt
 
 GUESSABLE_SEED = (
     "this --seed can be guessed. The chain shows a hash of the seed, so anyone can test guesses, and then "

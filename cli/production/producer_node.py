@@ -32,13 +32,13 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.media.system.systemd import notify_ready
 
 if TYPE_CHECKING:
+    from facechain.client.submitting.likely_mistakes import LikelyMistake
+    from facechain.client.submitting.receipts import SubmissionReceipt
+    from facechain.client.submitting.request import SubmitRequest
+    from facechain.client.submitting.unattended import UnattendedSubmitter
     from facechain.gan.batch.description import BatchDescription
     from facechain.gan.batch.producer import BatchProducer
     from facechain.gan.batch.rounds import Round
-    from facechain.node.client.submitting.likely_mistakes import LikelyMistake
-    from facechain.node.client.submitting.receipts import SubmissionReceipt
-    from facechain.node.client.submitting.request import SubmitRequest
-    from facechain.node.client.submitting.unattended import UnattendedSubmitter
 
 EVERY_DAYS_MAX: Final = 366
 
@@ -148,9 +148,9 @@ class RoundDelivery:
 
 def check_model(producer: BatchProducer, target: SubmissionTarget, author: bytes) -> None:
     """Refuse to generate a batch that would be withdrawn from the start, with its model or its training data."""
+    from facechain.client.batch.provenance_stages import read_stage_list
+    from facechain.client.submitting.checks.withdrawn_models import check_planned_model
     from facechain.gan.provenance_records import find_label
-    from facechain.node.client.batch.provenance_stages import read_stage_list
-    from facechain.node.client.submitting.checks.withdrawn_models import check_planned_model
 
     records, statement = producer.source.stages, producer.description.options.model_statement
     stages = () if statement else read_stage_list([record.to_json() for record in records], "the model")
@@ -172,7 +172,7 @@ def find_version_mistakes(
     A mistake is something that the predecessor has and the new version would lack, such as a title. The check
     runs before any face is generated.
     """
-    from facechain.node.client.submitting.likely_mistakes import planned_version_mistakes
+    from facechain.client.submitting.likely_mistakes import planned_version_mistakes
 
     if predecessor is None:
         return []
@@ -190,7 +190,7 @@ def find_version_mistakes(
 
 def open_delivery(target: SubmissionTarget, request: SubmitRequest, *, wait: int) -> RoundDelivery:
     """Return the function that registers a round's folder. The key's passphrase is asked for now, and only once."""
-    from facechain.node.client.submitting.unattended import UnattendedSubmitter
+    from facechain.client.submitting.unattended import UnattendedSubmitter
 
     submitter = UnattendedSubmitter(
         outbox=target.outbox,
@@ -212,10 +212,10 @@ def run_rounds(
     verbose: bool = False,
 ) -> None:
     """Make batches in `out` until the schedule ends, and print a line for each."""
+    from facechain.client.submitting.upkeep.deletion import FolderGuard
+    from facechain.client.submitting.upkeep.pruning import OutboxPruner
     from facechain.gan.batch.only_copy import read_contents
     from facechain.gan.batch.rounds import ProducerNode, RoundsFolder
-    from facechain.node.client.submitting.upkeep.deletion import FolderGuard
-    from facechain.node.client.submitting.upkeep.pruning import OutboxPruner
 
     settings = replace(
         producer.settings,

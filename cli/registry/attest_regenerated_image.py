@@ -66,7 +66,7 @@ def attest(
     model unless it is built in. Only an exact match is attested. Attesting with the key that registered the batch
     proves nothing new, and audits point that out.
     """
-    from facechain.node.client.auditing.image.attest_reproduction import draft_attestation
+    from facechain.client.auditing.image.attest_reproduction import draft_attestation
 
     audit = run_audit(str(image), trust_network=None, api=signing.api, data_dir=signing.data_dir)
     provenance, payload = draft_attestation(audit, claim=claim, note=note)

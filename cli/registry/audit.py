@@ -37,16 +37,16 @@ from facechain.cli.common.regeneration import (
 from facechain.cli.errors import ExitCode, UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.cli.output_formatting.audit import audit_answer, audit_json
-from facechain.consensus.base.steps import Step
-from facechain.node.client.auditing.data_set.subjects import (
+from facechain.client.auditing.data_set.subjects import (
     BatchSubject,
     DataSetSubject,
     FoundBatch,
     ImageSubject,
     SetSubject,
 )
-from facechain.node.client.auditing.image.audit import Audit, with_cut_off
-from facechain.node.client.base.errors import UnreachableError
+from facechain.client.auditing.image.audit import Audit, with_cut_off
+from facechain.client.base.errors import UnreachableError
+from facechain.consensus.base.steps import Step
 
 from .audit_many import STANDARD_INPUT, SubjectList, audit_list, read_subjects
 from .audit_run import ONE_PROOF_ONLY, AuditRun, open_results
@@ -54,7 +54,7 @@ from .data_set_options import exact_choice, exact_option, subset_option
 
 if TYPE_CHECKING:
     from facechain.cli.common.regeneration import RegenerationOptions
-    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.client.base.low_level_client import NodeApi
     from facechain.node.settings.data_dir import DataDir
 
 
@@ -206,7 +206,7 @@ def _resolve(run: AuditRun, arguments: Sequence[str]) -> ImageSubject | SetSubje
 
 
 def _audit_one_image(run: AuditRun, image: ImageSubject) -> int:
-    from facechain.node.client.auditing.image.regenerator import regenerate_one
+    from facechain.client.auditing.image.regenerator import regenerate_one
 
     trusted, trust_store = run.trust()
     source = str(image.source)

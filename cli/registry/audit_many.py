@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.cli.common.progress import bars
 from facechain.cli.errors import ExitCode, UsageError
-from facechain.node.client.auditing.data_set.subjects import (
+from facechain.client.auditing.data_set.subjects import (
     BatchSubject,
     DataSetSubject,
     FoundBatch,
@@ -28,7 +28,7 @@ from .audit_notes import say_note
 from .audit_run import ONE_PROOF_ONLY, AuditRun
 
 if TYPE_CHECKING:
-    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.client.base.low_level_client import NodeApi
 
     from .audit_output import AuditOutput
 
@@ -99,10 +99,10 @@ def _identify(run: AuditRun, subject: Subject) -> ImageSubject | SetSubject:
 
 def _audit_images(run: AuditRun, given: Sequence[Path | str], output: AuditOutput) -> None:
     """Audit image files and hashes that have no result yet, and then the batches whose ids were among the hashes."""
-    from facechain.node.client.auditing.image.bulk_audit import audit_each
-    from facechain.node.client.auditing.image.bulk_inputs import each_input
-    from facechain.node.client.auditing.image.regenerator import regenerate_each
-    from facechain.node.client.auditing.trust.cut_off import cut_off_warning
+    from facechain.client.auditing.image.bulk_audit import audit_each
+    from facechain.client.auditing.image.bulk_inputs import each_input
+    from facechain.client.auditing.image.regenerator import regenerate_each
+    from facechain.client.auditing.trust.cut_off import cut_off_warning
 
     remaining = [item for item in each_input(given) if not output.has_result(item.name)]
     if not remaining:

@@ -21,17 +21,17 @@ from facechain.cli.output_formatting.bulk_audit_lines import (
     text_line,
 )
 from facechain.cli.terminal_text import next_lines
-from facechain.consensus.base.steps import Step
-from facechain.node.client.auditing.data_set.results import (
+from facechain.client.auditing.data_set.results import (
     BatchAudit,
     DataSetAudit,
     most_severe_code,
     severity_of,
 )
+from facechain.consensus.base.steps import Step
 
 if TYPE_CHECKING:
     from facechain.cli.output_formatting.audit_file import AuditFile
-    from facechain.node.client.auditing.image.bulk_audit import Audited
+    from facechain.client.auditing.image.bulk_audit import Audited
 
     from .next_commands import NextCommands
 

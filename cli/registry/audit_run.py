@@ -12,15 +12,15 @@ from facechain.cli.common.audit_one_image import network_and_trust_store
 from facechain.cli.common.saved_proof import write_proof
 from facechain.cli.common.trusted_network import is_api_named, trusted_network
 from facechain.cli.errors import UsageError
-from facechain.consensus.base.steps import Step, joined
-from facechain.media.files.image_finder import is_folder_or_archive
-from facechain.node.client.auditing.data_set.audit_options import AuditListener
-from facechain.node.client.auditing.data_set.subjects import (
+from facechain.client.auditing.data_set.audit_options import AuditListener
+from facechain.client.auditing.data_set.subjects import (
     DataSetSubject,
     FoundBatch,
     SetSubject,
     SubjectResolver,
 )
+from facechain.consensus.base.steps import Step, joined
+from facechain.media.files.image_finder import is_folder_or_archive
 
 from .audit_notes import NotePrinter, say_note
 from .data_set_options import expected_batch
@@ -30,12 +30,12 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from facechain.cli.output_formatting.audit_file import AuditFile
-    from facechain.node.client.auditing.data_set.auditor import Auditor
-    from facechain.node.client.auditing.data_set.results import BatchAudit, DataSetAudit
-    from facechain.node.client.auditing.image.audit import Audit
-    from facechain.node.client.auditing.image.regenerator import RegenerationPolicy
-    from facechain.node.client.auditing.trust.trust_store import TrustStore
-    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.client.auditing.data_set.auditor import Auditor
+    from facechain.client.auditing.data_set.results import BatchAudit, DataSetAudit
+    from facechain.client.auditing.image.audit import Audit
+    from facechain.client.auditing.image.regenerator import RegenerationPolicy
+    from facechain.client.auditing.trust.trust_store import TrustStore
+    from facechain.client.base.low_level_client import NodeApi
     from facechain.node.settings.data_dir import DataDir
 
     from .audit_output import AuditOutput
@@ -93,7 +93,7 @@ class AuditRun:
 
     def ask(self, question: Callable[[NodeApi], Awaitable[ResultT]]) -> ResultT:
         """Run `question` with a client of the node."""
-        from facechain.node.client.base.api_tokens import ask_node
+        from facechain.client.base.api_tokens import ask_node
 
         return ask_node(self.api, self.data_dir, question)
 
@@ -116,8 +116,8 @@ class AuditRun:
 
         A data set that cannot be read gets a line, so that the other subjects of a list are still audited.
         """
-        from facechain.node.client.auditing.image.bulk_audit import Audited
-        from facechain.node.client.batch.batch_rejection import BatchRejected
+        from facechain.client.auditing.image.bulk_audit import Audited
+        from facechain.client.batch.batch_rejection import BatchRejected
 
         from .audit_set import SetOptions, follow_set
 
@@ -160,8 +160,8 @@ class AuditRun:
         )
 
     def _auditor(self, client: NodeApi, listener: AuditListener) -> Auditor:
-        from facechain.node.client.auditing.data_set.auditor import Auditor
-        from facechain.node.client.auditing.trust.node_and_network import NodeAndNetwork
+        from facechain.client.auditing.data_set.auditor import Auditor
+        from facechain.client.auditing.trust.node_and_network import NodeAndNetwork
 
         trust = NodeAndNetwork(
             client=client,

@@ -18,18 +18,18 @@ from facechain.cli.common.progress import bars
 from facechain.cli.output_formatting.answer import Answer, result_with
 from facechain.cli.output_formatting.bulk_audit_lines import FOLDER_EXACT, printable_name
 from facechain.cli.output_formatting.image_findings import ImageFindings
+from facechain.client.auditing.data_set.results import BatchAudit, DataSetAudit, LooseAudit
 from facechain.consensus.base.steps import Plan, Step
 from facechain.media.files.image_finder import SHOWN_MAX, join_names
-from facechain.node.client.auditing.data_set.results import BatchAudit, DataSetAudit, LooseAudit
 
 from .audit_notes import NotePrinter
 from .audit_output import AuditOutput, SetVerdict
 
 if TYPE_CHECKING:
     from facechain.cli.errors import UsageError
+    from facechain.client.auditing.image.bulk_audit import Audited
     from facechain.consensus.audit.batch_evidence import RegisteredBatch
     from facechain.media.dataset.reader import Contents
-    from facechain.node.client.auditing.image.bulk_audit import Audited
 
 _HELD_IN_MEMORY_BYTES: Final = 2**24
 _ASK_AUTHORS_NODE: Final = Step("use --api to ask the author's node")
@@ -90,7 +90,7 @@ class SetListener(NotePrinter):
         (say if self._output.options.as_json else show_fitted)(f"Caution: {printable_name(text)}.")
 
     def start(self, contents: Contents, *, is_plain: bool) -> None:
-        from facechain.node.client.auditing.data_set.exact_folder import why_other_entries
+        from facechain.client.auditing.data_set.exact_folder import why_other_entries
 
         if is_plain and self._options.plain_folder_error is not None:
             raise self._options.plain_folder_error

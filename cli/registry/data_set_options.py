@@ -9,7 +9,7 @@ import click
 from facechain.cli.errors import UsageError
 
 if TYPE_CHECKING:
-    from facechain.node.client.auditing.data_set.expected_batch import ExpectedBatch
+    from facechain.client.auditing.data_set.expected_batch import ExpectedBatch
 
 subset_option = click.option(
     "--subset",
@@ -37,9 +37,9 @@ def expected_batch(batch: str | None, network: str | None) -> ExpectedBatch | No
     If `--batch` names the batch, a mismatch fails the check. Without that option, the batch comes from a link
     in `--trust-network`, and a mismatch is only reported.
     """
+    from facechain.client.auditing.data_set.expected_batch import ExpectedBatch
+    from facechain.client.base.links import read_link
     from facechain.media.dataset.link import is_web_address
-    from facechain.node.client.auditing.data_set.expected_batch import ExpectedBatch
-    from facechain.node.client.base.links import read_link
 
     if batch is not None:
         return ExpectedBatch(link=read_link(batch), is_required=True)

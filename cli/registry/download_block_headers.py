@@ -18,8 +18,8 @@ from facechain.cli.common.options import (
 from facechain.cli.common.output import emit, facts, say, say_warning
 from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.trusted_network import trusted_network
-from facechain.node.client.auditing.trust.header_chain import HeaderChain
-from facechain.node.client.auditing.trust.headers_file_sync import sync_headers
+from facechain.client.auditing.trust.header_chain import HeaderChain
+from facechain.client.auditing.trust.headers_file_sync import sync_headers
 
 if TYPE_CHECKING:
     from facechain.node.settings.data_dir import DataDir
@@ -64,7 +64,7 @@ def sync(*, out: Path, network: str | None, api: str, data_dir: DataDir, as_json
     the one with the newest checkpoint and, beyond that checkpoint, the one with more work. It exits with code 8 if the
     node's chain conflicts with the checkpoint in your data directory.
     """
-    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.client.base.api_tokens import ask_node
 
     trusted = trusted_network(network, data_dir)
     chain = ask_node(

@@ -24,8 +24,8 @@ from facechain.cli.common.progress import bars
 from facechain.cli.common.trusted_network import is_api_named, named_network, node_client
 from facechain.cli.errors import UsageError
 from facechain.cli.terminal_text import next_lines
+from facechain.client.base.node_url import without_credentials
 from facechain.media.dataset.link import is_web_address
-from facechain.node.client.base.node_url import without_credentials
 
 if TYPE_CHECKING:
     from facechain.node.settings.data_dir import DataDir
@@ -108,8 +108,8 @@ def fetch(
     or disputed, and 8 if you have no trust anchor for the node's chain.
     """
     from facechain.cli.output_formatting.fetched_batch import fetch_answer
-    from facechain.node.client.base.links import read_link
-    from facechain.node.client.fetching.fetch import restore_batch
+    from facechain.client.base.links import read_link
+    from facechain.client.fetching.fetch import restore_batch
 
     if (include_model or only) and proof is not None:
         option = "--include-model" if include_model else "--only"

@@ -11,9 +11,9 @@ from facechain.cli.common.options import api_option, data_dir_option, examples, 
 from facechain.cli.common.output import emit, say
 from facechain.cli.common.trusted_network import node_client, trusted_network
 from facechain.cli.output_formatting.data_set_list import data_set_lines, data_set_paragraphs, fetch_argument
+from facechain.client.base.node_url import without_credentials
 from facechain.media.dataset.link import is_web_address
 from facechain.media.system.command_lines import join_words
-from facechain.node.client.base.node_url import without_credentials
 
 if TYPE_CHECKING:
     from facechain.node.settings.data_dir import DataDir

@@ -11,16 +11,16 @@ from typing import TYPE_CHECKING, Final
 from facechain.cli.common.options import is_typed
 from facechain.cli.common.trusted_network import is_api_named, trusted_network
 from facechain.cli.common.unused_names import unused_name
+from facechain.client.base.hash_parsing import hash_unless_file
+from facechain.client.base.node_url import base_url, without_credentials
 from facechain.consensus.base.steps import Command, Step
 from facechain.media.dataset.link import BatchLink
 from facechain.media.system.command_lines import in_turn, join_words
-from facechain.node.client.base.hash_parsing import hash_unless_file
-from facechain.node.client.base.node_url import base_url, without_credentials
 
 if TYPE_CHECKING:
+    from facechain.client.auditing.image.bulk_audit import Audited
+    from facechain.client.auditing.trust.fetched_batches import BatchSource
     from facechain.consensus.audit.batch_evidence import RegisteredBatch
-    from facechain.node.client.auditing.image.bulk_audit import Audited
-    from facechain.node.client.auditing.trust.fetched_batches import BatchSource
     from facechain.node.settings.data_dir import DataDir
 
 PROOF_SUFFIX: Final = ".fcproof"
@@ -66,8 +66,8 @@ class NextCommands:
     def _fetch_command(
         self, batch: RegisteredBatch, source: BatchSource | None, path: Path
     ) -> Command | None:
+        from facechain.client.auditing.data_set.label_comparison import ChainLabels
         from facechain.consensus.withhold_or_erase_requests import Publication
-        from facechain.node.client.auditing.data_set.label_comparison import ChainLabels
 
         if any(
             part.provenance.publication is not Publication.PUBLISHED or not part.seed for part in batch.parts
@@ -95,8 +95,8 @@ class NextCommands:
 
         While a node answers, only the proofs of batches that were fetched from other networks can tell more.
         """
-        from facechain.node.client.auditing.data_set.fetched_proofs import proofs_for
-        from facechain.node.client.auditing.trust.fetched_batches import FetchedBatches
+        from facechain.client.auditing.data_set.fetched_proofs import proofs_for
+        from facechain.client.auditing.trust.fetched_batches import FetchedBatches
 
         fetched, path = FetchedBatches(self.data_dir.fetched), Path(subject)
         own = None if is_node_gone else trusted_network(self.trust_network, self.data_dir)

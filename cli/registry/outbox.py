@@ -10,15 +10,15 @@ import click
 from facechain.cli.common.options import data_dir_option, examples, json_option
 from facechain.cli.common.output import columns, emit, facts, plain, say, say_warning
 from facechain.cli.errors import CheckFailedError, NotFoundError, describe
+from facechain.client.base.hash_parsing import parse_hash
 from facechain.consensus.base.steps import Command, Step, StepKind
-from facechain.node.client.base.hash_parsing import parse_hash
 
 if TYPE_CHECKING:
     from collections.abc import Collection
     from pathlib import Path
 
-    from facechain.node.client.marking.manage_queued_images import Backlog
-    from facechain.node.client.submitting.outbox.store import OutboxBatch
+    from facechain.client.marking.manage_queued_images import Backlog
+    from facechain.client.submitting.outbox.store import OutboxBatch
     from facechain.node.settings.data_dir import DataDir
 
 _RESUME = Step("to send it, run ", Command("facechain submit --resume"), kind=StepKind.RESUMES)
@@ -41,8 +41,8 @@ def list_command(*, data_dir: DataDir, as_json: bool) -> None:
 
     `fetch`, `audit` and `retract` accept the ID of a batch that is in a block.
     """
-    from facechain.node.client.marking.manage_queued_images import backlogs
-    from facechain.node.client.submitting.outbox.store import Outbox
+    from facechain.client.marking.manage_queued_images import backlogs
+    from facechain.client.submitting.outbox.store import Outbox
 
     damaged = warn_of_damaged(data_dir)
     content = [
@@ -94,9 +94,9 @@ def drop(*, batch: str, data_dir: DataDir) -> None:
     `submit --resume` and `doctor` report any withdrawal, erasure, reinstatement or role change that the chain has
     lost. If you do not want to repeat one, drop its ID.
     """
-    from facechain.node.client.marking.manage_queued_images import forget_stage
-    from facechain.node.client.submitting.outbox.sent_decisions import dismiss_decision
-    from facechain.node.client.submitting.outbox.store import Outbox
+    from facechain.client.marking.manage_queued_images import forget_stage
+    from facechain.client.submitting.outbox.sent_decisions import dismiss_decision
+    from facechain.client.submitting.outbox.store import Outbox
 
     if (stage := parse_hash(batch)) is not None and forget_stage(Outbox.of(data_dir), stage):
         say(f"dropped stage {stage.hex()}; the next batch that needs it will register it again")
@@ -113,7 +113,7 @@ def drop(*, batch: str, data_dir: DataDir) -> None:
 
 def warn_of_damaged(data_dir: DataDir, *, with_statements: bool = True) -> Collection[Path]:
     """Print a warning with advice for each damaged batch in the outbox, and return their folders."""
-    from facechain.node.client.submitting.outbox.store import Outbox
+    from facechain.client.submitting.outbox.store import Outbox
 
     damaged = Outbox.of(data_dir).damaged(with_statements=with_statements)
     for error in damaged.values():
@@ -203,10 +203,10 @@ def _may_be_on(batch: OutboxBatch, network: bytes | None) -> bool:
 
 
 def _find(data_dir: DataDir, batch: str) -> OutboxBatch:
+    from facechain.client.base.links import read_link
+    from facechain.client.marking.queue import keys_with_backlog
+    from facechain.client.submitting.outbox.store import Outbox
     from facechain.media.dataset.link import is_web_address
-    from facechain.node.client.base.links import read_link
-    from facechain.node.client.marking.queue import keys_with_backlog
-    from facechain.node.client.submitting.outbox.store import Outbox
 
     batches, start = tuple(Outbox.of(data_dir).batches()), batch.lower().removeprefix(_UNSENT)
     if is_web_address(batch):

@@ -17,15 +17,15 @@ from facechain.cli.common.progress import bars
 from facechain.cli.common.submit_image_batch import SubmissionReporter, SubmissionTarget, open_author
 from facechain.cli.errors import CommandError, UnreachableError, UsageError, describe
 from facechain.cli.output_formatting.submission import receipt_lines
+from facechain.client.administering.lost_decisions import LostDecision, find_lost_decisions
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.marking.manage_queued_images import Backlog, backlogs, deliver_backlog
+from facechain.client.marking.queue_delivery import QueueKey
+from facechain.client.submitting.key_rotation_lookup import successors
+from facechain.client.submitting.outbox.store import Draft
+from facechain.client.submitting.receipts import SubmissionReceipt
+from facechain.client.submitting.resending import resume_batches
 from facechain.consensus.base.signing import LedgerKey
-from facechain.node.client.administering.lost_decisions import LostDecision, find_lost_decisions
-from facechain.node.client.base.low_level_client import NodeApi
-from facechain.node.client.marking.manage_queued_images import Backlog, backlogs, deliver_backlog
-from facechain.node.client.marking.queue_delivery import QueueKey
-from facechain.node.client.submitting.key_rotation_lookup import successors
-from facechain.node.client.submitting.outbox.store import Draft
-from facechain.node.client.submitting.receipts import SubmissionReceipt
-from facechain.node.client.submitting.resending import resume_batches
 from facechain.node.keys.keystore import Keystore, KeystoreError
 from facechain.node.settings.data_dir import known_network
 

@@ -31,13 +31,13 @@ from facechain.cli.common.submit_statement import (
     with_usual_key,
 )
 from facechain.cli.errors import UsageError
+from facechain.client.base.hash_parsing import parse_hash, parse_short_id
 from facechain.media.files.image_finder import join_names
-from facechain.node.client.base.hash_parsing import parse_hash, parse_short_id
 
 if TYPE_CHECKING:
-    from facechain.node.client.submitting.removals.retraction import RetractionPlan
-    from facechain.node.client.submitting.removals.shared_images import LossGuard
-    from facechain.node.client.submitting.removals.withdrawal_targets import WithdrawalTarget
+    from facechain.client.submitting.removals.retraction import RetractionPlan
+    from facechain.client.submitting.removals.shared_images import LossGuard
+    from facechain.client.submitting.removals.withdrawal_targets import WithdrawalTarget
 
 _KEEP_BOTH: Final = (
     "To keep their images, leave this batch as it is, and publish the corrected folder with: facechain submit "
@@ -95,7 +95,7 @@ def retract(
     Later batches with these images lose them too. The command lists any by the same author, and asks first when run
     interactively. Scripts must pass --key. The exit code is 5 if an older batch keeps one of the images valid.
     """
-    from facechain.node.client.submitting.removals.retraction import send_retractions
+    from facechain.client.submitting.removals.retraction import send_retractions
 
     subject = join_names([target, *map(str, more)]) if record is None else f"record {record} of {target}"
     signing = with_usual_key(signing, f"Withdraw {subject}", yes=yes)
@@ -129,10 +129,10 @@ def _plan(
     keep_attached: bool,
 ) -> RetractionPlan:
     """Plan the withdrawals of the targets in the arguments, and print any warnings."""
+    from facechain.client.submitting.removals.attachment_erasure import attachment_warnings
+    from facechain.client.submitting.removals.retraction import plan_image_retractions, plan_retractions
+    from facechain.client.submitting.removals.withdrawal_targets import WithdrawalTarget
     from facechain.media.dataset.shards import shard_around
-    from facechain.node.client.submitting.removals.attachment_erasure import attachment_warnings
-    from facechain.node.client.submitting.removals.retraction import plan_image_retractions, plan_retractions
-    from facechain.node.client.submitting.removals.withdrawal_targets import WithdrawalTarget
 
     outbox = signing.outbox
     if more or (parse_hash(target) is None and (Path(target).is_dir() or shard_around(Path(target)))):
@@ -158,7 +158,7 @@ def _plan(
 
 def _read_target(text: str, signing: Signing) -> WithdrawalTarget:
     """Read TARGET. The node completes the start of a batch's id."""
-    from facechain.node.client.base.links import read_batch_id
+    from facechain.client.base.links import read_batch_id
 
     if parse_hash(text) is not None or parse_short_id(text) is None or Path(text).exists():
         return signing.read_target(text)

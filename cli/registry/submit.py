@@ -46,21 +46,21 @@ from facechain.cli.common.submit_options import replaces_option, title_option, v
 from facechain.cli.errors import ARGUMENTS, CommandError, ExitCode, UsageError, changed_command
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.cli.output_formatting.submission import plan_lines, receipt_lines
+from facechain.client.submitting.request import SubmitRequest
 from facechain.consensus.base.exit_codes import ReportedError
 from facechain.consensus.base.steps import Command, Step
-from facechain.node.client.submitting.request import SubmitRequest
 
 from .outbox import warn_of_damaged
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine
 
+    from facechain.client.base.low_level_client import NodeApi
+    from facechain.client.batch.batch_reader import BatchFolder
+    from facechain.client.submitting.likely_mistakes import LikelyMistake
+    from facechain.client.submitting.planning import BatchPlan
+    from facechain.client.submitting.receipts import SubmissionReceipt
     from facechain.consensus.params import Genesis
-    from facechain.node.client.base.low_level_client import NodeApi
-    from facechain.node.client.batch.batch_reader import BatchFolder
-    from facechain.node.client.submitting.likely_mistakes import LikelyMistake
-    from facechain.node.client.submitting.planning import BatchPlan
-    from facechain.node.client.submitting.receipts import SubmissionReceipt
 
 T = TypeVar("T")
 
@@ -284,7 +284,7 @@ def _check_mode(
     batch: Path | None, request: SubmitRequest, *, resume: bool, dry_run: bool, replaces: str | None
 ) -> None:
     """Require exactly one of --batch and --resume, and reject the options that do not go together."""
-    from facechain.node.client.submitting.planning import check_folder_is_public
+    from facechain.client.submitting.planning import check_folder_is_public
 
     is_withheld = request.is_private or request.unpublished
     check_folder_is_public(publish_folder=request.publish_folder, is_withheld=is_withheld)
@@ -314,9 +314,9 @@ def _plan(request: SubmitRequest, target: SubmissionTarget) -> tuple[BatchPlan, 
 
     With the data directory's genesis, it needs neither a valid address nor a valid token.
     """
-    from facechain.node.client.submitting.checks.fixed_details import author_name
-    from facechain.node.client.submitting.likely_mistakes import likely_mistakes, with_warnings
-    from facechain.node.client.submitting.planning import plan_batch, read_request
+    from facechain.client.submitting.checks.fixed_details import author_name
+    from facechain.client.submitting.likely_mistakes import likely_mistakes, with_warnings
+    from facechain.client.submitting.planning import plan_batch, read_request
     from facechain.node.settings.genesis_file import read_genesis
 
     with bars() as progress:
@@ -346,7 +346,7 @@ def _with_optional_node(
     target: SubmissionTarget, check: Callable[[NodeApi | None], Coroutine[Any, Any, T]], *, needs_node: bool
 ) -> T:
     """Run a check of a dry run. It gets no client if the address or the token is invalid."""
-    from facechain.node.client.base.asyncio_bridge import run_offline
+    from facechain.client.base.asyncio_bridge import run_offline
 
     has_begun = False
 
@@ -373,7 +373,7 @@ def _author(key: str | None, target: SubmissionTarget) -> bytes:
 
 def _dry_run(request: SubmitRequest, target: SubmissionTarget, *, as_json: bool, verbose: bool) -> None:
     """Check a batch, and print what submitting it would publish."""
-    from facechain.node.client.batch.batch_listing import each_path, registered_folders
+    from facechain.client.batch.batch_listing import each_path, registered_folders
 
     plan, folder, author_name = _plan(request, target)
     content, registered = plan.to_json(), plan.registered or registered_folders(folder)

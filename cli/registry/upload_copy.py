@@ -10,12 +10,12 @@ from facechain.cli.common.progress import bars
 from facechain.cli.common.questions import confirm_loss
 from facechain.cli.common.submit_image_batch import SubmissionTarget
 from facechain.cli.errors import ExitCode
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.base.node_requests import persistent_for
+from facechain.client.submitting.request import SubmitRequest
+from facechain.client.submitting.uploads.copy_upload import UploadedBatch, UploadedCopy, upload_copy
 from facechain.media.files.image_finder import join_names
 from facechain.media.files.listed_paths import OWN_LIST
-from facechain.node.client.base.low_level_client import NodeApi
-from facechain.node.client.base.node_requests import persistent_for
-from facechain.node.client.submitting.request import SubmitRequest
-from facechain.node.client.submitting.uploads.copy_upload import UploadedBatch, UploadedCopy, upload_copy
 
 
 def upload_files(

@@ -34,18 +34,18 @@ from facechain.cli.errors import UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.cli.output_formatting.absence_proof import absence_answer, absence_json
 from facechain.cli.output_formatting.audit import audit_answer, claim_json, judgement_json, other_image_answer
+from facechain.client.auditing.image.audit import Audit
+from facechain.client.auditing.image.image_reading import open_image
+from facechain.client.auditing.trust.trust_store import trust_store
+from facechain.client.base.asyncio_bridge import run_offline
+from facechain.client.base.hash_parsing import hash_unless_file
 from facechain.consensus.base.steps import Command, Step
-from facechain.node.client.auditing.image.audit import Audit
-from facechain.node.client.auditing.image.image_reading import open_image
-from facechain.node.client.auditing.trust.trust_store import trust_store
-from facechain.node.client.base.asyncio_bridge import run_offline
-from facechain.node.client.base.hash_parsing import hash_unless_file
 
 from .data_set_options import exact_choice, exact_option, expected_batch, subset_option
 from .next_commands import PROOF_SUFFIX, NextCommands
 
 if TYPE_CHECKING:
-    from facechain.node.client.auditing.data_set.auditor import Auditor
+    from facechain.client.auditing.data_set.auditor import Auditor
     from facechain.node.settings.data_dir import DataDir
 
     from .audit_output import AuditOutput
@@ -178,7 +178,7 @@ def verify(
         raise UsageError(_HEIGHT_OF_ROLES, advice="leave it out")
     commands = NextCommands(api=None, trust_network=network, data_dir=data_dir)
     if is_data_set:
-        from facechain.node.client.auditing.data_set.auditor import offline_auditor
+        from facechain.client.auditing.data_set.auditor import offline_auditor
 
         auditor = partial(
             offline_auditor,
@@ -211,7 +211,7 @@ def _is_data_set(image: Path, proof: Path | None) -> bool:
 
 def _result_and_image(first: Path, second: Path | None) -> tuple[Path, Path | None] | None:
     """Return the signed detection result among the arguments and the other argument, or None if there is none."""
-    from facechain.node.client.auditing.image.detection_result_file import is_result_file
+    from facechain.client.auditing.image.detection_result_file import is_result_file
 
     if second is not None and is_result_file(second):
         return second, first
@@ -263,7 +263,7 @@ def _verify_role(
     as_json: bool,
 ) -> int:
     from facechain.cli.output_formatting.role_proof import RoleProofReport
-    from facechain.node.client.auditing.trust.role_proof import verify_role_proof
+    from facechain.client.auditing.trust.role_proof import verify_role_proof
 
     store = trust_store(trusted, data_dir)
     answer = RoleProofReport.of(
@@ -297,7 +297,7 @@ def _verify_image(
     verbose: bool,
     as_json: bool,
 ) -> int:
-    from facechain.node.client.auditing.image.proof_files import verify_proof
+    from facechain.client.auditing.image.proof_files import verify_proof
 
     subject = image if hash_unless_file(str(image)) is None else str(image)
     result = verify_proof(subject, proof, network=named, headers=headers, data_dir=commands.data_dir.root)
@@ -319,8 +319,8 @@ def _verify_result(
     saved: Path, image: Path | None, signers: tuple[str, ...], trust: tuple[Path, ...], *, as_json: bool
 ) -> int:
     from facechain.cli.output_formatting.signed_detection_result import result_answer, result_json
+    from facechain.client.auditing.image.detection_result_file import check_result_file
     from facechain.media.marks.facts.trust_lists import load_trust_lists
-    from facechain.node.client.auditing.image.detection_result_file import check_result_file
 
     node_keys = [read_hash("--signer", text) for text in signers]
     checked = check_result_file(

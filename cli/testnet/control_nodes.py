@@ -259,7 +259,7 @@ class TrialNetwork:
         return tuple(await asyncio.gather(*(self._poll_node(node) for node in self.nodes)))
 
     async def _poll_node(self, node: NodeRecord) -> NodeSnapshot:
-        from facechain.node.client.base.low_level_client import NodeApi
+        from facechain.client.base.low_level_client import NodeApi
 
         is_running, status = self.runs(node.name), None
         if is_running and node.url is not None:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 from facechain.cli.errors import CommandError, NotFoundError
 
 if TYPE_CHECKING:
-    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.client.base.low_level_client import NodeApi
 
     from .node_status import NodeSnapshot
 
@@ -99,7 +99,7 @@ async def _branches(tips: Sequence[SharedTip], urls: Mapping[str, str]) -> tuple
     `tips` has the distinct newest blocks of the nodes, the one with most work first. A tip that is an
     ancestor of an earlier one joins that one's branch. Any other tip starts a new branch.
     """
-    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.client.base.low_level_client import NodeApi
 
     branches: list[Branch] = []
     async with AsyncExitStack() as stack:
@@ -179,7 +179,7 @@ class Agreement:
 
 
 async def _has_block(url: str, goal: SharedTip) -> bool:
-    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.client.base.low_level_client import NodeApi
 
     async with NodeApi(url, request_seconds=ASK_SECONDS) as client:
         try:

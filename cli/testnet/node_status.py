@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from facechain.node.client.base.responses import NodeStatus
+    from facechain.client.base.responses import NodeStatus
 
     from .state_file import NodeRecord
 

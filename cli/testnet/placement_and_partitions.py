@@ -99,8 +99,8 @@ async def _set_all_bans(beyond: Iterable[tuple[NodeRecord, set[str], str]]) -> N
 
 
 async def _set_bans(node: NodeRecord, keys: set[str], token: str) -> None:
+    from facechain.client.base.low_level_client import NodeApi
     from facechain.node.api.base.limits import BAN_SECONDS_MAX
-    from facechain.node.client.base.low_level_client import NodeApi
 
     if node.url is None:
         return

@@ -15,8 +15,8 @@ from pathlib import Path
 
 import folder_paths
 
+from facechain.client import MarkingClient, read_key
 from facechain.media.marks import MarkOptions, SourceType
-from facechain.node.client import MarkingClient, read_key
 
 data_dir = Path(os.environ["FACECHAIN_DATA_DIR"])
 client = MarkingClient(

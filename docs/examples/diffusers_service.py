@@ -11,7 +11,7 @@ from pathlib import Path
 
 from diffusers import DiffusionPipeline
 
-from facechain.node.client import MarkingClient, read_key
+from facechain.client import MarkingClient, read_key
 
 model, *prompt = sys.argv[1:]
 data_dir = Path(os.environ["FACECHAIN_DATA_DIR"])

@@ -11,7 +11,7 @@ from itertools import zip_longest
 from typing import Final
 
 PACKAGES: Final = (
-    "facechain.node.client",
+    "facechain.client",
     "facechain.media.marks",
     "facechain.media.anonymization",
     "facechain.gan",

@@ -4,7 +4,7 @@ Anyone can regenerate the built-in portraits from the chain, with the same pixel
 of other generators, of Content Credentials or of published labels. `produce` therefore refuses `--keep` together with
 `--no-objects` for such batches.
 
-Whether a batch may be deleted also depends on what was delivered, so `node.client.submitting.upkeep.deletion` decides that.
+Whether a batch may be deleted also depends on what was delivered, so `client.submitting.upkeep.deletion` decides that.
 """
 
 from __future__ import annotations

@@ -20,6 +20,9 @@ import cv2
 import numpy as np
 from PIL import Image
 
+from facechain.client import NodeClient
+from facechain.client.auditing.image.near_duplicates import _with_cutouts, search_near_duplicates
+from facechain.client.base.image_responses import PerceptualMatch, PerceptualSearch
 from facechain.gan import Portraits
 from facechain.gan.data.fairface import find_landmarks
 from facechain.gan.recognition.onnx_recognizer import FIVE_POINTS
@@ -27,9 +30,6 @@ from facechain.media.anonymization import open_detector
 from facechain.media.matching import cutouts
 from facechain.media.verdict.examine_image import AuditedImage
 from facechain.media.verdict.registry_search import VisualSearch
-from facechain.node.client import NodeClient
-from facechain.node.client.auditing.image.near_duplicates import _with_cutouts, search_near_duplicates
-from facechain.node.client.base.image_responses import PerceptualMatch, PerceptualSearch
 from facechain.node.index.hamming_scan import HashQuery, scan
 from facechain.node.service import clock_ms
 from support.api import write_objects

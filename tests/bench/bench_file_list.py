@@ -16,16 +16,16 @@ from pathlib import Path
 
 from lab_server import processor_seconds, single_server, write_faces
 
+from facechain.client.base.api_tokens import ask_node
+from facechain.client.base.attachment_download import download_list
+from facechain.client.keys import read_key
+from facechain.client.submitting.outbox.store import Outbox
+from facechain.client.submitting.planning import read_request
+from facechain.client.submitting.request import SubmitRequest
+from facechain.client.submitting.submitter import Submitter
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import RecordedFile
 from facechain.media.dataset.file_list import FileList, ListedFile, encode_list
-from facechain.node.client.base.api_tokens import ask_node
-from facechain.node.client.base.attachment_download import download_list
-from facechain.node.client.keys import read_key
-from facechain.node.client.submitting.outbox.store import Outbox
-from facechain.node.client.submitting.planning import read_request
-from facechain.node.client.submitting.request import SubmitRequest
-from facechain.node.client.submitting.submitter import Submitter
 from facechain.node.settings.config import publishing_key
 from facechain.node.settings.data_dir import DataDir
 

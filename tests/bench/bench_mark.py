@@ -36,8 +36,8 @@ import numpy as np
 from PIL import Image, ImageOps
 from rounds import medians
 
+from facechain.client import MarkingClient, NodeClient
 from facechain.media.marks.source_type_writer import TRAINED
-from facechain.node.client import MarkingClient, NodeClient
 from support.marking import chain
 from support.memory import resident_kib
 from support.portrait import make_portrait, picture_of

@@ -25,7 +25,7 @@ from pathlib import Path
 from bench.bench_slow_peer import named_only
 from bench.lab_server import processor_seconds, single_server, timed, write_faces
 from facechain.cli.testnet.process import facechain_command
-from facechain.node.client import NodeClient
+from facechain.client import NodeClient
 from support.deadline import wait_until
 from support.node_processes import NodeProcess
 from support.slow_line import SlowLine

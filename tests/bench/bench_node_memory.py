@@ -29,6 +29,8 @@ from typing import Any, Final
 
 import numpy as np
 
+from facechain.client.auditing.image.audit import Result, audit_hash
+from facechain.client.base.low_level_client import NodeApi
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block
 from facechain.consensus.image_records import RECORD_BYTES
@@ -40,8 +42,6 @@ from facechain.consensus.statement import (
     sign_statement,
 )
 from facechain.node.chain.active_chain import ActiveChain
-from facechain.node.client.auditing.image.audit import Result, audit_hash
-from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.service import clock_ms
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.node.store.lmdb_file_check import DATA_NAME

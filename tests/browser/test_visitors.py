@@ -7,7 +7,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 
 from browser.exhibition import README
-from facechain.node.client import NodeClient
+from facechain.client import NodeClient
 from support.api import TOKEN, register, serve
 from support.api_thread import ApiThread
 from support.browser import browse

@@ -33,8 +33,8 @@ OWN_NAMESPACES: Final = (*ONLY_LOOPBACK, "unshare", "--mount", "--pid", "--kill-
 PRELOADED: Final = (
     *NODE_MODULES,
     "facechain.gan.batch.rounds",
-    "facechain.node.client.fetching.fetch",
-    "facechain.node.client.submitting.unattended",
+    "facechain.client.fetching.fetch",
+    "facechain.client.submitting.unattended",
     "fsspec",
     "sklearn.cluster",
     "sklearn.decomposition",

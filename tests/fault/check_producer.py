@@ -27,15 +27,15 @@ from pathlib import Path
 from typing import Final
 
 from facechain.cli.main import run
+from facechain.client import NodeApi
 from facechain.gan.batch.rounds import RoundsFolder
-from facechain.node.client import NodeApi
 from facechain.node.keys.keystore import Keystore
 from fault.check_service import PATIENCE_SECONDS, SPACING_MS, compare
 from support.deadline import wait_until
 from support.service_node import service_node
 
 COUNT: Final = 12
-PRELOADED: Final = ("sklearn.cluster", "matplotlib.figure", "facechain.node.client.submitting.unattended")
+PRELOADED: Final = ("sklearn.cluster", "matplotlib.figure", "facechain.client.submitting.unattended")
 """Imported before the fork, so that the kills hit work and not imports."""
 FAILURES: Final = ("lost", "twice", "strays", "not_whole", "piled_up", "left_over")
 

@@ -30,7 +30,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from facechain.node.client import MarkingClient, NodeApi
+from facechain.client import MarkingClient, NodeApi
 from support.deadline import wait_until
 from support.portrait import make_portrait, picture_of
 from support.service_node import service_node

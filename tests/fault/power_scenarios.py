@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from facechain.client.batch.batch_reader import read_batch
 from facechain.media.dataset.seed_store import SeedStore
-from facechain.node.client.batch.batch_reader import read_batch
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.genesis_file import read_genesis
 from fault.power_site import FEW, INIT, LABELLED, MANY, ON_NODE, PRODUCE, SECONDS, START, Site

@@ -19,13 +19,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from facechain.client import NodeApi
+from facechain.client.base.errors import NotFoundError, RefusedError
+from facechain.client.witnessing.vote_file import VoteFile
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import PIECE_BYTES
 from facechain.media.files.synced import SYNCED_SINGLY_MAX
 from facechain.media.files.temporary import is_temporary
-from facechain.node.client import NodeApi
-from facechain.node.client.base.errors import NotFoundError, RefusedError
-from facechain.node.client.witnessing.vote_file import VoteFile
 from facechain.node.maintenance.stored_chain import stored_chain
 from facechain.node.settings.data_dir import DataDir
 from fault.power_disks import Disk, system

@@ -18,16 +18,9 @@ from facechain.cli.errors import CheckFailedError, CommandError, NotFoundError, 
 from facechain.cli.testnet.control_nodes import _run_file
 from facechain.cli.testnet.process import ProcessId
 from facechain.cli.testnet.state_file import NetworkRecord, NodeRecord
-from facechain.consensus.base.bounded_json import parse_json
-from facechain.consensus.base.errors import DecodeError
-from facechain.consensus.base.signing import LedgerKey
-from facechain.consensus.enums_and_permissions import StageType
-from facechain.media.dataset.file_list import FileList, encode_list
-from facechain.media.errors import FileRejected
-from facechain.node.api.auth.token_file import TokenFileError, load_or_create_token
-from facechain.node.client.auditing.image.image_reading import open_image
-from facechain.node.client.base.node_requests import read_answer
-from facechain.node.client.base.responses import (
+from facechain.client.auditing.image.image_reading import open_image
+from facechain.client.base.node_requests import read_answer
+from facechain.client.base.responses import (
     Account,
     BlockName,
     NodeStatus,
@@ -35,10 +28,17 @@ from facechain.node.client.base.responses import (
     Roles,
     StatementStatus,
 )
-from facechain.node.client.batch.batch_reader import read_batch
-from facechain.node.client.batch.batch_rejection import BatchRejected
-from facechain.node.client.batch.provenance_stages import StageDraft, read_stage_list
-from facechain.node.client.submitting.outbox.store import Draft, OutboxBatch
+from facechain.client.batch.batch_reader import read_batch
+from facechain.client.batch.batch_rejection import BatchRejected
+from facechain.client.batch.provenance_stages import StageDraft, read_stage_list
+from facechain.client.submitting.outbox.store import Draft, OutboxBatch
+from facechain.consensus.base.bounded_json import parse_json
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.signing import LedgerKey
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.media.dataset.file_list import FileList, encode_list
+from facechain.media.errors import FileRejected
+from facechain.node.api.auth.token_file import TokenFileError, load_or_create_token
 from facechain.node.keys.keystore import KeystoreError, read_key_file, write_key_file
 from facechain.node.keys.owner_only_files import FILE_MODE
 from facechain.node.maintenance.errors import MaintenanceRefused, StoreDamage
@@ -186,9 +186,9 @@ def _zip_of(members: dict[str, bytes]) -> bytes:
 @cache
 def _batch_files() -> dict[str, bytes]:
     """The files of a produced batch, as the node's own reader accepts them."""
+    from facechain.client.batch.batch_reader import FORMAT
+    from facechain.client.batch.parallel_hashing import ImageFacts, manifest_bytes
     from facechain.consensus.image_records import Record, Records
-    from facechain.node.client.batch.batch_reader import FORMAT
-    from facechain.node.client.batch.parallel_hashing import ImageFacts, manifest_bytes
 
     picture = make_picture(1, side=8)
     manifest = manifest_bytes(

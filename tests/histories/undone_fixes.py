@@ -3,7 +3,7 @@
 from functools import partial
 from unittest.mock import patch
 
-from facechain.node.client.submitting.removals.deciding_claims import ImageClaims
+from facechain.client.submitting.removals.deciding_claims import ImageClaims
 from facechain.node.image_store.due.file_rule import Holding
 from facechain.node.image_store.due.holdings import FileCounts
 
@@ -26,7 +26,7 @@ UNDONE = {
         "consensus.audit.chain_choice.TrustAnchors.conflicts_with", lambda *_: False
     ),
     "older-node-brings-image-back": _replacing(
-        "node.client.auditing.data_set.earlier_proof.proofs_in_folder", lambda *_: []
+        "client.auditing.data_set.earlier_proof.proofs_in_folder", lambda *_: []
     ),
     "withdrawn-model-is-served": _replacing(
         "node.proofs.file_serving_status.withdrawing_stages", lambda *_: ()
@@ -46,9 +46,7 @@ UNDONE = {
     "restore-deletes-former-store": _replacing(
         "node.maintenance.backups.restore.keep_former_store", lambda *_: None
     ),
-    "lost-decisions-unnamed": _replacing(
-        "node.client.administering.lost_decisions._not_repeated", lambda *_: []
-    ),
+    "lost-decisions-unnamed": _replacing("client.administering.lost_decisions._not_repeated", lambda *_: []),
     "thinned-set-is-whole": partial(patch.object, FileCounts, "state", _state_without_hidden),
 }
 LIKELY_CAUSES = {

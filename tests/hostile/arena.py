@@ -20,6 +20,7 @@ from typing import Any, Final, Self
 
 import aiohttp
 
+from facechain.client.base.low_level_client import NodeApi
 from facechain.consensus.base.signing import LedgerKey, NodeKey
 from facechain.consensus.block import Block, Body, SealedHeader, seal_header
 from facechain.consensus.chain import BlockTree, HeaderNode
@@ -29,7 +30,6 @@ from facechain.consensus.payloads import AnyPayload, Cancel, Stage
 from facechain.consensus.state_transition import genesis_block
 from facechain.consensus.statement import NEVER_EXPIRES, BatchHeader, Statement, sign_statement
 from facechain.node.chain.active_chain import ActiveChain
-from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.keys.keystore import Keystore
 from facechain.node.service import clock_ms
 from facechain.node.settings.data_dir import DataDir

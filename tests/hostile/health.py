@@ -17,8 +17,8 @@ from types import TracebackType
 from typing import Final, Self
 
 from facechain.cli.errors import CommandError
+from facechain.client.base.low_level_client import NodeApi
 from facechain.consensus.statement import Statement
-from facechain.node.client.base.low_level_client import NodeApi
 from hostile.arena import Arena
 from support.chain import SUBMITTER
 

@@ -26,10 +26,10 @@ import c2pa
 from PIL import Image
 
 from facechain.cli.testnet.process import clean_environment, facechain_command
+from facechain.client.base.low_level_client import NodeApi
 from facechain.media.marks.manifest_parser import REGISTRATION
 from facechain.media.marks.mark_summary import read_marks
 from facechain.media.pixels.pixel_hashing import file_hash
-from facechain.node.client.base.low_level_client import NodeApi
 from marks.copies import COPIES, plain, saved
 from marks.marked_faces import Faces, make_faces
 from support.deadline import wait_until

@@ -36,7 +36,7 @@ ROOT: Final = Path(__file__).resolve().parents[2]
 RESULTS: Final = Path(__file__).with_name("results.json")
 
 UNIT: Final = "tests/unit/consensus"
-MARKING: Final = "tests/unit/node/client/marking"
+MARKING: Final = "tests/unit/client/marking"
 REVIEW: Final = "tests/unit/media/anonymization/review"
 PRIVACY: Final = "tests/unit/gan/training/dp"
 MISSING: Final = "tests/unit/gan/test_missing_packages.py::test_its_extra_is_named_and_the_command_is_refused"
@@ -57,12 +57,12 @@ EXTRA_TESTS: Final[dict[str, tuple[str, ...]]] = {
         f"{UNIT}/audit/test_proofs_layers.py",
         f"{UNIT}/audit/test_proofs_links.py",
     ),
-    "node/client/marking/queue.py": (
+    "client/marking/queue.py": (
         f"{MARKING}/test_queue.py",
         f"{MARKING}/test_queue_move_after_key_rotation.py",
         f"{MARKING}/test_marking.py",
     ),
-    "node/client/marking/queue_move_after_key_rotation.py": (
+    "client/marking/queue_move_after_key_rotation.py": (
         f"{MARKING}/test_queue_move_after_key_rotation.py",
         "tests/functional/marks/test_waiting_images.py::test_a_key_learns_its_predecessors_and_remembers_them",
         "tests/functional/marks/test_waiting_images.py::test_a_key_with_a_role_or_a_predecessor_asks_only_once",

@@ -15,12 +15,12 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from facechain.cli.errors import CommandError
+from facechain.client.base.node_requests import NodeRefused
+from facechain.client.base.responses import Receipt
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import AnyPayload, Cancel
 from facechain.consensus.statement import BatchHeader, Statement, sign_statement
-from facechain.node.client.base.node_requests import NodeRefused
-from facechain.node.client.base.responses import Receipt
 from netns.hosts import HostNode
 from support.chain import make_batch
 

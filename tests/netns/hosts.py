@@ -21,9 +21,9 @@ from typing import Final
 
 from facechain.cli.errors import CheckFailedError, CommandError
 from facechain.cli.testnet.process import clean_environment, facechain_command
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.base.responses import NodeStatus
 from facechain.consensus.base.signing import NodeKey
-from facechain.node.client.base.low_level_client import NodeApi
-from facechain.node.client.base.responses import NodeStatus
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.wire.handshake import LocalNode
 from facechain.node.wire.transport import connect

@@ -8,8 +8,8 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from facechain.cli.errors import CheckFailedError, CommandError
-from facechain.node.client.base.low_level_client import NodeApi
-from facechain.node.client.base.responses import NodeStatus
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.base.responses import NodeStatus
 from netns.authors import Author
 from netns.hosts import HostNode
 

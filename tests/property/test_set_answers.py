@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 from facechain.cli.output_formatting.detection import DetectedSet
 from facechain.cli.output_formatting.image_findings import ImageFindings
 from facechain.cli.output_formatting.loose_audit import loose_answer
+from facechain.client import NodeClient
 from facechain.consensus.payloads import Retract
-from facechain.node.client import NodeClient
 from support.mixed_batch import NAMES, register_mixed_batch
 from support.pictures import make_picture, picture_batch
 from support.portrait_batches import put

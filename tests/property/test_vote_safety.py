@@ -4,10 +4,10 @@ import random
 from collections import defaultdict
 from itertools import combinations
 
-from facechain.node.client.base.checkpoint_status import Checkpoints, EndorsedBlock
-from facechain.node.client.base.responses import BlockName
-from facechain.node.client.witnessing.checkpoint_signer import _conflicting_vote
-from facechain.node.client.witnessing.vote_file import Vote
+from facechain.client.base.checkpoint_status import Checkpoints, EndorsedBlock
+from facechain.client.base.responses import BlockName
+from facechain.client.witnessing.checkpoint_signer import _conflicting_vote
+from facechain.client.witnessing.vote_file import Vote
 
 TIP = 8
 FORKS = (0, 1, 3)

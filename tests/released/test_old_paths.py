@@ -57,7 +57,7 @@ def test_internal_modules_and_names_of_4f1e3ac_keep_their_paths() -> None:
 def test_the_table_leads_to_modules_and_hides_none() -> None:
     parts = [part for parts in PARTED.values() for part in parts]
     assert [path for path in (*MOVED.values(), *FOLDERS.values(), *parts) if not lies_at(path)] == []
-    assert [path for path in (*MOVED, *PARTED) if lies_at(path)] == []
+    assert [path for path in (*MOVED, *PARTED) if lies_at(path)] == ["node.client"]  # for type checkers
 
 
 def test_names_of_a_module_that_became_a_folder_are_not_those_of_its_files() -> None:

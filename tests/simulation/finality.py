@@ -19,11 +19,11 @@ from pathlib import Path
 from typing import Final
 from unittest.mock import patch
 
+from facechain.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.chain import UNLIMITED_REORG
 from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.payloads import Cancel, RoleApproval
-from facechain.node.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS
 from facechain.node.mining.controller import MinerController
 from facechain.node.mining.pacing import BURST_BLOCKS
 from facechain.node.mining.staggered_start import RECENT_BLOCKS

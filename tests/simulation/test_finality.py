@@ -1,6 +1,6 @@
 """Real witnesses and paced miners through a partition; `make simulate` runs more, and longer ones."""
 
-from facechain.node.client.base.checkpoint_status import Checkpoints
+from facechain.client.base.checkpoint_status import Checkpoints
 from simulation.finality import Plan
 from simulation.simulate import simulate
 

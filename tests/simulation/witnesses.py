@@ -7,6 +7,14 @@ from __future__ import annotations
 
 import asyncio
 
+from facechain.client.base.checkpoint_status import BLOCKS_BETWEEN, Checkpoints
+from facechain.client.base.errors import ClientError, NotFoundError
+from facechain.client.base.node_requests import NodeRefused
+from facechain.client.base.responses import Account, NodeStatus, StatementStatus
+from facechain.client.submitting.statement_signing import Author
+from facechain.client.witnessing.checkpoint_signer import CheckpointSigner
+from facechain.client.witnessing.vote_file import VoteFile
+from facechain.client.witnessing.witness import RETRY_SECONDS, Witness
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Checkpoint
 from facechain.node.api.base.chain_snapshot import SnapshotReader
@@ -15,14 +23,6 @@ from facechain.node.api.views.accounts import account_view
 from facechain.node.api.views.checkpoints import checkpoints_view, other_votes_view
 from facechain.node.api.views.node_status import live_status
 from facechain.node.api.views.statements import MempoolStatus, statement_view
-from facechain.node.client.base.checkpoint_status import BLOCKS_BETWEEN, Checkpoints
-from facechain.node.client.base.errors import ClientError, NotFoundError
-from facechain.node.client.base.node_requests import NodeRefused
-from facechain.node.client.base.responses import Account, NodeStatus, StatementStatus
-from facechain.node.client.submitting.statement_signing import Author
-from facechain.node.client.witnessing.checkpoint_signer import CheckpointSigner
-from facechain.node.client.witnessing.vote_file import VoteFile
-from facechain.node.client.witnessing.witness import RETRY_SECONDS, Witness
 from facechain.node.index.stale_statements import StaleStatements
 from facechain.node.settings.data_dir import DataDir
 

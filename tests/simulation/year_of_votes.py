@@ -11,11 +11,11 @@ import tempfile
 import time
 from pathlib import Path
 
+from facechain.client.base.checkpoint_status import LOADED_BLOCKS_BETWEEN
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Checkpoint
 from facechain.consensus.statement import sign_statement
 from facechain.node.chain.active_chain import ActiveChain
-from facechain.node.client.base.checkpoint_status import LOADED_BLOCKS_BETWEEN
 from facechain.node.maintenance.stats import read_stats
 from facechain.node.proofs.checkpoint_chain import LinkProver
 from facechain.node.store.lmdb_store import LmdbStore

@@ -32,7 +32,7 @@ from facechain.cli.errors import CommandError
 from facechain.cli.testnet.control_nodes import TrialNetwork, have_one_tip
 from facechain.cli.testnet.create import ADMINISTRATOR
 from facechain.cli.testnet.process import clean_environment, facechain_command
-from facechain.node.client.base.low_level_client import NodeApi
+from facechain.client.base.low_level_client import NodeApi
 
 NODES: Final = 5
 DOWN_AT_ONCE_MAX: Final = 2

@@ -8,18 +8,18 @@ from contextlib import closing
 from importlib import import_module
 from pathlib import Path
 
+from facechain import client
+from facechain.client import MarkingClient, NodeClient, read_link, verify_data_set, verify_proof
 from facechain.consensus.base.exit_codes import ReportedError
 from facechain.media.anonymization import ALIGNED, anonymize_files, anonymize_image
 from facechain.media.marks import mark_files
-from facechain.node import client
-from facechain.node.client import MarkingClient, NodeClient, read_link, verify_data_set, verify_proof
 from support.api_thread import ApiThread
 from support.chain import STRANGER, SUBMITTER
 from support.marking import marker, signer_files
 from support.pictures import make_picture
 from support.submitting import images, produced
 
-PACKAGES = ("node.client", "media.marks", "media.anonymization", "gan")
+PACKAGES = ("client", "media.marks", "media.anonymization", "gan")
 
 
 def declared() -> dict[str, object]:

@@ -3,11 +3,11 @@
 import shutil
 from contextlib import ExitStack
 
+from facechain.client import NodeClient, verify_proof
+from facechain.client.auditing.trust.trust_store import TrustStore
 from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.payloads import Checkpoint
 from facechain.consensus.state import StateView
-from facechain.node.client import NodeClient, verify_proof
-from facechain.node.client.auditing.trust.trust_store import TrustStore
 from support.api_thread import ApiThread
 from support.chain import ADMIN, PRODUCER, SUBMITTER, keys, make_genesis
 from support.pictures import make_picture, picture_batch

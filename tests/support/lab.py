@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from facechain.cli.main import run
-from facechain.node.client.witnessing.vote_file import VoteFile
+from facechain.client.witnessing.vote_file import VoteFile
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.genesis_file import GenesisDocument, write_document

@@ -3,11 +3,11 @@
 from dataclasses import replace
 from pathlib import Path
 
+from facechain.client import NodeClient
 from facechain.consensus.audit.anonymization_review_claims import DeclaredReview, review_details
 from facechain.consensus.audit.declared_image_kind import REPLACED_FACES
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.statement import group_id
-from facechain.node.client import NodeClient
 from support.chain import make_stage
 from support.pictures import make_picture, picture_batch
 from support.portrait_batches import checkpoint, put

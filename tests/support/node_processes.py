@@ -14,8 +14,8 @@ from types import TracebackType
 from typing import Any, Final, Self
 
 from facechain.cli.testnet.process import clean_environment, facechain_command
-from facechain.node.client.base.low_level_client import NodeApi
-from facechain.node.client.base.responses import NodeStatus
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.base.responses import NodeStatus
 from support.commands import joined
 from support.deadline import wait_until
 from support.warm_start import warm_facechain

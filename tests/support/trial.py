@@ -17,8 +17,8 @@ from typing import Any
 
 from facechain.cli.testnet.control_nodes import TrialNetwork
 from facechain.cli.testnet.process import clean_environment, facechain_command
-from facechain.node.client.base.errors import NotFoundError
-from facechain.node.client.base.low_level_client import NodeApi
+from facechain.client.base.errors import NotFoundError
+from facechain.client.base.low_level_client import NodeApi
 
 COMMAND_SECONDS_MAX = 3_600.0
 POLL_SECONDS = 0.05

@@ -11,11 +11,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from facechain.consensus.audit.batch_evidence import BatchEvidence
-from facechain.consensus.audit.proof_file_format import Evidence
-from facechain.consensus.image_records import Records
-from facechain.consensus.payloads import Retract
-from facechain.node.client import (
+from facechain.client import (
     AsyncNodeClient,
     ClientError,
     Finding,
@@ -24,6 +20,10 @@ from facechain.node.client import (
     Result,
     verify_batch_proof,
 )
+from facechain.consensus.audit.batch_evidence import BatchEvidence
+from facechain.consensus.audit.proof_file_format import Evidence
+from facechain.consensus.image_records import Records
+from facechain.consensus.payloads import Retract
 from support.api_thread import ApiThread
 from support.chain import make_genesis
 from support.portrait_batches import RECIPE, checkpoint, photograph, put, register

@@ -20,15 +20,15 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from types import ModuleType
 
+from facechain.client.auditing.image.audit import audit_hash
+from facechain.client.auditing.trust.trust_store import TrustStore
+from facechain.client.base.errors import ClientError
+from facechain.client.base.low_level_client import NodeApi
 from facechain.consensus.audit.evidence_verification import Subject
 from facechain.consensus.audit.judgement import Result, TrustAnchors, judge
 from facechain.consensus.audit.proof_file_format import Evidence
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.payloads import Checkpoint
-from facechain.node.client.auditing.image.audit import audit_hash
-from facechain.node.client.auditing.trust.trust_store import TrustStore
-from facechain.node.client.base.errors import ClientError
-from facechain.node.client.base.low_level_client import NodeApi
 from support.api_thread import ApiThread
 from support.chain import ADMIN, SUBMITTER, make_genesis
 from support.pictures import make_picture, picture_batch

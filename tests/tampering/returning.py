@@ -4,8 +4,8 @@ import tempfile
 from itertools import product
 from pathlib import Path
 
+from facechain.client.base.errors import ClientError
 from facechain.consensus.audit.judgement import Result
-from facechain.node.client.base.errors import ClientError
 from support.forks import Reader, Servers
 from support.pictures import make_picture
 

@@ -4,13 +4,13 @@ from dataclasses import replace
 
 import pytest
 
+from facechain.client import NodeClient
 from facechain.consensus.audit.evidence_verification import Subject
 from facechain.consensus.audit.judgement import TrustAnchors, judge_claim
 from facechain.consensus.audit.proof_file_format import Evidence
 from facechain.consensus.audit.sibling_proofs import SharedProof
 from facechain.consensus.params import DRAFTS
 from facechain.consensus.payloads import Retract
-from facechain.node.client import NodeClient
 from support.api_thread import ApiThread
 from support.chain import make_batch, make_genesis
 from support.portrait_batches import put

@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
+from facechain.client.batch.batch_reader import read_images
+from facechain.client.batch.batch_rejection import BatchRejected
 from facechain.media.anonymization import anonymize_files
 from facechain.media.pixels.perceptual_hashing import perceptual_hash
 from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
-from facechain.node.client.batch.batch_reader import read_images
-from facechain.node.client.batch.batch_rejection import BatchRejected
 from support import marking
 from support.api_thread import ApiThread
 from support.commands import Capture, failure, output

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
+from facechain.client.batch.batch_reader import read_images
 from facechain.media import anonymization
 from facechain.media.anonymization import ALIGNED, FacePainter, anonymize_files
-from facechain.node.client.batch.batch_reader import read_images
 from support import marking
 from support.api_thread import ApiThread
 from support.commands import Capture, failure, output

@@ -6,13 +6,13 @@ import asyncio
 
 import pytest
 
+from facechain.client.base.low_level_client import NodeApi
 from facechain.consensus.audit.light_client import LightClient
 from facechain.consensus.audit.role_and_header_files import decode_frames
 from facechain.consensus.audit.state_proof import RoleProof
 from facechain.consensus.enums_and_permissions import Role
 from facechain.node.api.handlers import proof_handlers
 from facechain.node.api.handlers.proof_handlers import OCTETS
-from facechain.node.client.base.low_level_client import NodeApi
 from support.api import serve
 from support.chain import PRODUCER, STRANGER, SUBMITTER
 from support.pictures import make_picture, picture_batch

@@ -6,14 +6,7 @@ from unittest.mock import patch
 
 import pytest
 
-from facechain.consensus.audit.proof_file_format import Evidence, read_version
-from facechain.consensus.block import SealedHeader
-from facechain.consensus.enums_and_permissions import Role, RoleAction
-from facechain.consensus.params import Genesis
-from facechain.consensus.payloads import Checkpoint, RoleProposal
-from facechain.consensus.state import ProposalEntry
-from facechain.consensus.statement import Statement
-from facechain.node.client.base.responses import (
+from facechain.client.base.responses import (
     Account,
     BlockName,
     NodeStatus,
@@ -21,6 +14,13 @@ from facechain.node.client.base.responses import (
     Roles,
     StatementStatus,
 )
+from facechain.consensus.audit.proof_file_format import Evidence, read_version
+from facechain.consensus.block import SealedHeader
+from facechain.consensus.enums_and_permissions import Role, RoleAction
+from facechain.consensus.params import Genesis
+from facechain.consensus.payloads import Checkpoint, RoleProposal
+from facechain.consensus.state import ProposalEntry
+from facechain.consensus.statement import Statement
 from facechain.node.clock_health import ClockTrouble
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.settings.genesis_file import GenesisDocument, params_from_json

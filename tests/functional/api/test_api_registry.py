@@ -3,6 +3,7 @@
 import json
 from pathlib import Path
 
+from facechain.client.base.low_level_client import NodeApi
 from facechain.consensus.audit.declared_image_kind import (
     COMPOSITE_DETAIL,
     COVERED_FACES_DETAIL,
@@ -10,7 +11,6 @@ from facechain.consensus.audit.declared_image_kind import (
 )
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import Retract
-from facechain.node.client.base.low_level_client import NodeApi
 from support.api import TOKEN, register, serve
 from support.chain import SUBMITTER, make_stage
 from support.lone_node import LoneNode

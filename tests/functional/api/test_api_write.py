@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
+from facechain.client.base.responses import StatementStatus
 from facechain.consensus.base.encoding import pack
 from facechain.consensus.statement import Statement
-from facechain.node.client.base.responses import StatementStatus
 from facechain.node.mempool import MempoolLimits, throttle
 from facechain.node.wire.length_prefixed_files import join_objects
 from support.api import TOKEN, bearer, register, serve

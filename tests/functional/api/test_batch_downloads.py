@@ -19,6 +19,7 @@ from urllib.request import Request, urlopen
 import pytest
 
 from facechain.cli.main import run
+from facechain.client import NodeClient, verify_data_set
 from facechain.consensus.audit.batch_evidence import BatchEvidence
 from facechain.consensus.payloads import Retract
 from facechain.consensus.withhold_or_erase_requests import Erasure
@@ -26,7 +27,6 @@ from facechain.media.dataset.table import write_metadata
 from facechain.node.api.base import download_places
 from facechain.node.api.handlers import batch_downloads
 from facechain.node.api.handlers.batch_contents import BatchContents
-from facechain.node.client import NodeClient, verify_data_set
 from facechain.node.http_server import ApiServer
 from facechain.node.image_store.due.unservable_files import WithheldFiles
 from facechain.node.image_store.storage.combined_store import ImageFolders

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
+from facechain.client import NodeClient, RefusedError
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import Retract
 from facechain.consensus.statement import group_id
@@ -17,7 +18,6 @@ from facechain.media.dataset.built_in_models import CELEBA, PORTRAITS
 from facechain.media.dataset.download_size import rounded_size
 from facechain.media.portraits.options import PortraitOptions
 from facechain.node.api.views.data_sets import DataSetReader
-from facechain.node.client import NodeClient, RefusedError
 from facechain.node.explorer import network_activity
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.maintenance import prune

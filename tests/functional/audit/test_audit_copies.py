@@ -11,10 +11,10 @@ import pytest
 from PIL import Image, ImageOps
 
 from facechain.cli.main import run
+from facechain.client import NodeClient
+from facechain.client.auditing.image.image_reading import read_image
+from facechain.client.base.low_level_client import NodeApi
 from facechain.media.pixels.pixel_hashing import file_hash
-from facechain.node.client import NodeClient
-from facechain.node.client.auditing.image.image_reading import read_image
-from facechain.node.client.base.low_level_client import NodeApi
 from support.api_thread import ApiThread
 from support.commands import Capture, output, report
 from support.image_files import png_of
@@ -138,7 +138,7 @@ def test_a_node_of_the_first_release_is_asked_about_one_reading_after_another(
     data = coded(ImageOps.mirror(picture), "PNG")
     with NodeClient(image_node.url, network=image_node.genesis.network_id.hex()) as client:
         expected = client.audit(data)
-    monkeypatch.setattr("facechain.node.client.base.api_tokens.NodeApi", OldNode)
+    monkeypatch.setattr("facechain.client.base.api_tokens.NodeApi", OldNode)
     with NodeClient(image_node.url, network=image_node.genesis.network_id.hex()) as client:
         found = client.audit(data)
     assert found.likeness == expected.likeness
@@ -162,7 +162,7 @@ def test_an_incomplete_search_cannot_tell(
 ) -> None:
     output(capsys, *submit(images(tmp_path / "faces", 2)))
     data = coded(ImageOps.mirror(Image.open(io.BytesIO(make_picture(1).data))), "PNG")
-    monkeypatch.setattr("facechain.node.client.base.api_tokens.NodeApi", PartlySearchingNode)
+    monkeypatch.setattr("facechain.client.base.api_tokens.NodeApi", PartlySearchingNode)
     with NodeClient(image_node.url, network=image_node.genesis.network_id.hex()) as client:
         found = client.audit(data)
     assert found.result == "cannot-tell"

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from facechain.cli.main import run
-from facechain.node.client import AsyncNodeClient, NodeClient
+from facechain.client import AsyncNodeClient, NodeClient
 from support.api_thread import ApiThread
 from support.commands import Capture, failure, output
 from support.pictures import altered, make_picture

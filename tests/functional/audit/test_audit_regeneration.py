@@ -11,12 +11,12 @@ import pytest
 from PIL import Image
 
 from facechain.cli.main import run
+from facechain.client import ClientError, NodeClient
+from facechain.client.auditing.data_set import batch_check
+from facechain.client.auditing.image import regenerator
+from facechain.client.auditing.image.regeneration_result import PROVEN
 from facechain.consensus.payloads import Retract
 from facechain.media.regeneration import load_portraits
-from facechain.node.client import ClientError, NodeClient
-from facechain.node.client.auditing.data_set import batch_check
-from facechain.node.client.auditing.image import regenerator
-from facechain.node.client.auditing.image.regeneration_result import PROVEN
 from support.chain import PRODUCER
 from support.commands import failure, output
 from support.onnx_generators import write_generator
@@ -228,7 +228,7 @@ def test_batch_with_only_clusters_needs_no_table(node, capsys):
 
 
 def test_only_the_photograph_fails_among_portraits_generated_together(node, capsys, monkeypatch):
-    monkeypatch.setattr("facechain.node.client.auditing.image.regenerator.usable_cores", lambda: 1)
+    monkeypatch.setattr("facechain.client.auditing.image.regenerator.usable_cores", lambda: 1)
     register(node, BATCH, 20, instead={11: photograph()})
     found = lines(capsys, "audit", BATCH, "--regenerate", code=2)
     assert [row["regenerated"] for row in found] == [index != 11 for index in range(20)]

@@ -14,13 +14,13 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
+from facechain.client import (
+    NodeClient,
+)
+from facechain.client.auditing.image.registration_evidence import CLAIMS_MAX
 from facechain.consensus.payloads import Retract
 from facechain.consensus.reinstatement import Target
 from facechain.consensus.withhold_or_erase_requests import Erasure
-from facechain.node.client import (
-    NodeClient,
-)
-from facechain.node.client.auditing.image.registration_evidence import CLAIMS_MAX
 from support.chain import ADMIN, PRODUCER, SUBMITTER
 from support.forms import FORMS, LOOSE_FORMS
 from support.portrait_batches import checkpoint, photograph, put, register

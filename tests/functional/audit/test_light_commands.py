@@ -11,12 +11,12 @@ from PIL import Image
 
 from facechain.cli.errors import CheckFailedError
 from facechain.cli.main import run
+from facechain.client.auditing.trust.header_chain import HeaderChain
+from facechain.client.base.low_level_client import NodeApi
 from facechain.consensus.audit.light_client import ProvenHeader
 from facechain.consensus.audit.role_and_header_files import RoleFile, encode_frames, encode_headers_file
 from facechain.consensus.audit.state_proof import RoleProof
 from facechain.consensus.enums_and_permissions import Role
-from facechain.node.client.auditing.trust.header_chain import HeaderChain
-from facechain.node.client.base.low_level_client import NodeApi
 from support.api_thread import ApiThread
 from support.chain import PRODUCER, STRANGER, ChainBuilder, make_genesis
 from support.commands import Capture, failure, output, report
@@ -201,7 +201,7 @@ def follow(chain: HeaderChain, node: ShownNode) -> None:
 def test_a_reorganisation_of_the_node_is_followed(
     depth: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("facechain.node.client.auditing.trust.header_chain.PAGE_HEADERS", 7)
+    monkeypatch.setattr("facechain.client.auditing.trust.header_chain.PAGE_HEADERS", 7)
     builder = ChainBuilder(make_genesis())
     blocks = builder.mine_many(60)
     chain, node = HeaderChain(builder.genesis), ShownNode(builder)
@@ -244,7 +244,7 @@ def test_the_clock_is_blamed_only_if_headers_have_no_other_fault(forged, code, t
 
 @pytest.mark.parametrize("lie", ["one header", "one page", "another branch"])
 def test_headers_that_make_no_progress_end_the_download(lie, monkeypatch):
-    monkeypatch.setattr("facechain.node.client.auditing.trust.header_chain.PAGE_HEADERS", 3)
+    monkeypatch.setattr("facechain.client.auditing.trust.header_chain.PAGE_HEADERS", 3)
     builder = ChainBuilder(make_genesis())
     builder.mine_many(3)
     node = ShownNode(builder)

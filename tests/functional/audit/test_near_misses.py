@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from facechain.cli.common.options import FINAL_WAIT_SECONDS
-from facechain.node.client.submitting import finality
+from facechain.client.submitting import finality
 from support.governance import LAB, governance
 from support.pictures import make_picture
 

@@ -10,15 +10,15 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
+from facechain.client import NodeClient
+from facechain.client.auditing.trust import trust_store
+from facechain.client.base.errors import ClientError
+from facechain.client.base.low_level_client import NodeApi
 from facechain.consensus.audit.judgement import Result
 from facechain.consensus.audit.revocation import Cause
 from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.reinstatement import Target
 from facechain.media.dataset.link import BatchLink
-from facechain.node.client import NodeClient
-from facechain.node.client.auditing.trust import trust_store
-from facechain.node.client.base.errors import ClientError
-from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.settings.data_dir import DataDir, default_data_dir
 from support.chain import ADMIN, SUBMITTER
 from support.forks import GENESIS, NETWORK, Reader, Servers

@@ -6,10 +6,10 @@ import numpy as np
 import pytest
 
 from facechain.cli.main import run
+from facechain.client import AsyncMarkingClient, NodeClient, RefusedError, UnreachableError
+from facechain.client.base.low_level_client import NodeApi
 from facechain.consensus.payloads import Retract, RoleProposal
 from facechain.consensus.reinstatement import Target
-from facechain.node.client import AsyncMarkingClient, NodeClient, RefusedError, UnreachableError
-from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from support.api_thread import ApiThread
 from support.chain import ADMIN, SUBMITTER, make_genesis

@@ -8,10 +8,7 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
-from facechain.consensus.base.signing import LedgerKey
-from facechain.consensus.enums_and_permissions import Kind, Role, RoleAction
-from facechain.consensus.payloads import Cancel, RoleProposal
-from facechain.node.client import (
+from facechain.client import (
     AsyncNodeClient,
     NodeClient,
     NotFoundError,
@@ -20,7 +17,10 @@ from facechain.node.client import (
     read_view_key,
     verify_proof,
 )
-from facechain.node.client.submitting.statement_signing import Author
+from facechain.client.submitting.statement_signing import Author
+from facechain.consensus.base.signing import LedgerKey
+from facechain.consensus.enums_and_permissions import Kind, Role, RoleAction
+from facechain.consensus.payloads import Cancel, RoleProposal
 from facechain.node.keys.view_keys import public_bytes, write_view_key
 from support.api_thread import ApiThread
 from support.chain import ADMIN, SUBMITTER, keys, make_genesis

@@ -14,8 +14,8 @@ from enum import Enum
 
 import pytest
 
+from facechain.client import LedgerKey
 from facechain.consensus.base.steps import Command, Step, StepKind
-from facechain.node.client import LedgerKey
 from support.api_thread import ApiThread
 from support.chain import make_genesis
 from support.declared_api import declared_classes, error_classes, reachable, real_results

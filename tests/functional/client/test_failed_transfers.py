@@ -10,14 +10,14 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 
 from facechain.cli.main import run
+from facechain.client import NodeApi, UnreachableError, UploadResult, UploadState
+from facechain.client.base import proxy_tunnel, retries
+from facechain.client.submitting.batch_upload import BatchUpload
+from facechain.client.submitting.outbox.store import Outbox
+from facechain.client.submitting.request import SubmitRequest
+from facechain.client.submitting.submitter import Submitter
 from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.api.base.image_file_storage import ImageFileStore
-from facechain.node.client import NodeApi, UnreachableError, UploadResult, UploadState
-from facechain.node.client.base import proxy_tunnel, retries
-from facechain.node.client.submitting.batch_upload import BatchUpload
-from facechain.node.client.submitting.outbox.store import Outbox
-from facechain.node.client.submitting.request import SubmitRequest
-from facechain.node.client.submitting.submitter import Submitter
 from facechain.node.keys.keystore import Keystore
 from support.chain import PRODUCER, SUBMITTER
 from support.commands import output

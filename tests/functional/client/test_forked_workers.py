@@ -12,8 +12,8 @@ from support.pictures import make_picture
 PROGRAM = """
 import gc, os, signal, sys
 from pathlib import Path
-from facechain.node.client import LedgerKey, MarkingClient, NodeClient
-from facechain.node.client.batch import decode_and_hash
+from facechain.client import LedgerKey, MarkingClient, NodeClient
+from facechain.client.batch import decode_and_hash
 
 url, token, network = sys.argv[1:]
 node = NodeClient(url, token=token, network=network).open()
@@ -67,7 +67,7 @@ def test_inherited_client_works_once_the_child_opens_it_again(image_node, tmp_pa
 FORK_DURING_A_WRITE = """
 import os, signal, sys, threading
 from pathlib import Path
-from facechain.node.client.marking.queue import ImageQueue
+from facechain.client.marking.queue import ImageQueue
 
 folder, writing, forking = Path(sys.argv[1]), threading.Event(), threading.Event()
 queue = ImageQueue.open(folder)

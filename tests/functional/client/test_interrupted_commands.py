@@ -7,8 +7,8 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.cli.production import produce
+from facechain.client.fetching import data_set_files
 from facechain.consensus.base.exit_codes import ExitCode
-from facechain.node.client.fetching import data_set_files
 from facechain.node.keys.keystore import Keystore
 from facechain.node.maintenance.backups import non_store_files, restore
 from facechain.node.settings.genesis_file import read_genesis

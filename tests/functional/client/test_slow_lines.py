@@ -9,6 +9,9 @@ import aiohttp
 import pytest
 
 from facechain.cli.main import run
+from facechain.client.base import node_requests, retries, transport
+from facechain.client.base.errors import UnreachableError
+from facechain.client.base.low_level_client import NodeApi
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.statement import Statement
 from facechain.media.dataset.attachments import RecordedFile
@@ -16,9 +19,6 @@ from facechain.node.api import middleware
 from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.handlers import write_handlers
-from facechain.node.client.base import node_requests, retries, transport
-from facechain.node.client.base.errors import UnreachableError
-from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.wire import stall_limit
 from support.api import serve
 from support.commands import output

@@ -12,10 +12,10 @@ import psutil
 import pytest
 
 from facechain.cli.main import run
+from facechain.client import NodeClient
+from facechain.client.auditing.data_set import image_stream
 from facechain.media.workers import worker_calls, worker_pool
 from facechain.media.workers.python_process import worker_program
-from facechain.node.client import NodeClient
-from facechain.node.client.auditing.data_set import image_stream
 from support.commands import output
 from support.folder_trees import image, read_tree, write_tree
 

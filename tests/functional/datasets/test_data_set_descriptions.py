@@ -15,13 +15,13 @@ import pytest
 from PIL import Image
 
 from facechain.cli.main import run
+from facechain.client import NodeClient
 from facechain.gan.faces.load_generator import ASSETS
 from facechain.media.dataset.card import DataCard, add_registration, set_title, write_card
 from facechain.media.dataset.registration_file import FolderRegistration
 from facechain.media.dataset.table import read_metadata, write_metadata
 from facechain.media.portraits.options import SAMPLINGS
 from facechain.media.portraits.recipe import PORTRAITS_SHA256
-from facechain.node.client import NodeClient
 from support.submitting import images
 
 OTHERS = DataCard(title="Faces", images_hash=b"", model=None, terms=None, is_declared=True, columns={})

@@ -16,10 +16,10 @@ import pytest
 from pyarrow import parquet
 
 from facechain.cli.main import run
+from facechain.client import NodeClient
 from facechain.media.dataset.table import read_metadata, write_metadata
 from facechain.media.portraits.labels import requested_columns
 from facechain.media.portraits.options import PortraitOptions
-from facechain.node.client import NodeClient
 from support.chain import PRODUCER, SUBMITTER
 from support.commands import output
 from support.forms import FORMS, LOOSE_FORMS, NAMED_FORMS, rows_of, samples, shard_of, written

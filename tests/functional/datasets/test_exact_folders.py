@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
+from facechain.client import restore_batch, verify_data_set
 from facechain.consensus.base.unicode_versions import VERSIONS
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import Stage
 from facechain.media.dataset.fetched_texts import FolderWriter
-from facechain.node.client import restore_batch, verify_data_set
 from facechain.node.proofs.related_statements import MEASUREMENTS_EACH
 from support.commands import output
 from support.portrait_batches import checkpoint, photograph, put, register

@@ -15,6 +15,8 @@ import yaml
 from PIL import Image
 
 from facechain.cli.main import run
+from facechain.client import AsyncNodeClient, CheckFailedError, NodeClient
+from facechain.client.submitting import planning
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.image_records import Records
 from facechain.gan.faces.load_generator import ASSETS
@@ -23,8 +25,6 @@ from facechain.media.dataset.registration_file import read_registration
 from facechain.media.dataset.table import read_metadata, write_metadata
 from facechain.media.files.temporary import is_temporary
 from facechain.media.portraits.recipe import CannotRegenerate
-from facechain.node.client import AsyncNodeClient, CheckFailedError, NodeClient
-from facechain.node.client.submitting import planning
 from facechain.node.maintenance.prune import KEEP_MIN, prune_store
 from support.chain import SUBMITTER
 from support.commands import failure, output

@@ -9,11 +9,7 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
-from facechain.consensus.payloads import Retract
-from facechain.consensus.withhold_or_erase_requests import Erasure
-from facechain.media.dataset.table import read_metadata, write_metadata
-from facechain.media.formats.chunks import png_chunk
-from facechain.node.client import (
+from facechain.client import (
     AsyncNodeClient,
     CheckFailedError,
     NodeClient,
@@ -23,6 +19,10 @@ from facechain.node.client import (
     restore_batch,
     verify_batch_proof,
 )
+from facechain.consensus.payloads import Retract
+from facechain.consensus.withhold_or_erase_requests import Erasure
+from facechain.media.dataset.table import read_metadata, write_metadata
+from facechain.media.formats.chunks import png_chunk
 from support.api_thread import ApiThread
 from support.chain import PRODUCER, SUBMITTER
 from support.commands import output

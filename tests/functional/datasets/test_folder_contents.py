@@ -16,13 +16,13 @@ import pytest
 from PIL import Image
 
 from facechain.cli.main import run
+from facechain.client import ClientError, NodeClient, restore_batch, verify_data_set
+from facechain.client.auditing.data_set import batch_check
 from facechain.consensus.audit.batch_evidence import BatchEvidence
 from facechain.consensus.base.encoding import pack
 from facechain.consensus.payloads import Retract
 from facechain.media.dataset.fetched_texts import WRITER, WRITERS
 from facechain.media.formats.chunks import png_chunk, png_chunks
-from facechain.node.client import ClientError, NodeClient, restore_batch, verify_data_set
-from facechain.node.client.auditing.data_set import batch_check
 from support.commands import output
 from support.forms import files_of
 from support.portrait_batches import checkpoint, encoded, photograph, put, register

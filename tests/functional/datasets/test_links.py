@@ -16,10 +16,10 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.cli.output_formatting.submission import receipt_lines
+from facechain.client import AsyncNodeClient, NodeClient, UnreachableError, UsageError, read_link
+from facechain.client.base.links import batch_link
+from facechain.client.base.responses import AnswerError
 from facechain.consensus.audit.batch_evidence import BatchEvidence
-from facechain.node.client import AsyncNodeClient, NodeClient, UnreachableError, UsageError, read_link
-from facechain.node.client.base.links import batch_link
-from facechain.node.client.base.responses import AnswerError
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from support.api_thread import ApiThread
 from support.chain import SUBMITTER, make_genesis
@@ -365,7 +365,7 @@ def test_json_says_when_the_network_is_known_only_from_a_link(host, capsys, comm
 
 @pytest.mark.parametrize("drops,is_complete", [(2, True), (3, False)])
 def test_fetch_repeats_a_dropped_request_a_few_times(host, monkeypatch, drops, is_complete):
-    monkeypatch.setattr("facechain.node.client.base.node_requests.DROP_DELAYS_SECONDS", (0, 0))
+    monkeypatch.setattr("facechain.client.base.node_requests.DROP_DELAYS_SECONDS", (0, 0))
     link = publish(host)
 
     async def fetch_through_a_bad_line():

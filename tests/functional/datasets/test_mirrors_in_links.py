@@ -14,10 +14,10 @@ import pytest
 from aiohttp import web
 
 from facechain.cli.main import run
+from facechain.client import AsyncNodeClient, NodeApi, NodeClient, UnreachableError, read_link
+from facechain.client.base.errors import CheckFailedError
+from facechain.client.base.transport import HttpTransport
 from facechain.consensus.base.hashing import sha256
-from facechain.node.client import AsyncNodeClient, NodeApi, NodeClient, UnreachableError, read_link
-from facechain.node.client.base.errors import CheckFailedError
-from facechain.node.client.base.transport import HttpTransport
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.last_start import note_start
 from support.api_thread import ApiThread

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
+from facechain.client.fetching.written_files import WrittenFiles
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import PIECE_BYTES
-from facechain.node.client.fetching.written_files import WrittenFiles
 from support.commands import output
 from support.folder_trees import image, read_tree, write_tree
 from support.mounts import fuse_mount

@@ -14,14 +14,14 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
+from facechain.client import AsyncNodeClient, NodeApi, NodeClient
+from facechain.client.base.errors import CheckFailedError, UnreachableError
+from facechain.client.batch import published_folder
+from facechain.client.fetching.tree_writer import TreeWriter
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import PIECE_BYTES
 from facechain.media.dataset.file_list import FileList
 from facechain.media.files.listed_paths import OWN_FILES
-from facechain.node.client import AsyncNodeClient, NodeApi, NodeClient
-from facechain.node.client.base.errors import CheckFailedError, UnreachableError
-from facechain.node.client.batch import published_folder
-from facechain.node.client.fetching.tree_writer import TreeWriter
 from facechain.node.image_store.storage import stored_list
 from facechain.node.sized_cache import SizedCache
 from support.chain import SUBMITTER
@@ -323,7 +323,7 @@ def test_large_attachment_continues_in_both_directions(capsys, monkeypatch, is_d
     expected = [number * PIECE_BYTES for number in (0, 1, 1, 2, *((0, 1, 2) if is_damaged else ()))]
     sent = spy(monkeypatch, "put_attachment_piece", fail_at=2)
     for name in ("FIRST_UPLOAD_BYTES", "UPLOAD_BYTES_MIN"):
-        monkeypatch.setattr(f"facechain.node.client.base.node_requests.{name}", PIECE_BYTES)
+        monkeypatch.setattr(f"facechain.client.base.node_requests.{name}", PIECE_BYTES)
     receipt = publish(capsys, files, code=UnreachableError.exit_code)
     assert receipt["objects"]["attachments_failed"]
     if is_damaged:

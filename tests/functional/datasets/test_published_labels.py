@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
+from facechain.client import AsyncNodeClient, NodeClient
 from facechain.consensus.enums_and_permissions import Role
 from facechain.media.dataset.table import read_metadata, write_metadata
 from facechain.node import http_server
-from facechain.node.client import AsyncNodeClient, NodeClient
 from support.chain import ADMIN, PRODUCER, SUBMITTER
 from support.commands import output, report
 from support.folder_trees import download_zip
@@ -196,9 +196,7 @@ def test_labels_beyond_the_download_limit_are_named_as_not_checked(batch, capsys
         (size, "have their registered labels."),
         (size - 1, "as far as they were checked"),
     ):
-        monkeypatch.setattr(
-            "facechain.node.client.auditing.data_set.label_comparison.DOWNLOAD_BYTES_MAX", limit
-        )
+        monkeypatch.setattr("facechain.client.auditing.data_set.label_comparison.DOWNLOAD_BYTES_MAX", limit)
         assert sentence in said(capsys, "audit", copy, "-v")
 
 

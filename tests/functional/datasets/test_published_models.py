@@ -15,6 +15,12 @@ from onnx import helper
 from PIL import Image
 
 from facechain.cli.main import run
+from facechain.client import AsyncNodeClient, NodeApi, NodeRefused
+from facechain.client.base.errors import RefusedError
+from facechain.client.submitting.outbox.store import Outbox
+from facechain.client.submitting.request import SubmitRequest
+from facechain.client.submitting.unattended import UnattendedSubmitter
+from facechain.client.submitting.upkeep.deletion import FolderGuard
 from facechain.consensus.audit.model_terms import FROM_PORTRAITS_TERMS, PORTRAITS_GENERATOR
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.enums_and_permissions import StageType
@@ -23,12 +29,6 @@ from facechain.gan.batch.only_copy import BatchContents
 from facechain.gan.provenance_records import make_record, read_stages, write_stages
 from facechain.media.dataset.attachments import PIECE_BYTES
 from facechain.media.dataset.published_model import PublishedModel
-from facechain.node.client import AsyncNodeClient, NodeApi, NodeRefused
-from facechain.node.client.base.errors import RefusedError
-from facechain.node.client.submitting.outbox.store import Outbox
-from facechain.node.client.submitting.request import SubmitRequest
-from facechain.node.client.submitting.unattended import UnattendedSubmitter
-from facechain.node.client.submitting.upkeep.deletion import FolderGuard
 from support.chain import PRODUCER, SUBMITTER
 from support.commands import output
 from support.folder_trees import download_zip

@@ -11,11 +11,11 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from facechain.cli.main import run
+from facechain.client import ClientError
+from facechain.client.batch import parallel_hashing, published_folder
+from facechain.client.batch.published_folder import read_published_folder
 from facechain.media.dataset.attachments import RecordedFile
 from facechain.media.dataset.file_list import FileList, ListedFile, encode_list
-from facechain.node.client import ClientError
-from facechain.node.client.batch import parallel_hashing, published_folder
-from facechain.node.client.batch.published_folder import read_published_folder
 from support.commands import output
 from support.folder_trees import download_zip, image, read_tree, write_tree, zipped
 from support.portrait_batches import checkpoint

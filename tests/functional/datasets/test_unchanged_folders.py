@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
+from facechain.client import CheckFailedError, read_link, verify_data_set
+from facechain.client.auditing.data_set.expected_batch import ExpectedBatch
 from facechain.consensus.base.hashing import sha256
-from facechain.node.client import CheckFailedError, read_link, verify_data_set
-from facechain.node.client.auditing.data_set.expected_batch import ExpectedBatch
 from facechain.node.keys.keystore import Keystore
 from support.chain import PRODUCER
 from support.commands import output
@@ -142,7 +142,7 @@ def test_listed_file_whose_record_has_other_pixels_does_not_verify(image_node, c
     monkeypatch.chdir(tmp_path)
     with monkeypatch.context() as dishonest:
         dishonest.setattr(
-            "facechain.node.client.batch.decode_and_hash.pixel_hash", lambda _: sha256(b"a portrait")
+            "facechain.client.batch.decode_and_hash.pixel_hash", lambda _: sha256(b"a portrait")
         )
         link = publish(capsys, "ours", {"1.png": image(1)}, "--key", "sam", "--no-objects")
     output(capsys, "fetch", link, "--out", "ours", code=2)

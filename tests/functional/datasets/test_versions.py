@@ -11,10 +11,10 @@ import pytest
 from PIL import Image
 
 from facechain.cli.main import run
+from facechain.client import NodeClient, RefusedError
 from facechain.consensus.enums_and_permissions import Role
 from facechain.node.api.base import chain_snapshot
 from facechain.node.api.views import shared_images
-from facechain.node.client import NodeClient, RefusedError
 from facechain.node.index.block_index import IndexIncomplete
 from facechain.node.keys.keystore import Keystore
 from facechain.node.maintenance import prune
@@ -214,7 +214,7 @@ def test_submit_counts_a_withdrawal_that_is_mined_while_it_waits(publish, image_
 
     image_node.node.blocks_after_submit = 0
     output(capsys, *RETRACT, first["link"], "--key", "sam")
-    monkeypatch.setattr("facechain.node.client.submitting.delivery.pause", mine)
+    monkeypatch.setattr("facechain.client.submitting.delivery.pause", mine)
     assert publish(faces(2), "Two", None, "--wait", "1")["withdrawn"] == 1
 
 

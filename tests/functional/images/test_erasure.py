@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 
 from facechain.cli.main import run
+from facechain.client import AsyncNodeClient, NotFoundError, RefusedError, UsageError, verify_proof
 from facechain.consensus.payloads import Retract
-from facechain.node.client import AsyncNodeClient, NotFoundError, RefusedError, UsageError, verify_proof
 from facechain.node.image_store.due.erasing import Eraser
 from facechain.node.keys.keystore import Keystore
 from facechain.node.service import clock_ms

@@ -9,6 +9,7 @@ from functools import cache
 import aiohttp
 import pytest
 
+from facechain.client import AsyncNodeClient, UploadResult
 from facechain.consensus.base.hashing import sha256
 from facechain.gan.batch.imagestore import ImageStore
 from facechain.gan.errors import ImageStoreError
@@ -16,7 +17,6 @@ from facechain.media.anonymization import ALIGNED, anonymize_files
 from facechain.media.files.s3_folders import S3Client
 from facechain.node.api import s3_monitor
 from facechain.node.api.base.c2pa_manifest_index import ManifestIndex, manifest_of
-from facechain.node.client import AsyncNodeClient, UploadResult
 from facechain.node.image_store.storage.s3_bucket import StorageUnavailable
 from facechain.node.image_store.storage.s3_files import BucketFiles
 from facechain.node.image_store.storage.uploaded import UploadedFiles

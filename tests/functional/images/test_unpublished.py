@@ -8,11 +8,11 @@ from PIL import Image
 from PIL.PngImagePlugin import PngInfo
 
 from facechain.cli.main import run
+from facechain.client import AsyncNodeClient
+from facechain.client.base.node_requests import NodeSession
 from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.media.matching.private_image_thumbnail import make_reference
 from facechain.media.pixels.pixel_hashing import decode_image
-from facechain.node.client import AsyncNodeClient
-from facechain.node.client.base.node_requests import NodeSession
 from facechain.node.wire.thumbnail_upload_body import sign_references
 from support.chain import STRANGER, SUBMITTER
 from support.commands import failure, output

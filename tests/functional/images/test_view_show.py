@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
+from facechain.client import NodeClient
 from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
 from facechain.node.api.base.image_file_storage import ImageFileStore
-from facechain.node.client import NodeClient
 from facechain.node.keys.image_encryption import is_encrypted_image
 from facechain.node.keys.keystore import Keystore
 from facechain.node.keys.owner_only_files import create_private_file

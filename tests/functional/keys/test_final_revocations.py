@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from facechain.node.client.base.checkpoint_status import Checkpoints
+from facechain.client.base.checkpoint_status import Checkpoints
 from facechain.node.maintenance.doctor_quorum_checks import examine_decisions
 from support.governance import ALICE, BOB, LAB, NEW, governance
 

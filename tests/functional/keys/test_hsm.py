@@ -4,7 +4,7 @@ import pytest
 from cryptography.hazmat.primitives.serialization import load_pem_public_key
 
 from facechain.cli.main import run
-from facechain.node.client import NodeClient, RefusedError, read_key
+from facechain.client import NodeClient, RefusedError, read_key
 from facechain.node.keys.keystore import write_key_file
 from support.api_thread import ApiThread
 from support.chain import ADMIN, make_genesis

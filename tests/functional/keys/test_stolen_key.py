@@ -7,13 +7,13 @@ from urllib.error import HTTPError
 import pytest
 
 from facechain.cli.operate.doctor import _examine_proofs_and_protocol
+from facechain.client.administering import proof_reach, reinstating, revoking
+from facechain.client.auditing.data_set.batch_download import read_registered_batch
+from facechain.client.base.low_level_client import NodeApi
 from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.payloads import RoleApproval
 from facechain.consensus.reinstatement import WHOLE, Target
 from facechain.node.api.views import proposals, signed_statements
-from facechain.node.client.administering import proof_reach, reinstating, revoking
-from facechain.node.client.auditing.data_set.batch_download import read_registered_batch
-from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.maintenance import doctor_quorum_checks
 from facechain.node.proofs import checkpoint_chain, evidence_collector
 from facechain.node.store.schema import Table

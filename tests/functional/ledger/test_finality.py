@@ -10,12 +10,12 @@ import pytest
 
 from facechain.cli.common.options import FINAL_WAIT_SECONDS
 from facechain.cli.registry.submit import submit
-from facechain.node.client.base.api_tokens import api_token
-from facechain.node.client.base.low_level_client import NodeApi
-from facechain.node.client.submitting import finality
-from facechain.node.client.submitting.statement_signing import Author
-from facechain.node.client.witnessing import witness
-from facechain.node.client.witnessing.vote_file import Vote, VoteFile
+from facechain.client.base.api_tokens import api_token
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.submitting import finality
+from facechain.client.submitting.statement_signing import Author
+from facechain.client.witnessing import witness
+from facechain.client.witnessing.vote_file import Vote, VoteFile
 from facechain.node.settings.data_dir import DataDir
 from support.deadline import wait_until
 from support.governance import ALICE, BOB, LAB, governance

@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
+from facechain.client import AsyncNodeClient
 from facechain.consensus.enums_and_permissions import Role
-from facechain.node.client import AsyncNodeClient
 from facechain.node.service import clock_ms
 from support.chain import ADMIN, PRODUCER, STRANGER, ChainBuilder, make_genesis
 from support.live import LiveNode, live_node

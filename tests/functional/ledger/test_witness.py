@@ -16,11 +16,11 @@ from typing import Any
 import pytest
 
 from facechain.cli.testnet.process import clean_environment, facechain_command
+from facechain.client.base.checkpoint_status import Checkpoints
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.witnessing.witness import CUT_OFF
 from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.params import Genesis, Grant
-from facechain.node.client.base.checkpoint_status import Checkpoints
-from facechain.node.client.base.low_level_client import NodeApi
-from facechain.node.client.witnessing.witness import CUT_OFF
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.node.settings.network_presets import PRESETS

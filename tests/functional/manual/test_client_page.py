@@ -41,7 +41,7 @@ def test_every_example_runs_and_prints_what_it_should(
 
 
 def test_the_manual_names_every_method_and_error() -> None:
-    from facechain.node import client
+    from facechain import client
 
     methods = {name for name in vars(client.NodeClient) if name[0] != "_"} | {"open", "close"}
     reference = (DOCS / "python.md").read_text(encoding="utf-8")

@@ -26,12 +26,12 @@ from support.ports import free_ports
 from support.submitting import images
 
 ROOT = Path(__file__).resolve().parents[3]
-FOLDERS = ("cli", "consensus", "gan", "media", "node")
+FOLDERS = ("cli", "client", "consensus", "gan", "media", "node")
 PRODUCER_ONLY = ("torch", "torchvision", "sklearn", "safetensors", "matplotlib", "fsspec", "tqdm")
 needs_git = pytest.mark.skipif(not (ROOT / ".git").exists(), reason="this source is no git repository")
 IMPORT_EVERYTHING = """
 import importlib, pkgutil, sys, facechain
-for name in ("consensus", "node"):
+for name in ("client", "consensus", "node"):
     package = importlib.import_module(f"facechain.{name}")
     for found in pkgutil.walk_packages(package.__path__, package.__name__ + "."):
         try:
@@ -44,7 +44,7 @@ print(facechain.__file__)
 
 
 def packaged_files() -> set[str]:
-    """Name every file of the four folders as it must be called in the wheel."""
+    """Name every file of the source folders as it must be called in the wheel."""
     return {
         f"facechain/{path.relative_to(ROOT)}"
         for folder in FOLDERS

@@ -11,7 +11,7 @@ import pytest
 import torch
 from PIL import Image
 
-from facechain.node.client import NodeClient
+from facechain.client import NodeClient
 from facechain.node.keys.keystore import write_key_file
 from support.chain import SUBMITTER
 from support.marking import chain

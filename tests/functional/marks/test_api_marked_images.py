@@ -25,8 +25,8 @@ from facechain.cli.common.certificate_options import write_trial_certificate
 from facechain.cli.operate import upload_registration
 from facechain.cli.testnet.control_nodes import TrialNetwork
 from facechain.cli.testnet.create import create_testnet
+from facechain.client.marking.manage_queued_images import backlogs
 from facechain.node.api.auth.named_tokens import Scope, Tokens
-from facechain.node.client.marking.manage_queued_images import backlogs
 from facechain.node.settings.config import NodeConfig
 from support.api import Served, bearer, serve
 from support.chain import STRANGER, SUBMITTER, make_genesis

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from facechain.client import MarkingClient, NodeClient
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.marks import MarkOptions, SourceType
-from facechain.node.client import MarkingClient, NodeClient
 from support.api_thread import ApiThread
 from support.chain import SUBMITTER
 from support.commands import Capture, output

@@ -8,14 +8,14 @@ from PIL import Image
 
 from facechain.cli.common.certificate_options import write_trial_certificate
 from facechain.cli.main import run
+from facechain.client import MarkingClient, NodeClient, UsageError
+from facechain.client.marking import idempotency_cache, queue_delivery
 from facechain.consensus.base.signing import LedgerKey
 from facechain.media.marks.c2pa_reader import open_context, read_store
 from facechain.media.marks.facts.reader import read_manifest_facts
 from facechain.media.marks.manifest_parser import REGISTRATION
 from facechain.media.pixels.pixel_hashing import decode_image
 from facechain.media.watermark import read
-from facechain.node.client import MarkingClient, NodeClient, UsageError
-from facechain.node.client.marking import idempotency_cache, queue_delivery
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.data_dir import DataDir
 from support.chain import PRODUCER, SUBMITTER

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
+from facechain.client import NodeClient
 from facechain.media.errors import MarkError
 from facechain.media.marks import Model
 from facechain.media.marks.facts import reader
-from facechain.node.client import NodeClient
 from support.api_thread import ApiThread
 from support.chain import SUBMITTER
 from support.commands import Capture, failure, output

@@ -9,13 +9,13 @@ from PIL import Image, ImageChops, ImageOps
 
 from facechain.cli.common.certificate_options import write_trial_certificate
 from facechain.cli.main import run
+from facechain.client import MarkingClient, NodeClient, UsageError
+from facechain.client.base.low_level_client import NodeApi
 from facechain.media.marks import MarkOptions, SourceType
 from facechain.media.marks.c2pa_reader import open_context, read_store
 from facechain.media.marks.facts.reader import read_manifest_facts
 from facechain.media.verdict.signed_result import InvalidResultError, verify_result
 from facechain.node.api.handlers.server_config_and_context import ApiContext
-from facechain.node.client import MarkingClient, NodeClient, UsageError
-from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.image_store.storage.comparison_thumbnails import References
 from facechain.node.settings.data_dir import DataDir
 from support.answers import check_answer, page_of, request

@@ -8,6 +8,7 @@ import re
 from PIL import Image
 
 from facechain.cli.main import run
+from facechain.client import MarkingClient
 from facechain.consensus.payloads import Retract
 from facechain.media.marks import MarkOptions, SourceType
 from facechain.media.matching.best_match import NOMINATED_MAX
@@ -17,7 +18,6 @@ from facechain.media.watermark import read
 from facechain.media.watermark.embedding import embed
 from facechain.media.watermark.registration_code import watermark_code
 from facechain.node.api.views import image_registrations
-from facechain.node.client import MarkingClient
 from facechain.node.maintenance.prune import prune_store
 from support.answers import check_answer, page_of, request
 from support.api import write_objects

@@ -9,12 +9,12 @@ import numpy as np
 import pytest
 
 from facechain.cli.main import run
+from facechain.client import AsyncMarkingClient, MarkingClient, NodeClient, RefusedError
+from facechain.client.marking.queue_move_after_key_rotation import KeyLineage
+from facechain.client.submitting import key_rotation_lookup
+from facechain.client.submitting.statement_sender import StatementSender
 from facechain.consensus.base.signing import LedgerKey
 from facechain.node.api.handlers import read_handlers
-from facechain.node.client import AsyncMarkingClient, MarkingClient, NodeClient, RefusedError
-from facechain.node.client.marking.queue_move_after_key_rotation import KeyLineage
-from facechain.node.client.submitting import key_rotation_lookup
-from facechain.node.client.submitting.statement_sender import StatementSender
 from facechain.node.keys.keystore import Keystore
 from facechain.node.maintenance.backups.non_store_files import save_files
 from support.chain import PRODUCER, SUBMITTER
@@ -79,7 +79,7 @@ def test_marked_images_are_listed_and_resumed(image_node, connect, silent, capsy
 
 def test_a_client_that_is_not_closed_delivers_at_exit(image_node, data_dir, tmp_path):
     program = (
-        "import sys, numpy, pathlib; from facechain.node.client import MarkingClient, read_key\n"
+        "import sys, numpy, pathlib; from facechain.client import MarkingClient, read_key\n"
         "client = MarkingClient(sys.argv[1], key=read_key(pathlib.Path(sys.argv[2], 'keys/sam.pem')), data_dir=sys.argv[2],"
         " certificate=sys.argv[3], certificate_key=sys.argv[4]).open()\n"
         "print(client.mark(numpy.zeros((8, 8, 3), 'uint8'), 'm', watermark=False).handle)"

@@ -13,13 +13,13 @@ from PIL import Image
 
 from facechain.cli.main import run
 from facechain.cli.operate.upload_registration import register
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.batch.batch_reader import read_batch, read_images
+from facechain.client.batch.hashing_worker_process import HashingWorker
+from facechain.client.batch.open_folder_or_archive import open_source
 from facechain.media.formats.chunks import png_chunks
 from facechain.media.watermark.registration_code import NUMBERING_FILE, Numbering, watermark_code
 from facechain.node.api.auth.named_tokens import Scope, Tokens
-from facechain.node.client.base.low_level_client import NodeApi
-from facechain.node.client.batch.batch_reader import read_batch, read_images
-from facechain.node.client.batch.hashing_worker_process import HashingWorker
-from facechain.node.client.batch.open_folder_or_archive import open_source
 from support.api import serve
 from support.chain import SUBMITTER, make_genesis
 from support.commands import output

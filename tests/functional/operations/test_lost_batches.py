@@ -8,13 +8,13 @@ from functools import partial
 import pytest
 
 from facechain.cli.main import run
+from facechain.client.base.api_tokens import ask_node
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.base.node_requests import NodeRefused
+from facechain.client.submitting.outbox.store import Outbox
+from facechain.client.submitting.upkeep.lost_batches import describe_lost
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.withhold_or_erase_requests import Erasure
-from facechain.node.client.base.api_tokens import ask_node
-from facechain.node.client.base.low_level_client import NodeApi
-from facechain.node.client.base.node_requests import NodeRefused
-from facechain.node.client.submitting.outbox.store import Outbox
-from facechain.node.client.submitting.upkeep.lost_batches import describe_lost
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.data_dir import DataDir
 from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder

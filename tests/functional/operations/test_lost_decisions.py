@@ -14,16 +14,16 @@ from PIL import Image
 
 from facechain.cli.main import run
 from facechain.cli.operate.doctor import _examine_outbox, _examine_stored_votes
-from facechain.node.client import AsyncMarkingClient, MarkingClient
-from facechain.node.client.administering.lost_decisions import find_lost_decisions
-from facechain.node.client.base.api_tokens import ask_node
-from facechain.node.client.base.final_blocks import FinalBlocksLost
-from facechain.node.client.base.low_level_client import NodeApi
-from facechain.node.client.submitting.outbox import archive as outbox_archive
-from facechain.node.client.submitting.outbox.store import Outbox
-from facechain.node.client.submitting.request import SubmitRequest
-from facechain.node.client.submitting.unattended import UnattendedSubmitter
-from facechain.node.client.submitting.upkeep import lost_batches
+from facechain.client import AsyncMarkingClient, MarkingClient
+from facechain.client.administering.lost_decisions import find_lost_decisions
+from facechain.client.base.api_tokens import ask_node
+from facechain.client.base.final_blocks import FinalBlocksLost
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.submitting.outbox import archive as outbox_archive
+from facechain.client.submitting.outbox.store import Outbox
+from facechain.client.submitting.request import SubmitRequest
+from facechain.client.submitting.unattended import UnattendedSubmitter
+from facechain.client.submitting.upkeep import lost_batches
 from facechain.node.keys.keystore import Keystore
 from support.chain import ADMIN, PRODUCER, STRANGER, keys, make_genesis
 from support.commands import failure

@@ -6,11 +6,11 @@ from dataclasses import replace
 import pytest
 
 from facechain.cli.operate.doctor import _examine_running_node
+from facechain.client.submitting import finality
+from facechain.client.witnessing.vote_file import Vote, VoteFile
 from facechain.node.api.base.limits import REGISTRATION_BLOCKS_MAX
 from facechain.node.api.views import overdue
 from facechain.node.api.views.overdue import OVERDUE_BLOCKS
-from facechain.node.client.submitting import finality
-from facechain.node.client.witnessing.vote_file import Vote, VoteFile
 from facechain.node.settings.config import load_config
 from support.governance import ALICE, BOB, CAROL, LAB, governance
 from support.submitting import images

@@ -12,17 +12,17 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.cli.operate.recovery import give_up
+from facechain.client.base.final_blocks import FinalBlocksLost
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.base.node_requests import NodeBusy
+from facechain.client.submitting.statement_signing import Author, sign_now
+from facechain.client.witnessing.lost_votes import ask_for_lost_votes
+from facechain.client.witnessing.vote_file import Vote
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Cancel
 from facechain.node import repair_advice
 from facechain.node.api.auth.token_file import load_or_create_token
 from facechain.node.api.views.node_status import live_status
-from facechain.node.client.base.final_blocks import FinalBlocksLost
-from facechain.node.client.base.low_level_client import NodeApi
-from facechain.node.client.base.node_requests import NodeBusy
-from facechain.node.client.submitting.statement_signing import Author, sign_now
-from facechain.node.client.witnessing.lost_votes import ask_for_lost_votes
-from facechain.node.client.witnessing.vote_file import Vote
 from facechain.node.keys.node_key import open_node_key
 from facechain.node.maintenance.backups.loss_plan import backups_near
 from facechain.node.maintenance.doctor_status_checks import examine_status

@@ -12,12 +12,12 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.cli.operate.doctor import _examine_outbox, _examine_stored_votes
+from facechain.client.base.api_tokens import ask_node
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.submitting import finality
+from facechain.client.submitting.statement_signing import Author
+from facechain.client.witnessing.witness import Witness
 from facechain.consensus.base.hashing import sha256
-from facechain.node.client.base.api_tokens import ask_node
-from facechain.node.client.base.low_level_client import NodeApi
-from facechain.node.client.submitting import finality
-from facechain.node.client.submitting.statement_signing import Author
-from facechain.node.client.witnessing.witness import Witness
 from facechain.node.mining import catch_up
 from facechain.node.mining.recent_peers import RecentPeers
 from facechain.node.sync import image_fetch_schedule

@@ -10,8 +10,8 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 
 from facechain.cli.main import run
-from facechain.node.client import NodeBusy, NodeClient
-from facechain.node.client.base import node_requests
+from facechain.client import NodeBusy, NodeClient
+from facechain.client.base import node_requests
 from support.commands import Capture
 from support.ports import free_ports
 

@@ -13,11 +13,11 @@ import pytest
 from facechain.cli.common import key_files_and_passphrases
 from facechain.cli.common.key_files_and_passphrases import Passphrases, open_key
 from facechain.cli.main import run
+from facechain.client.base.errors import ClientError
+from facechain.client.base.links import is_local_link
+from facechain.client.base.low_level_client import NodeApi
 from facechain.consensus.enums_and_permissions import Role
 from facechain.node.api.base import events
-from facechain.node.client.base.errors import ClientError
-from facechain.node.client.base.links import is_local_link
-from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.config import load_config
 from facechain.node.settings.data_dir import DataDir

@@ -5,9 +5,9 @@ import json
 import re
 import shlex
 
+from facechain.client.base.checkpoint_status import MARGIN_BLOCKS
 from facechain.consensus.enums_and_permissions import Role, RoleAction
 from facechain.consensus.payloads import Checkpoint, RoleProposal
-from facechain.node.client.base.checkpoint_status import MARGIN_BLOCKS
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.genesis_file import read_genesis
 from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder, keys, make_genesis

@@ -13,8 +13,8 @@ import aiohttp
 import pytest
 
 from facechain.cli.testnet.process import clean_environment, facechain_command
-from facechain.node.client.base.errors import CheckFailedError, RefusedError, UnreachableError
-from facechain.node.client.joining import is_users_network, obtain_genesis
+from facechain.client.base.errors import CheckFailedError, RefusedError, UnreachableError
+from facechain.client.joining import is_users_network, obtain_genesis
 from facechain.node.keys.node_key import open_node_key
 from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.genesis_file import GenesisDocument, read_genesis, write_document

@@ -5,7 +5,7 @@ import re
 import aiohttp
 import pytest
 
-from facechain.node.client.joining import obtain_genesis
+from facechain.client.joining import obtain_genesis
 from facechain.node.settings.config import SettingsError, load_config, render_config
 from support.chain import make_genesis
 from support.commands import failure

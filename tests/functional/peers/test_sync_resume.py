@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from facechain.node.client.base.responses import NodeStatus
+from facechain.client.base.responses import NodeStatus
 from facechain.node.service import clock_ms
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from support.chain import PRODUCER, make_genesis

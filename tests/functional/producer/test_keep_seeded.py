@@ -18,6 +18,7 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
+from facechain.client.base.low_level_client import NodeApi
 from facechain.consensus.statement import seed_commitment
 from facechain.gan.batch import imagestore, only_copy, rounds
 from facechain.media.dataset.published_labels import RecordedFile
@@ -25,7 +26,6 @@ from facechain.node import http_server
 from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.handlers import attachments
-from facechain.node.client.base.low_level_client import NodeApi
 from support.commands import output
 from support.onnx_generators import write_portraits
 from support.submitting import submit

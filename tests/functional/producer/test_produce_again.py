@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
-from facechain.node.client.submitting.outbox.store import FOLDER, Outbox
+from facechain.client.submitting.outbox.store import FOLDER, Outbox
 from support.cluster_charts import skip_charts
 from support.commands import output
 from support.onnx_generators import write_portraits

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.submitting.checks import produced_batch_checks
 from facechain.consensus.audit.model_terms import CELEBA_TERMS
-from facechain.node.client.base.low_level_client import NodeApi
-from facechain.node.client.submitting.checks import produced_batch_checks
 from support.cluster_charts import skip_charts
 from support.commands import output
 from support.folder_trees import image, write_tree, zipped

@@ -15,17 +15,17 @@ from urllib.request import urlopen
 import pytest
 
 from facechain.cli.main import run
+from facechain.client import NodeClient
+from facechain.client.base.api_tokens import ask_node
+from facechain.client.base.errors import UnreachableError
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.submitting.outbox import archive as outbox_archive
+from facechain.client.submitting.outbox.store import Outbox
+from facechain.client.submitting.upkeep import pruning as outbox_pruning
+from facechain.client.submitting.upkeep.lost_batches import describe_lost
 from facechain.consensus.payloads import Retract
 from facechain.gan.batch import imagestore, rounds
 from facechain.node.api.base.image_file_storage import ImageFileStore, UploadSpace
-from facechain.node.client import NodeClient
-from facechain.node.client.base.api_tokens import ask_node
-from facechain.node.client.base.errors import UnreachableError
-from facechain.node.client.base.low_level_client import NodeApi
-from facechain.node.client.submitting.outbox import archive as outbox_archive
-from facechain.node.client.submitting.outbox.store import Outbox
-from facechain.node.client.submitting.upkeep import pruning as outbox_pruning
-from facechain.node.client.submitting.upkeep.lost_batches import describe_lost
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.data_dir import DataDir
 from support.chain import ADMIN, STRANGER, SUBMITTER
@@ -384,7 +384,7 @@ def test_erasure_of_an_archived_batch_is_repeated_despite_an_interruption(produc
     output(capsys, "erase", batch, "--key", "sam")
     node = restore()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("facechain.node.client.submitting.delivery.BatchDelivery.run", disk_full)
+        patch.setattr("facechain.client.submitting.delivery.BatchDelivery.run", disk_full)
         assert (run(["submit", "--resume"]) != 0, on_chain(node, [batch])) == (True, [True])
     capsys.readouterr()
     produce("--batches", "2", "--keep", "0")

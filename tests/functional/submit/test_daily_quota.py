@@ -3,9 +3,9 @@
 import pytest
 
 from facechain.cli.main import run
+from facechain.client import NodeClient, RefusedError
+from facechain.client.submitting import statement_sender
 from facechain.node.api.handlers import read_handlers
-from facechain.node.client import NodeClient, RefusedError
-from facechain.node.client.submitting import statement_sender
 from support.chain import SUBMITTER
 from support.commands import output
 from support.submitting import images, serve, submit

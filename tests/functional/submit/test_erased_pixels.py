@@ -9,9 +9,9 @@ import pytest
 from PIL import Image, PngImagePlugin
 
 from facechain.cli.main import run
-from facechain.node.client import NodeClient
-from facechain.node.client.base.low_level_client import NodeApi
-from facechain.node.client.submitting.checks import erased_pixels
+from facechain.client import NodeClient
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.submitting.checks import erased_pixels
 from facechain.node.keys.keystore import Keystore
 from support.chain import STRANGER, keys
 from support.lab import TRUST, Lab

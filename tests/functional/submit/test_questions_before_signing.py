@@ -12,7 +12,7 @@ from PIL import Image
 from PIL.PngImagePlugin import PngInfo
 
 from facechain.cli.main import run
-from facechain.node.client import NodeClient
+from facechain.client import NodeClient
 from support.chain import SUBMITTER
 from support.commands import failure, output
 from support.folder_trees import image, read_tree, write_tree

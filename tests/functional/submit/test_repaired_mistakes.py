@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
-from facechain.node.client.base.low_level_client import NodeApi
-from facechain.node.client.base.node_requests import NodeRefused
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.base.node_requests import NodeRefused
 from facechain.node.image_store.storage.operator_hidden import HiddenImages
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.data_dir import DataDir

@@ -9,7 +9,7 @@ import pytest
 from PIL import Image
 
 from facechain.cli.main import run
-from facechain.node.client.batch.batch_reader import read_batch
+from facechain.client.batch.batch_reader import read_batch
 from support.submitting import submit
 
 IMAGES = [

@@ -10,6 +10,10 @@ import numpy as np
 import pytest
 from PIL import Image
 
+from facechain.client import NodeClient
+from facechain.client.batch.batch_rejection import BatchRejected
+from facechain.client.submitting.planning import read_request
+from facechain.client.submitting.request import SubmitRequest
 from facechain.gan.anonymizer_training.train_and_export import _write_samples
 from facechain.gan.anonymizer_training.training import Plan
 from facechain.gan.anonymizer_training.training_data import Examples
@@ -25,10 +29,6 @@ from facechain.media.anonymization.painter import FacePainter
 from facechain.media.anonymization.review.decisions import encode_decisions
 from facechain.media.dataset.seed_store import SeedStore
 from facechain.node.api.auth.token_file import load_or_create_token
-from facechain.node.client import NodeClient
-from facechain.node.client.batch.batch_rejection import BatchRejected
-from facechain.node.client.submitting.planning import read_request
-from facechain.node.client.submitting.request import SubmitRequest
 from facechain.node.settings.data_dir import DataDir
 from support.commands import failure
 from support.faces import made_faces

@@ -7,13 +7,13 @@ from dataclasses import replace
 import pytest
 
 from facechain.cli.main import run
+from facechain.client.base.errors import UnreachableError
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.submitting.statement_signing import Author
+from facechain.client.witnessing.checkpoint_signer import CheckpointSigner
+from facechain.client.witnessing.vote_file import Vote, VoteFile
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Cancel
-from facechain.node.client.base.errors import UnreachableError
-from facechain.node.client.base.low_level_client import NodeApi
-from facechain.node.client.submitting.statement_signing import Author
-from facechain.node.client.witnessing.checkpoint_signer import CheckpointSigner
-from facechain.node.client.witnessing.vote_file import Vote, VoteFile
 from facechain.node.keys.keystore import Keystore
 from support.chain import ADMIN, SUBMITTER
 from support.commands import output

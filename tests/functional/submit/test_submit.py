@@ -9,12 +9,12 @@ import pytest
 from PIL import Image
 
 from facechain.cli.main import run
+from facechain.client import NodeClient, UnreachableError
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.batch.batch_reader import read_batch
+from facechain.client.submitting import delivery
+from facechain.client.submitting.outbox import store as outbox
 from facechain.media.files import atomic_write
-from facechain.node.client import NodeClient, UnreachableError
-from facechain.node.client.base.low_level_client import NodeApi
-from facechain.node.client.batch.batch_reader import read_batch
-from facechain.node.client.submitting import delivery
-from facechain.node.client.submitting.outbox import store as outbox
 from facechain.node.mempool import MempoolLimits
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from support.api_thread import ApiThread

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
+from facechain.client.submitting.uploads import file_upload
 from facechain.node import http_server
-from facechain.node.client.submitting.uploads import file_upload
 from support.commands import Capture, failure, output
 from support.submitting import images, serve, submit
 

@@ -10,8 +10,8 @@ import pytest
 from PIL import Image
 
 from facechain.cli.main import run
+from facechain.client import NodeClient, UsageError
 from facechain.media.dataset.title import safe_title
-from facechain.node.client import NodeClient, UsageError
 from support.chain import SUBMITTER
 from support.commands import failure, output
 from support.submitting import images, submit

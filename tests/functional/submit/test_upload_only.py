@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
+from facechain.client import NodeClient
+from facechain.client.submitting.uploads import copy_upload
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import PIECE_BYTES
-from facechain.node.client import NodeClient
-from facechain.node.client.submitting.uploads import copy_upload
 from facechain.node.keys.keystore import Keystore
 from support.chain import PRODUCER
 from support.commands import failure, output

@@ -3,10 +3,10 @@
 from dataclasses import replace
 from pathlib import Path
 
+from facechain.client import MarkingClient
+from facechain.client.base.errors import RefusedError
 from facechain.consensus.base.exit_codes import ExitCode
 from facechain.consensus.enums_and_permissions import Kind
-from facechain.node.client import MarkingClient
-from facechain.node.client.base.errors import RefusedError
 from histories import predictions
 from histories.promises.alarms import DECISIONS
 from histories.promises.files import is_due

@@ -66,7 +66,9 @@ def imitate_windows():
     asyncio.SelectorEventLoop.add_signal_handler = asyncio.AbstractEventLoop.add_signal_handler
     sys.addaudithook(protect_open_files)
     sys.stdout.reconfigure(encoding="cp1252", errors="strict")
-    warnings.filterwarnings("error", category=EncodingWarning, module=r"facechain\.(cli|gan|media|node)")
+    warnings.filterwarnings(
+        "error", category=EncodingWarning, module=r"facechain\.(cli|client|gan|media|node)"
+    )
 
 
 def restrict_file_calls():

@@ -5,13 +5,13 @@ from pathlib import Path
 
 import pytest
 
+from facechain.client.auditing.trust.header_chain import HeaderChain
+from facechain.client.base.errors import UsageError
 from facechain.gan.errors import ProducerError
 from facechain.gan.model.checkpoints import load_generator
 from facechain.gan.privacy.report import data_of_run
 from facechain.gan.provenance_records import read_stages
 from facechain.gan.training.resumed_settings import read_resumed_settings
-from facechain.node.client.auditing.trust.header_chain import HeaderChain
-from facechain.node.client.base.errors import UsageError
 
 FAR_TOO_LARGE = 2**40
 """Bytes; the files are holes, which take no room on the disk."""

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
+from facechain.client.witnessing.vote_file import Vote, VoteFile
 from facechain.consensus.payloads import Checkpoint
 from facechain.node.api.handlers import read_handlers
-from facechain.node.client.witnessing.vote_file import Vote, VoteFile
 from facechain.node.settings.data_dir import DataDir
 from support.chain import ChainBuilder
 from support.commands import failure, output

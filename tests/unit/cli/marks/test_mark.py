@@ -9,8 +9,8 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.cli.marks.mark import mark
+from facechain.client.batch.batch_reader import read_batch
 from facechain.media.watermark.registration_code import watermark_code
-from facechain.node.client.batch.batch_reader import read_batch
 from support.marking import picture
 from support.metadata import source_packet
 from support.portrait import make_portrait, picture_of

@@ -8,7 +8,7 @@ import pytest
 from facechain.cli.errors import UsageError
 from facechain.cli.output_formatting.audit_file import open_audit_file
 from facechain.cli.output_formatting.bulk_audit_lines import COLUMNS
-from facechain.node.client.auditing.image.bulk_audit import Audited
+from facechain.client.auditing.image.bulk_audit import Audited
 
 NAMES = ["first/a,b.png", "first/café;1.png", 'first/"c".png']
 

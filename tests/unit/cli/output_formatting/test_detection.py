@@ -2,8 +2,8 @@
 
 from facechain.cli.output_formatting.detection import DetectedSet
 from facechain.cli.output_formatting.short_texts import SHOWN_MAX
+from facechain.client.detecting import Detected
 from facechain.media.verdict.results import Detection, Finding
-from facechain.node.client.detecting import Detected
 
 
 def test_frequent_remarks_do_not_hide_what_was_not_checked():

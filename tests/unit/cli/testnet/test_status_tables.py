@@ -19,7 +19,7 @@ from facechain.cli.testnet.status_tables import (
     status_tables_for_terminal,
     summary,
 )
-from facechain.node.client.base.responses import NodeStatus
+from facechain.client.base.responses import NodeStatus
 
 MAIN, SIDE = b"\xaa" * 32, b"\xbb" * 32
 

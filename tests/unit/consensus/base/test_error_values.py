@@ -1,6 +1,6 @@
 """Errors keep their expected and actual values, and print them only after a bare subject."""
 
-from facechain.node.client.base.errors import UsageError
+from facechain.client.base.errors import UsageError
 
 
 def test_values_behind_a_sentence_are_kept_but_not_printed():

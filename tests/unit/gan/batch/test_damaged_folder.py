@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
+from facechain.client.batch.batch_reader import read_batch
+from facechain.client.batch.batch_rejection import BatchRejected
 from facechain.media.dataset.seed_store import SeedStore, SeedUse
-from facechain.node.client.batch.batch_reader import read_batch
-from facechain.node.client.batch.batch_rejection import BatchRejected
 from support.cluster_charts import skip_charts
 from support.commands import joined, output
 from support.emptied_folders import contents, empty_unsynced

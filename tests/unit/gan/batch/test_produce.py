@@ -7,6 +7,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
+from facechain.client.batch.batch_reader import read_batch
 from facechain.consensus.image_records import Records
 from facechain.gan.batch.engine import LocalEngine
 from facechain.gan.batch.imagestore import ImageStore
@@ -40,7 +41,6 @@ from facechain.media.watermark.embedding_v1 import embed_v1
 from facechain.media.watermark.interface import BUILT_IN_WATERMARKS
 from facechain.media.watermark.reading import read_whole
 from facechain.media.watermark.registration_code import watermark_code
-from facechain.node.client.batch.batch_reader import read_batch
 from support.marking import marker
 
 SEED = b"\x05" * 32

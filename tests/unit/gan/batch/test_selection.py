@@ -7,6 +7,7 @@ import numpy as np
 import pytest
 from threadpoolctl import threadpool_info, threadpool_limits
 
+from facechain.client.batch.batch_reader import read_batch
 from facechain.gan.batch import image_spool, ray_engine
 from facechain.gan.batch.engine import Candidates
 from facechain.gan.batch.image_spool import open_spool
@@ -19,7 +20,6 @@ from facechain.gan.data.generated_duplicates import unique_images
 from facechain.gan.errors import CheckpointError, FilterError
 from facechain.gan.faces.load_generator import open_any_generator
 from facechain.gan.report.batch_sections import read_images, read_records
-from facechain.node.client.batch.batch_reader import read_batch
 from support.faces import made_faces, write_zip
 from support.onnx_generators import write_generator
 from support.reference_filters import reference_filter

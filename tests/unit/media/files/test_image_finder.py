@@ -11,6 +11,8 @@ from pathlib import Path
 import psutil
 import pytest
 
+from facechain.client import UsageError
+from facechain.client.batch.batch_reader import read_batch
 from facechain.gan.data.ingest_statistics import IngestStatistics
 from facechain.gan.data.list_files import list_files
 from facechain.gan.errors import DatasetError
@@ -18,8 +20,6 @@ from facechain.media.errors import FileRejected
 from facechain.media.files import nested_archives, zip_bomb_limits
 from facechain.media.files.image_finder import each_image, is_folder_or_archive, open_images
 from facechain.media.formats.identification import PNG_SIGNATURE
-from facechain.node.client import UsageError
-from facechain.node.client.batch.batch_reader import read_batch
 
 IMAGE = PNG_SIGNATURE + b"the finder decodes nothing"
 

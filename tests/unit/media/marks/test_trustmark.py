@@ -9,11 +9,11 @@ import pytest
 pytest.importorskip("trustmark", reason="the extra 'trustmark' is not installed")
 
 from facechain.cli.main import run
+from facechain.client.batch.batch_reader import read_batch
 from facechain.media.errors import MarkError
 from facechain.media.watermark.registration_code import watermark_code
 from facechain.media.watermark.trustmark import MODELS, open_trustmarks
 from facechain.media.watermark.trustmark_payload import TRUSTMARK, binding_of
-from facechain.node.client.batch.batch_reader import read_batch
 from support.portrait import make_portrait, picture_of, saved_as_jpeg
 from support.trustmarks import write_models
 

@@ -9,7 +9,7 @@ import pytest
 ROOT = Path(__file__).parents[4]
 SOURCES = [
     path
-    for package in ("cli", "consensus", "gan", "media", "node")
+    for package in ("cli", "client", "consensus", "gan", "media", "node")
     for path in (ROOT / package).rglob("*.py")
     if path.parent != ROOT / "media" / "system"
 ]

@@ -2,8 +2,8 @@ import hashlib
 
 import pytest
 
+from facechain.client.batch.encryption import ENCRYPTED_FILE_BYTES_MAX
 from facechain.node.api.base.limits import OBJECT_BYTES_MAX
-from facechain.node.client.batch.encryption import ENCRYPTED_FILE_BYTES_MAX
 from facechain.node.keys.image_encryption import (
     CHUNK_BYTES,
     MAGIC,

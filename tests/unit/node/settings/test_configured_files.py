@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from facechain.client.base.api_tokens import client_for
 from facechain.media.system import other_users_files
 from facechain.media.system.users import become
-from facechain.node.client.base.api_tokens import client_for
 from facechain.node.settings.configured_files import ConfiguredFiles
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.last_start import note_start

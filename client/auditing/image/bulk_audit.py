@@ -1,0 +1,250 @@
+"""Audits many images and hashes through one client, and yields the results in order.
+
+The work is pipelined: while one group of images is verified, the next group is read in a thread and its
+evidence is fetched in a single request.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncGenerator, Generator, Iterator, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from itertools import islice
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+from facechain.client.base.asyncio_bridge import in_thread
+from facechain.client.base.errors import ClientError, ExitCode
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.base.renamed import old_keywords
+from facechain.consensus.base.short_repr import short_repr
+
+from .audit import Unproven, audit_hash, audit_image
+from .bulk_inputs import ImageFile
+from .image_reading import AuditedImage, read_image, read_small
+from .registration_evidence import PrefetchedVerifier
+
+if TYPE_CHECKING:
+    from facechain.client.auditing.trust.trust_store import TrustStore
+    from facechain.client.base.low_level_client import NodeApi
+
+    from .audit import Audit
+    from .bulk_inputs import AuditInput
+    from .registration_evidence import PrefetchedEvidence
+
+GROUP_MAX: Final = 64
+"""Maximum number of images for which a bulk audit fetches the proofs of registration in one request."""
+
+GROUP_SECONDS: Final = 0.5
+"""Target time for reading one group of images in a bulk audit. After a slower group, the group size is halved."""
+
+GROUP_PIXELS_MAX: Final = 1 << 26
+"""Memory budget, in bytes, of a group of images that are audited together. Files and decoded pixels both count."""
+
+LoadedInput: TypeAlias = AuditedImage | bytes | ClientError
+"""One input of a bulk audit after it was read: a decoded image, a hash, or the error from reading it."""
+
+
+PrefetchedInput: TypeAlias = "tuple[str, LoadedInput, PrefetchedEvidence | None]"
+"""One image or hash of a bulk audit: its display name, what was read, and any proofs fetched in advance."""
+
+
+class ImageProblem(StrEnum):
+    """What is wrong with one image of an audited batch. The members are ordered from most to least serious."""
+
+    NOT_REPRODUCED = "not-reproduced"
+    """The registered model does not produce this image."""
+    INVALID = "invalid"
+    """The node's evidence for this image fails a check."""
+    FOREIGN = "foreign"
+    """The file is not one of this batch's images, although it may be registered elsewhere.
+
+    Any unknown file in `images/` counts as foreign.
+    """
+    CHANGED = "changed"
+    """The file's contents do not match the entry for its path in the author's file list."""
+    ADDED = "added"
+    """The file is not on the author's file list."""
+    UNREADABLE = "unreadable"
+    MISPLACED = "misplaced"
+    """The file contains one of the batch's images, but under the wrong name or in the wrong folder."""
+    RELABELLED = "relabelled"
+    WITHDRAWN = "withdrawn"
+    DISPUTED = "disputed"
+    UNVOUCHED = "unvouched"
+    UNPROVEN = "unproven"
+    """The caller required regeneration, but the image could not be checked that way."""
+    MISSING = "missing"
+
+    @property
+    def result(self) -> Result:
+        """The result of an audit that finds this problem."""
+        return {
+            ImageProblem.MISPLACED: Result.ALTERED,
+            ImageProblem.RELABELLED: Result.ALTERED,
+            ImageProblem.WITHDRAWN: Result.WITHDRAWN,
+            ImageProblem.DISPUTED: Result.DISPUTED,
+            ImageProblem.UNVOUCHED: Result.UNVOUCHED,
+            ImageProblem.UNPROVEN: Result.CANNOT_TELL,
+            ImageProblem.MISSING: Result.NOT_FOUND,
+        }.get(self, Result.FAILED)
+
+
+@short_repr("name", "audit", "problem", "error")
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Audited:
+    """The result for one input of a bulk audit: its `audit`, or the `error` that prevented one."""
+
+    name: str
+    """The input's path or hash, or "image N" if input number N was given as bytes."""
+    audit: Audit | None
+    error: ClientError | None = None
+    """Set if the input cannot be read, or if the node reports a registration that it cannot prove."""
+    problem: ImageProblem | None = None
+    """The most serious problem with this image, when a batch is audited."""
+    network_from_link: bool = False
+    """Whether the network, and therefore the author's name, is known only from a link."""
+    listed_as: tuple[str, ...] = ()
+    """The file names listed next to this hash in a list of checksums. Those files were not read."""
+
+    @property
+    def is_unproven(self) -> bool:
+        """Whether the registration is valid, but regeneration was required and was not possible."""
+        audit = self.audit
+        return bool(audit and not audit.result.exit_code and audit.reproduction and audit.reproduction.error)
+
+    @property
+    def exit_code(self) -> ExitCode:
+        """The exit code that `facechain audit` would return for this input alone."""
+        if self.audit is not None:
+            return ExitCode.UNVOUCHED if self.is_unproven else self.audit.result.exit_code
+        return ExitCode.FAILED if self.error is None else self.error.exit_code
+
+
+@old_keywords(keeper="trust_store")
+async def audit_each(
+    client: NodeApi, asked: Iterator[AuditInput], *, trusted: bytes | None, trust_store: TrustStore | None
+) -> AsyncGenerator[Audited, None]:
+    """Audit each image or hash in `asked`, and yield the results in order.
+
+    A failure of the node raises ClientError instead, since it would affect all the remaining audits.
+    """
+    groups = _Groups(client, asked)
+    ahead = asyncio.ensure_future(groups.next())
+    try:
+        while group := await ahead:
+            ahead = asyncio.ensure_future(groups.next())
+            while group:
+                has_proofs = any(ready for *_, ready in group)
+                own = await trust_store.at(client) if trust_store is not None and has_proofs else None
+                judged = await in_thread(_judge_some, group, PrefetchedVerifier(trusted, trust_store, own))
+                group = group[len(judged) :]
+                for item in judged:
+                    yield await _audit_one(client, item, trusted=trusted, trust_store=trust_store)
+    finally:
+        ahead.cancel()
+        await asyncio.wait([ahead])
+        if not ahead.cancelled():
+            ahead.exception()  # avoids "exception was never retrieved"
+        if isinstance(asked, Generator):
+            asked.close()
+
+
+async def _audit_one(
+    client: NodeApi, item: PrefetchedInput, *, trusted: bytes | None, trust_store: TrustStore | None
+) -> Audited:
+    name, found, ready = item
+    if isinstance(found, ClientError):
+        return Audited(name=name, audit=None, error=found)
+    try:
+        if isinstance(found, bytes):
+            audit = await audit_hash(client, found, trusted=trusted, trust_store=trust_store, ready=ready)
+        else:
+            audit = await audit_image(client, found, trusted=trusted, trust_store=trust_store, ready=ready)
+    except Unproven as error:
+        return Audited(name=name, audit=None, error=error)
+    return Audited(name=name, audit=audit)
+
+
+def _judge_some(group: Sequence[PrefetchedInput], judge: PrefetchedVerifier) -> list[PrefetchedInput]:
+    """Verify the already downloaded proofs of the first images in `group`, and return those images with the results.
+
+    Stop after the first image whose check needs more data from the node, such as the headers of new blocks.
+    The following images probably need the same data, so the caller fetches it before going on.
+    """
+    judged: list[PrefetchedInput] = []
+    for name, found, ready in group:
+        digest = _digest(found)
+        if digest is None or not isinstance(ready, tuple) or not ready:
+            judged.append((name, found, ready))
+            continue
+        about = found.subject if isinstance(found, AuditedImage) else None
+        answer = judge.judge(digest, about, ready)
+        judged.append((name, found, answer or ready))
+        if answer is None:
+            break
+    return judged
+
+
+class _Groups:
+    """Reads the images and hashes of a bulk audit in groups, and fetches each group's proofs in one request."""
+
+    def __init__(self, client: NodeApi, asked: Iterator[AuditInput]) -> None:
+        self._client = client
+        self._asked = asked
+        self._size = 1
+
+    async def next(self) -> list[PrefetchedInput]:
+        """Read the next group of images or hashes to audit, and fetch their proofs. The list is empty at the end.
+
+        Groups grow only while inputs arrive quickly, so that a slow input does not delay earlier results.
+        """
+        started = time.monotonic()
+        items = await in_thread(_read_some, self._asked, self._size)
+        is_quick = time.monotonic() - started < GROUP_SECONDS
+        self._size = min(2 * self._size, GROUP_MAX) if is_quick else max(1, self._size // 2)
+        digests = [_digest(found) for _, found in items]
+        wanted = list(dict.fromkeys(filter(None, digests)))
+        proofs: dict[bytes | None, tuple[bytes, ...] | None] = {}
+        if len(wanted) > 1:
+            proofs = dict(zip(wanted, await self._client.all_evidence(wanted), strict=False))
+        return [
+            (name, found, proofs.get(digest)) for (name, found), digest in zip(items, digests, strict=True)
+        ]
+
+
+def _digest(found: LoadedInput) -> bytes | None:
+    """Return the hash to look up for an input; None if the input could not be read."""
+    if isinstance(found, ClientError):
+        return None
+    return found if isinstance(found, bytes) else found.digest
+
+
+def _read_some(asked: Iterator[AuditInput], count: int) -> list[tuple[str, LoadedInput]]:
+    """Read and decode the next `count` images or hashes to audit. Stop early once they fill `GROUP_PIXELS_MAX` bytes."""
+    from facechain.media.pixels.png_batch_decoder import may_be_plain
+
+    found: list[tuple[str, LoadedInput | ImageFile]] = []
+    bytes_left = GROUP_PIXELS_MAX
+    for item in islice(asked, count):
+        content: LoadedInput | ImageFile
+        try:
+            content = item.read()
+            if isinstance(content, ImageFile) and not may_be_plain(content.data):
+                content = read_image(content.data, item.name)
+        except ClientError as error:
+            content = error
+        found.append((item.name, content))
+        bytes_left -= _bytes_held(content)
+        if bytes_left <= 0:
+            break
+    small = iter(read_small([(name, item.data) for name, item in found if isinstance(item, ImageFile)]))
+    return [(name, next(small) if isinstance(item, ImageFile) else item) for name, item in found]
+
+
+def _bytes_held(item: LoadedInput | ImageFile) -> int:
+    """Return how many bytes of memory an image occupies while it waits to be audited. A hash or an error counts as 0."""
+    if isinstance(item, ImageFile):
+        return len(item.data)
+    return len(item.pixels.rgb) + len(item.data) if isinstance(item, AuditedImage) and item.pixels else 0

@@ -1,0 +1,136 @@
+"""Adds to a batch's provenance what the author states with `--title`, `--model` and `--terms`.
+
+The title goes into the clustering stage, from which `media.dataset.title` reads it back. The terms go into the stage
+of the model. A model is rejected if the images' C2PA manifests name a different one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from facechain.client.base.errors import UsageError
+from facechain.consensus.audit.model_terms import TERMS, joined_terms
+from facechain.consensus.base.steps import Command, Step, StepKind
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.payloads import MAX_STAGE_DETAILS, MAX_VALUE_BYTES
+from facechain.media.dataset.title import TITLE_DETAIL, TITLE_STAGE_NAME, checked_title
+
+from .batch_rejection import BatchRejected
+from .provenance_stages import MODEL_LABEL, STAGES_MAX, StageDraft, mark_terms, model_stage
+
+if TYPE_CHECKING:
+    from facechain.media.marks.generator_model import Model
+
+    from .batch_reader import BatchFolder
+
+
+def with_title(folder: BatchFolder, title: str | None) -> BatchFolder:
+    """Return the batch with this title in place of the folder's own. With None, return it unchanged.
+
+    Raises:
+        UsageError: the title is empty, too long or has control characters.
+        BatchRejected: the batch's clustering stage is already on the chain, or its stages have no room.
+    """
+    if title is None:
+        return folder
+    try:
+        detail = {TITLE_DETAIL: checked_title(title)}
+    except ValueError as error:
+        raise UsageError(str(error)) from error
+    return with_details(folder, detail, option="--title")
+
+
+def with_details(folder: BatchFolder, added: Mapping[str, str], *, option: str) -> BatchFolder:
+    """Return the batch with details added to its clustering stage, which no other batch shares.
+
+    `option` is the command-line option that an error message names.
+    """
+    stages = {stage.label: stage for stage in folder.stages}
+    own = _empty_stage(folder) if folder.clustering is None else stages.get(folder.clustering)
+    if own is not None:
+        details = dict(own.details) | dict(added)
+        stages[own.label] = replace(own, details=tuple(sorted(details.items())))
+        if len(details) <= MAX_STAGE_DETAILS and len(stages) <= STAGES_MAX:
+            return replace(folder, stages=tuple(stages.values()), clustering=own.label)
+    raise BatchRejected(
+        f"cannot add {'a title' if option == '--title' else option} to the stages of {folder.path}",
+        advice=f"leave out {option}",
+    )
+
+
+def _empty_stage(folder: BatchFolder) -> StageDraft:
+    """Return a stage for a batch without clusters. The manifest's hash keeps other batches from sharing it."""
+    label = TITLE_DETAIL
+    while any(stage.label == label for stage in folder.stages):
+        label = f"batch-{label}"
+    return StageDraft(
+        label=label,
+        stage_type=StageType.CLUSTERING,
+        artifact=folder.manifest_hash,
+        inputs=(),
+        name=TITLE_STAGE_NAME,
+        details=(),
+    )
+
+
+def with_model(folder: BatchFolder, model: Model | None) -> BatchFolder:
+    """Return the batch with an added provenance record, which says that `model` generated the images.
+
+    If `model` lacks a version or a weights hash, the missing value is taken from the images' C2PA manifests.
+    If `model` is None, the batch is returned unchanged.
+
+    Raises:
+        BatchRejected: the manifests name another model, or the batch has provenance records of its own.
+    """
+    if model is None:
+        return folder
+    marked = folder.marked_model
+    if marked is not None:
+        model = _completed(model, marked)
+        if model != _completed(marked, model):
+            raise BatchRejected(
+                f"the manifests in {folder.path} specify a different model, version or weights ({marked.label})",
+                advice="leave out --model, or mark the images again",
+            )
+    elif folder.stages:
+        raise BatchRejected(
+            f"{folder.path} has its own stage records",
+            advice="specify the model in those records and leave out --model",
+        )
+    return replace(folder, stages=(model_stage(model),), model=MODEL_LABEL)
+
+
+def _completed(model: Model, other: Model) -> Model:
+    return replace(model, version=model.version or other.version, weights=model.weights or other.weights)
+
+
+def has_fixed_terms(folder: BatchFolder) -> bool:
+    """Return whether the batch is from `facechain produce`, so that no terms can be added to it."""
+    return any(stage.stage_type is StageType.CLUSTERING for stage in folder.stages)
+
+
+def with_terms(folder: BatchFolder, terms: str | None) -> BatchFolder:
+    """Return the batch with `terms` appended to its model's terms of use, or unchanged if `terms` is None.
+
+    Raises:
+        UsageError: the terms are empty, too long or not one line.
+        BatchRejected: the batch is from `facechain produce`, which has also written its terms into its card.
+    """
+    if terms is None:
+        return folder
+    if has_fixed_terms(folder):
+        raise BatchRejected(
+            f"{folder.path} is a produced batch, whose terms are fixed",
+            advice=Step("pass --terms to ", Command("facechain produce"), kind=StepKind.REPEATS),
+        )
+    stages, model = folder.stages, folder.model
+    for label in dict.fromkeys((folder.model, *(label for _, label in folder.models))):
+        own = next((dict(stage.details).get(TERMS) for stage in stages if stage.label == label), None)
+        text = joined_terms(own, terms.strip()) or ""
+        if not (terms.strip() and terms.isprintable() and len(text.encode()) <= MAX_VALUE_BYTES):
+            raise UsageError(f"the terms must be a single line of text, at most {MAX_VALUE_BYTES} bytes long")
+        stages, marked = mark_terms(stages, label, text)
+        model = model or marked
+    return replace(folder, stages=stages, model=model)

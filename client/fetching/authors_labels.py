@@ -1,0 +1,80 @@
+"""Gets the labels that a batch's author has published: from the folder of an earlier run, or else from the node."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from facechain.client.base.asyncio_bridge import in_thread
+from facechain.client.base.errors import ClientError
+from facechain.media.dataset.chain_labels import ChainLabels
+from facechain.media.dataset.layout import PUBLISHED_LABELS_FILE
+from facechain.media.dataset.published_labels import FILE_BYTES_MAX, PublishedLabels, RecordedFile
+from facechain.media.errors import FileRejected
+from facechain.media.files.atomic_write import write_file
+from facechain.media.files.bounded_read import read_file
+
+from .fetch_nodes import FetchNodes, is_gone
+
+if TYPE_CHECKING:
+    from facechain.consensus.audit.batch_evidence import RegisteredBatch
+
+_ASK_AUTHOR: Final = (
+    "use --api to fetch again from the author's node; if you are already using that node, ask the author to run "
+    "`facechain doctor`, which explains how to repair the node"
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AuthorsLabels:
+    """The outcome of looking for a batch's published labels. All fields are empty if it has none."""
+
+    labels: PublishedLabels | None = None
+    warning: str | None = None
+    is_forged: bool = False
+    """Whether the node sent another file than the registered one."""
+    is_missing: bool = False
+    """Whether no node sent the labels, although they were neither withdrawn nor erased."""
+
+
+async def gather_labels(nodes: FetchNodes | None, batch: RegisteredBatch, folder: Path) -> AuthorsLabels:
+    """Check the batch's published labels against the chain, and save their file in `folder` for later audits."""
+    recorded, path = ChainLabels(batch).published, folder / PUBLISHED_LABELS_FILE
+    if recorded is None:
+        return AuthorsLabels()
+    data = await in_thread(_earlier_file, path, recorded)
+    if data is None:
+        if nodes is None:
+            return AuthorsLabels(
+                warning="a proof file does not include the published labels; fetch them from a node"
+            )
+        sent = await nodes.download(recorded.digest, lambda client: client.batch_labels(batch.parts[0].id))
+        if isinstance(sent, ClientError):
+            remark = sent.message if is_gone(sent) else _ASK_AUTHOR
+            return AuthorsLabels(
+                warning=f"this node does not have the published labels ({remark})",
+                is_missing=not is_gone(sent),
+            )
+        if (data := recorded.original(sent)) is None:
+            nodes.on_wrong_file()
+            return AuthorsLabels(is_forged=True)
+    try:
+        labels = await in_thread(PublishedLabels.parse, data, recorded)
+    except FileRejected as error:
+        return AuthorsLabels(warning=f"the published labels were skipped: {error.message}")
+    await in_thread(write_file, path, data)
+    if any(part.erased for part in batch.parts):
+        warning = (
+            f"{path} still contains the labels of erased images. Do not share the folder; the file is kept "
+            "because audits need it"
+        )
+        return AuthorsLabels(labels=labels, warning=warning)
+    return AuthorsLabels(labels=labels)
+
+
+def _earlier_file(path: Path, recorded: RecordedFile) -> bytes | None:
+    with suppress(OSError, FileRejected):
+        return recorded.original(read_file(str(path), FILE_BYTES_MAX + 1)) if path.is_file() else None
+    return None

@@ -1,0 +1,140 @@
+"""Refuses a produced batch that names the wrong model, or that would publish the seed of a private batch.
+
+Both need a node, so `facechain produce` cannot check them while it makes the batch. They guard against the author's
+mistakes, and therefore take the node's word.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from facechain.client.base.asyncio_bridge import in_thread
+from facechain.client.base.errors import ClientError, NotFoundError, UsageError
+from facechain.client.submitting.outbox.seed_uses import (
+    generation_of,
+    last_index,
+    uses_at_node,
+    uses_in_outbox,
+)
+from facechain.client.submitting.outbox.store import shared_outbox
+from facechain.consensus.audit.model_terms import CELEBA_TERMS, image_terms, model_terms
+from facechain.consensus.base.steps import Step, StepKind
+from facechain.consensus.statement import seed_commitment
+from facechain.media.dataset.batch_file import FILE_BYTES_MAX, parse_batch_file
+from facechain.media.dataset.layout import BATCH_FILE
+from facechain.media.dataset.seed_store import SeedStore, SeedUse
+from facechain.media.errors import ExplainedError
+from facechain.node.settings.data_dir import DataDir
+
+from .daily_quota import ASK_SECONDS
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from facechain.client.base.low_level_client import NodeApi
+    from facechain.client.submitting.outbox.store import Draft, Outbox
+    from facechain.consensus.image_records import Records
+
+
+async def check_produced_batch(client: NodeApi, outbox: Outbox, draft: Draft, records: Records) -> None:
+    """Raise `UsageError` if the batch must not be registered."""
+    generation = generation_of(draft)
+    if (seed := _published_seed(draft)) is not None:
+        at_node = await uses_at_node(client, seed_commitment(seed), last_index(records) + 1)
+        await in_thread(_check_seed, outbox, draft, seed, records, at_node, offers_override=True)
+    if generation and draft.model is not None and all(stage.label != draft.model for stage in draft.stages):
+        await _check_model(client, draft.model, generation, is_published=draft.published_model is not None)
+
+
+async def check_planned_batch(client: NodeApi | None, outbox: Outbox, draft: Draft, records: Records) -> None:
+    """Check the seed for a dry run, which writes nothing and works without a node. Raises `UsageError`."""
+    if (seed := _published_seed(draft)) is None:
+        return
+    at_node = []
+    if client is not None:
+        with suppress(ClientError, TimeoutError):
+            async with asyncio.timeout(ASK_SECONDS):
+                at_node = await uses_at_node(client, seed_commitment(seed), last_index(records) + 1)
+    await in_thread(_check_seed, outbox, draft, seed, records, at_node, offers_override=False)
+
+
+def _published_seed(draft: Draft) -> bytes | None:
+    """Return the seed that the batch would publish, if its images were generated from it."""
+    if draft.seed is None or generation_of(draft).get("seed_commitment") != seed_commitment(draft.seed).hex():
+        return None
+    return draft.seed
+
+
+async def _check_model(
+    client: NodeApi, statement: str, generation: Mapping[str, str], *, is_published: bool
+) -> None:
+    stage = None
+    with suppress(NotFoundError):  # the node itself refuses a batch that names an unknown stage
+        stage = (await client.statement(bytes.fromhex(statement))).content.get("payload")
+    if not isinstance(stage, dict) or "artifact" not in stage:
+        return
+    named = f"--model-statement refers to the model {stage.get('name')!r}"
+    weights, used = stage["artifact"], generation.get("checkpoint_sha256")
+    if weights and used and weights != used:
+        raise UsageError(
+            f"{named}, but these images were made by a different generator (SHA-256 {used}, not {weights})",
+            advice=Step(
+                "produce the batch again, either with that model's --generator or without --model-statement",
+                kind=StepKind.REPEATS,
+            ),
+        )
+    if is_published and not weights:
+        raise UsageError(
+            f"{named}, which does not record a hash of its weights, so nobody could check the published model",
+            advice=Step(
+                "produce the batch again without --model-statement, or without --publish-model",
+                kind=StepKind.REPEATS,
+            ),
+        )
+    binding, stated = image_terms(None, generation), model_terms(weights, stage.get("details", {}))
+    if (binding or "").startswith(CELEBA_TERMS) and not (stated or "").startswith(CELEBA_TERMS):
+        raise UsageError(
+            f"{named}, which does not include the terms that apply to these images: {CELEBA_TERMS}",
+            advice=Step("produce the batch again without --model-statement", kind=StepKind.REPEATS),
+        )
+
+
+def _check_seed(
+    outbox: Outbox,
+    draft: Draft,
+    seed: bytes,
+    records: Records,
+    at_node: list[SeedUse],
+    *,
+    offers_override: bool,
+) -> None:
+    submitted = at_node + uses_in_outbox(outbox, seed_commitment(seed), draft.network)
+    seeds = SeedStore(folder=DataDir(root=shared_outbox(outbox.root).parent).seeds)
+    batch = SeedUse.of(generation_of(draft), last_index(records), public=True)
+    revealed = seeds.revealed_by(batch, seed, submitted)
+    if not revealed:
+        return
+    if not batch.first_person and _has_typed_seed(draft):
+        return
+    override = seeds.offer_override(batch, seed, revealed) if offers_override else ""
+    raise UsageError(
+        f"{draft.path} would publish the seed of a private batch, allowing anyone to generate its images",
+        advice=Step(
+            "submit the batch with --private, and do not share its batch.json, which contains the seed",
+            override,
+            kind=StepKind.REPEATS,
+        ),
+    )
+
+
+def _has_typed_seed(draft: Draft) -> bool:
+    """Return whether the batch's folder says that its seed is one such as 7, which was never a secret."""
+    from facechain.client.batch.batch_reader import read_produced_file
+
+    with suppress(ExplainedError, ClientError, OSError):
+        data = read_produced_file(Path(draft.path), BATCH_FILE, FILE_BYTES_MAX)
+        return parse_batch_file(data, BATCH_FILE).content.get("random_seed") is False
+    return False

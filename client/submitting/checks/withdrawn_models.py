@@ -1,0 +1,153 @@
+"""Refuses to register images under a model or training data that was withdrawn.
+
+The outbox remembers the stages that a key has signed, and later batches name them again. If such a stage is
+withdrawn, so is every image that names it, from its first moment and for good. The check guards against the
+author's mistake, and therefore takes the node's word.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from facechain.client.base.errors import ClientError, NotFoundError
+from facechain.client.base.responses import Fields
+from facechain.client.batch.provenance_stages import is_statement_id
+from facechain.client.submitting.outbox.store import drop_command
+from facechain.client.submitting.upkeep.lost_batches import BatchWithdrawn
+from facechain.consensus.audit.revocation import Cause
+from facechain.consensus.base.steps import Command, Step, joined
+from facechain.consensus.enums_and_permissions import Kind, StageType
+
+if TYPE_CHECKING:
+    from facechain.client.base.low_level_client import NodeApi
+    from facechain.client.batch.provenance_stages import StageDraft
+    from facechain.client.submitting.outbox.store import Draft, Outbox
+
+_CAUSES: Final = frozenset({Cause.MODEL_WITHDRAWN, Cause.DATA_WITHDRAWN})
+_NAMES: Final = {StageType.TRAINING.label: "the model", StageType.DATASET.label: "the training data"}
+
+
+class ModelWithdrawnError(BatchWithdrawn):
+    """Images are not registered, because their model or its training data was withdrawn."""
+
+
+def named_stages(draft: Draft) -> list[str]:
+    """Return the labels or ids of the stages that the headers of a batch's parts name."""
+    named = (
+        *(model or draft.model for _, model in draft.models or ((0, None),)),
+        draft.clustering,
+        draft.filter,
+    )
+    return [name for name in named if name is not None]
+
+
+def known_stages(
+    outbox: Outbox, network: bytes, author: bytes, stages: Sequence[StageDraft]
+) -> dict[str, bytes]:
+    """Return by label the ids of those `stages` that `author` has submitted before, and would not sign again."""
+    ids: dict[str, bytes] = {}
+    for stage in stages:
+        with suppress(KeyError):  # it builds on a stage that is new
+            if known := outbox.stage_id(network, author, stage.payload(ids).encode()):
+                ids[stage.label] = known
+    return ids
+
+
+async def check_models(
+    client: NodeApi,
+    stages: Sequence[StageDraft],
+    ids: Mapping[str, bytes],
+    named: Iterable[str],
+    data_dir: Path | None = None,
+) -> None:
+    """Raise `ModelWithdrawnError` if an audit would report images that name these stages as withdrawn.
+
+    `named` has labels of `stages`, or ids. `ids` gives the id of each of `stages` that would be reused.
+    The advised commands name `data_dir`.
+    """
+    inputs = {stage.label: stage.inputs for stage in stages}
+    waiting, seen = list(named), set[str]()
+    withdrawn: dict[bytes, Fields] = {}
+    while waiting:
+        if (name := waiting.pop()) in seen:
+            continue
+        seen.add(name)
+        known = bytes.fromhex(name) if is_statement_id(name) else ids.get(name)
+        if known is None or (provenance := await _fetch_provenance(client, known)) is None:
+            waiting += inputs.get(name, ())
+        else:
+            withdrawn |= {step.hash("id"): step for step in _withdrawn_steps(provenance)}
+    if withdrawn:
+        reasons = [await _describe(client, step) for step in withdrawn.values()]
+        raise ModelWithdrawnError(
+            f"{', and '.join(reasons)}; new images would be withdrawn too",
+            advice=_advice(list(withdrawn), data_dir, are_own=withdrawn.keys() <= set(ids.values())),
+        )
+
+
+async def check_planned_model(
+    client: NodeApi, outbox: Outbox, author: bytes, stages: Sequence[StageDraft], model: str | None
+) -> None:
+    """Raise `ModelWithdrawnError` before a batch is generated, if it would be refused afterwards.
+
+    `model` is a label of `stages`, or an id. If the node does not answer, the batch may be made, since it is
+    checked again before it is signed.
+    """
+    if model is None:
+        return
+    try:
+        ids = known_stages(outbox, (await client.status()).network_id, author, stages)
+        await check_models(client, stages, ids, [model], outbox.data_dir)
+    except ModelWithdrawnError:
+        raise
+    except ClientError:
+        return
+
+
+async def _fetch_provenance(client: NodeApi, stage: bytes) -> Fields | None:
+    """Return what the node says about a stage and those that it builds on, or None if it is in no block."""
+    try:
+        return Fields.of("provenance", await client.get(f"/v1/stages/{stage.hex()}/trail"))
+    except NotFoundError:
+        return None
+
+
+def _withdrawn_steps(provenance: Fields) -> list[Fields]:
+    """Return the withdrawn models and training data that count against the stage at which `provenance` starts."""
+    if provenance.is_null("reasons") or not any(
+        item.text("cause") in _CAUSES for item in provenance.objects("reasons")
+    ):
+        return []
+    steps = provenance.objects("steps")
+    # An anonymised photograph names the batch of its stand-ins, but audits do not follow that input.
+    if any(
+        step.hash("id") == provenance.hash("id") and step.text("kind") != Kind.STAGE.label for step in steps
+    ):
+        return []
+    return [step for step in steps if step.flag("retracted") and step.text("step") in _NAMES]
+
+
+async def _describe(client: NodeApi, step: Fields) -> str:
+    """Say which stage was withdrawn, by whom and why. A stage's own withdrawal is the first of its reasons."""
+    provenance = await _fetch_provenance(client, step.hash("id"))
+    texts = () if provenance is None else (item.text("text") for item in provenance.objects("reasons"))
+    how = next(iter(texts), "it was withdrawn")
+    return f"{_NAMES[step.text('step')]} {step.text('name')!r} (stage {step.hash('id').hex()}) cannot be used, because {how}"
+
+
+def _advice(withdrawn: Sequence[bytes], data_dir: Path | None, *, are_own: bool) -> str:
+    listed = " ".join(stage.hex() for stage in withdrawn)
+    if not are_own:
+        return Step(
+            "make the batch again with a different --model-statement or without one, or ask the "
+            "administrators to run ",
+            Command(f"facechain reinstate {listed}"),
+        )
+    return Step(
+        "use another model, or ask the administrators to reinstate the stage. If the model may still be used, run ",
+        joined(" and ", *(drop_command(stage.hex(), data_dir) for stage in withdrawn)),
+        " and then try again, which will register the model afresh",
+    )

@@ -1,0 +1,326 @@
+"""Delivers a batch from the outbox to a node: its statements, its files, the wait for blocks, and the receipt.
+
+These are the steps 5 to 8 of `Submitter.send`. A resumed batch and a marking client's batch begin here. Every step
+can be repeated, so an interrupted delivery is continued by running it again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from facechain.client.base.asyncio_bridge import in_thread
+from facechain.client.base.errors import CheckFailedError, ClientError, RefusedError, UnreachableError
+from facechain.client.base.final_blocks import FinalBlocksLost
+from facechain.client.base.links import batch_link
+from facechain.client.base.node_requests import NodeRefused, persistent_for
+from facechain.client.submitting.checks.daily_quota import quota_warnings
+from facechain.client.submitting.checks.fixed_details import (
+    TitleFixedError,
+    author_name,
+    check_registered_title,
+)
+from facechain.client.submitting.outbox.store import RESUME_COMMAND
+from facechain.client.submitting.publication import (
+    OLD_NODE_PUBLISHES,
+    already_public_warnings,
+    predates_erasure,
+)
+from facechain.client.submitting.removals.shared_images import removed_images
+from facechain.client.submitting.upkeep.lost_batches import BatchWithdrawn
+from facechain.consensus.base.renamed import old_keywords
+from facechain.consensus.base.steps import Plan, Step, StepKind
+from facechain.consensus.statement import group_id
+from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.dataset.folder_listing import counted_images
+
+from .batch_parts import registered_parts
+from .batch_splitting import Part
+from .batch_upload import BatchUpload
+from .folder_registration import note_registration
+from .key_rotation_lookup import NO_ROLE, advice_without_role
+from .predecessor import UnknownPredecessorError, with_predecessor
+from .prepared_batch import PreparedBatch, prepare_batch
+from .receipts import SubmissionReceipt
+from .reuse import more_public_batch, reusable
+from .statement_sender import StatementSender
+
+if TYPE_CHECKING:
+    from facechain.client.base.low_level_client import NodeApi
+    from facechain.client.batch.batch_reader import BatchFolder
+    from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.consensus.params import Genesis
+
+POLL_SECONDS: Final = 0.25
+
+OLDER_GROUP: Final = (
+    "the batch's id resolves to an earlier registration of the same images, so use the link to fetch or "
+    "audit this registration"
+)
+
+KEPT_NOTE: Final = "the batch is kept in the outbox"
+RESUME_ADVICE: Final = Step("to send it, run ", RESUME_COMMAND, kind=StepKind.RESUMES)
+
+pause = asyncio.sleep
+"""The sleep function used between polls, which tests replace."""
+
+Progress = Callable[[str, int, int], None]
+"""A progress callback, called with the step's name, the count done and the total."""
+
+
+class BatchDelivery:
+    """Sends one batch of images to a node and tracks its progress. The batch is already saved on disk (the outbox)."""
+
+    # `run` sets these for subclasses, once the node has answered.
+    draft: Draft
+    genesis: Genesis
+    parts: tuple[Part, ...]
+
+    @old_keywords(group="batch")
+    def __init__(
+        self,
+        client: NodeApi,
+        outbox: Outbox,
+        batch: OutboxBatch,
+        *,
+        open_key: Callable[[], LedgerKey],
+        timeout_seconds: float,
+        folder: BatchFolder | None = None,
+        with_objects: bool | None = None,
+        on_progress: Progress = lambda *_: None,
+        lineage: Sequence[bytes] = (),
+        on_warning: Callable[[str], object] = lambda _: None,
+    ) -> None:
+        """Prepare to send `batch`, which is stored in the outbox.
+
+        `folder` is the batch's images if they are already loaded; otherwise they are read from disk again for
+        the upload. `with_objects` says whether to upload the image files; None keeps the choice of the
+        last submission. `lineage` is a public key followed by the keys that were rotated to it. If the
+        batch's author is among them, the first of them signs, and statements by any of them are reused.
+        """
+        self._client = persistent_for(client, timeout_seconds)
+        self._outbox = outbox
+        self._saved = batch
+        self._open_key = open_key
+        self._timeout_seconds = timeout_seconds
+        self._folder = folder
+        self._upload = with_objects
+        self._on_progress = on_progress
+        self._lineage = lineage
+        self._on_warning = on_warning
+        self.receipt: SubmissionReceipt | None = None
+        """The status of each of the batch's statements so far; None until they are being sent."""
+
+    async def run(self, *, wait: int) -> SubmissionReceipt:
+        """Send the batch's statements and image files to the node, and return the receipt.
+
+        Return only once every statement that registers images has `wait` confirmations.
+
+        Raises:
+            ClientError: the node is unreachable or refuses, or the timeout expired. The attribute `receipt`
+                then says which statements are missing.
+        """
+        batch, warnings = await self._check(
+            await prepare_batch(self._client, self._outbox, self._saved, self._lineage)
+        )
+        self.draft, self.genesis, self.parts = batch.draft, batch.genesis, batch.parts
+        sender = StatementSender(self._client, batch, self._open_key, self._timeout_seconds, pause)
+        sender.progress.warnings += warnings
+        upload = BatchUpload(
+            client=self._client,
+            batch=batch,
+            progress=sender.progress,
+            folder=self._folder,
+            upload=self._upload,
+            author=sender.signing_key,
+            on_progress=self._on_progress,
+        )
+        self.receipt, is_finished = _receipt_of(upload), False
+        try:
+            await self._send_statements(sender)  # 5. sign, save and send each statement
+            await self._upload_and_wait(sender, upload, wait)  # 6. upload, and 7. wait
+            is_finished = True
+        finally:
+            self.receipt = await in_thread(_save_receipt, upload, is_finished=is_finished)  # 8. receipt
+        if batch.draft.is_encrypted and upload.result.failed:
+            if isinstance(failure := upload.result.failure(), UnreachableError):
+                raise failure
+            raise RefusedError(
+                f"{upload.result.failed} of the encrypted files were not uploaded, so viewers cannot open "
+                f"them: {upload.result.skipped}"
+            )
+        return self.receipt
+
+    async def _check(self, batch: PreparedBatch) -> tuple[PreparedBatch, list[str]]:
+        """Make the checks that need the node. Return the batch with its version number, and the receipt's warnings."""
+        client, keys, parts = self._client, batch.keys, batch.parts
+        warnings = await self._privacy_warnings(batch)
+        try:
+            draft, about_predecessor = await with_predecessor(client, self._outbox, batch.draft, keys[0])
+        except UnknownPredecessorError:
+            if not self._saved.is_signed:
+                raise
+            draft, about_predecessor = batch.draft, ()
+        if draft != batch.draft and not self._saved.is_signed:
+            await in_thread(self._saved.keep_draft, draft)
+            batch = replace(batch, draft=draft)
+        draft = batch.draft
+        if draft.title is not None and not (batch.was_signed or batch.was_complete):
+            for part in parts:  # a title must not be published if a registration without it would be reused
+                for other in (await reusable(client, keys, draft, parts, part))[:1]:
+                    await check_registered_title(client, draft, other)
+        if not (batch.was_complete or draft.is_from_marking_client):  # its images just wait for the next day
+            for warning in await quota_warnings(client, keys, draft, parts, batch.genesis.params):
+                self._on_warning(warning)
+        return batch, [*warnings, *about_predecessor]
+
+    async def _privacy_warnings(self, batch: PreparedBatch) -> list[str]:
+        """Warn if more is public than the author chose. Name the files if they are loaded, and otherwise the batch."""
+        client, chosen = self._client, batch.draft.publication
+        if chosen is Publication.PUBLISHED:
+            return []
+        warnings = [] if self._folder is None else await already_public_warnings(client, self._folder, chosen)
+        warnings = warnings or await more_public_batch(client, batch.keys, batch.draft, batch.parts)
+        if chosen is Publication.UNPUBLISHED and predates_erasure(await client.status()):
+            warnings.append(OLD_NODE_PUBLISHES)
+        return warnings
+
+    async def _send_statements(self, sender: StatementSender) -> None:
+        """Send what the node lacks, and then ask for the batch's link and its author's name, which may fail."""
+        client, batch, progress = self._client, sender.batch, sender.progress
+        progress.link = None
+        try:
+            await sender.send_all(self._on_progress)
+        except NodeRefused as error:
+            if error.code == NO_ROLE:
+                error.message = f"{NO_ROLE}: the key does not have the producer or submitter role"
+                error.advice = await advice_without_role(client, batch.keys[0])
+            raise
+        for index, removed in progress.removed.items():
+            progress.warnings += removed.warnings(batch.parts[index].payload.records, self._folder)
+        name = None if self.receipt is None else self.receipt.batch
+        if name is None or batch.draft.is_from_marking_client:  # nobody reads its receipts
+            return
+        with suppress(ClientError):
+            own = tuple(item.id for item in progress.parts if item.id)
+            oldest = () if name in own else await registered_parts(client, name)
+            if oldest and oldest != own:
+                progress.warnings.append(OLDER_GROUP)
+                name = own[0]
+            progress.link = await batch_link(client, name)
+        if batch.draft.title is not None:
+            progress.author_name = await author_name(client, progress.author)
+
+    async def _upload_and_wait(self, sender: StatementSender, upload: BatchUpload, wait: int) -> None:
+        """Upload the batch's files while waiting for confirmations.
+
+        If the wait fails with a ClientError, the upload is still finished before the error is raised.
+        """
+        sending = asyncio.create_task(upload.run())
+        try:
+            await self._wait(sender, wait)
+        except ClientError:
+            await sending
+            raise
+        except BaseException:
+            sending.cancel()
+            await asyncio.wait([sending])
+            raise
+        await sending
+        if wait and not upload.result.is_line_down:  # a withdrawal may have been mined meanwhile
+            for index, item in enumerate(sender.progress.parts):
+                sender.progress.removed[index] = await removed_images(self._client, item.id or b"")
+
+    async def _wait(self, sender: StatementSender, wait: int) -> None:
+        """Poll until the batch's images have `wait` confirmations. Resend any statement that the node loses."""
+        while (done := min(item.confirmations for item in sender.progress.parts)) < wait:
+            self._on_progress("wait", done, wait)
+            if not await sender.pause_in_time(POLL_SECONDS):
+                raise CheckFailedError(
+                    f"the batch has only {done} of {wait} confirmations after {self._timeout_seconds:g} s",
+                    advice=Step(
+                        "the node still has the batch; run the same command again to keep waiting",
+                        kind=StepKind.REPEATS,
+                    ),
+                ).with_values(
+                    expected=f"{wait} confirmations within {self._timeout_seconds:g} s",
+                    got=f"{done}, {self.receipt and self.receipt.level}",
+                )
+            if not await sender.is_all_held():
+                await self._send_statements(sender)
+        if wait:
+            self._on_progress("wait", wait, wait)
+
+
+def _save_receipt(upload: BatchUpload, *, is_finished: bool) -> SubmissionReceipt:
+    """Save the receipt in the outbox, name the registration in the batch's folder, and return the receipt."""
+    batch, receipt = upload.batch, _receipt_of(upload)
+    if is_finished:
+        receipt = replace(receipt, warnings=(*receipt.warnings, *_new_link_warnings(batch, receipt)))
+    former = {"former_link": batch.given_link} if batch.given_link and not is_finished else {}
+    batch.saved.keep_receipt(receipt.to_json() | former)
+    folder = batch.draft.folder if upload.folder is None else upload.folder.path
+    warnings = [] if folder is None else note_registration(folder, batch.saved, receipt, batch.genesis.name)
+    return replace(receipt, warnings=(*receipt.warnings, *warnings))
+
+
+def _new_link_warnings(batch: PreparedBatch, receipt: SubmissionReceipt) -> list[str]:
+    old = batch.given_link
+    if old is None or receipt.batch is None or batch.draft.is_from_marking_client:
+        return []
+    if any(name and name.hex() in old for name in (receipt.batch, receipt.parts[0].id)):
+        return []
+    warning = (
+        f"the batch from {batch.draft.source} had to be signed again, so its link has changed: {old} no "
+        f"longer works, and the new link is {receipt.link or receipt.batch.hex()}"
+    )
+    return [warning]
+
+
+def _receipt_of(upload: BatchUpload) -> SubmissionReceipt:
+    """Return the receipt so far. Its statements' progress is shared with the delivery, and so stays current."""
+    draft, progress, folder = upload.batch.draft, upload.progress, upload.folder
+    return SubmissionReceipt(
+        network=upload.batch.genesis.network_id,
+        author=progress.author,
+        group=group_id(part.records_root for part in upload.batch.parts),
+        images=sum(item.images for item in progress.parts),
+        stages=progress.stages,
+        parts=progress.parts,
+        objects=upload.result.to_json(),
+        left_out=() if folder is None else folder.omitted,
+        warnings=(*(() if folder is None else folder.warnings), *dict.fromkeys(progress.warnings)),
+        title=draft.title,
+        author_name=progress.author_name,
+        publication="encrypted" if draft.is_encrypted else draft.publication.value,
+        can_regenerate=draft.can_regenerate,
+        link=None if progress.link is None else str(progress.link),
+        link_with_mirrors=None if progress.link is None else progress.link.with_mirrors,
+        terms=draft.terms,
+        model_file=None if (model := draft.published_model) is None else model.name,
+        folder=None if upload.listed is None else upload.listed.summary,
+        registered=() if folder is None else counted_images(folder.image_groups),
+        likely_mistakes=() if folder is None else folder.likely_mistakes,
+        has_earlier_model=draft.has_earlier_model,
+        replaces=draft.replaces,
+        is_version=bool(draft.version_key),
+        withdrawn=sum(len(item.withdrawn) for item in progress.removed.values()),
+        erased=sum(len(item.erased) for item in progress.removed.values()),
+    )
+
+
+def add_resume_advice(error: ClientError) -> ClientError:
+    """Note on an error that the batch is still saved on disk. If no other step must come first, advise resuming."""
+    if not isinstance(error, BatchWithdrawn | TitleFixedError | UnknownPredecessorError):
+        error.is_batch_kept = True
+        error.add_note(KEPT_NOTE)
+        error.advice = error.advice or RESUME_ADVICE
+    if isinstance(error, FinalBlocksLost):  # only resuming sends the lost batches before this one
+        error.advice = Plan(
+            *(step for step in error.steps if not step.kind & (StepKind.REPEATS | StepKind.RESUMES))
+        )
+    return error

@@ -1,0 +1,509 @@
+"""Detects an author's likely mistakes before a batch is signed, because a registration cannot be undone.
+
+Nothing here refuses a batch. At a terminal, the command asks the user to confirm, and a script gets the
+warnings. These checks only guard against the author's own mistakes. They therefore trust the node's answers,
+and are skipped if the node does not answer.
+"""
+
+from __future__ import annotations
+
+import glob
+import posixpath
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import PurePath
+from typing import TYPE_CHECKING, Final
+
+from facechain.client.base.asyncio_bridge import in_thread
+from facechain.client.base.attachment_download import download_list
+from facechain.client.base.errors import CheckFailedError, ClientError
+from facechain.client.base.links import batch_link
+from facechain.client.base.versions import newer_version
+from facechain.client.batch.apply_privacy_level import disclosure_warnings
+from facechain.client.batch.published_folder import matching_names
+from facechain.client.batch.stated_details import has_fixed_terms
+from facechain.client.submitting.checks.earlier_claims import still_claimed
+from facechain.client.submitting.checks.erased_pixels import erased_pixel_warnings
+from facechain.client.submitting.outbox.archive import with_archived
+from facechain.client.submitting.upkeep.lost_batches import is_wholly_withdrawn
+from facechain.consensus.audit.model_terms import TERMS
+from facechain.consensus.audit.privacy_claims import COMPARISON, UNRELIABLE, UNRELIABLE_COMPARISON
+from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.built_in_generators import is_provable
+from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
+from facechain.media.dataset.file_list import FileList, ListedFile, shard_holding
+from facechain.media.dataset.folder_listing import counted_images
+from facechain.media.dataset.image_groups import (
+    GROUPS_ASKED_ABOUT_MAX,
+    ImageGroup,
+    counted_patterns,
+    describe_groups,
+    group_images,
+)
+from facechain.media.dataset.title import safe_title, title_in
+from facechain.media.errors import FileRejected
+from facechain.media.files.image_finder import join_names
+from facechain.media.files.listed_paths import paths_matching
+
+from .batch_parts import all_parts, stage_details
+from .planning import draft_batch
+from .predecessor import find_predecessor
+
+if TYPE_CHECKING:
+    from facechain.client.base.low_level_client import NodeApi
+    from facechain.client.batch.batch_reader import BatchFolder
+    from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
+
+    from .request import SubmitRequest
+
+IMAGES_LOOKED_UP: Final = 5
+"""How many images of a folder are looked up, to find out whether its author has published it before."""
+REPACKED_GROWTH_MAX: Final = 2
+"""How much larger than their room in an earlier shard images may be, since it was compressed or lacked some of them."""
+PATTERNS_MAX: Final = 8
+"""The maximum number of patterns in a suggested command."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LikelyMistake:
+    """A property of a batch that its author probably did not intend."""
+
+    warning: str
+    options: tuple[tuple[str, str | None], ...] = ()
+    """The options of `submit`, with their values, that follow from an earlier version of the batch."""
+    is_asked_about: bool = True
+    """Whether the user is asked to confirm. Otherwise the warning only informs."""
+    is_about_privacy: bool = False
+    """Whether something private would become public. The user is then asked even if the output goes to a file."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _EarlierVersion:
+    """What the node says about the batch that a submission replaces. Texts that it does not state are empty."""
+
+    first_part: bytes
+    details: Sequence[tuple[str, str]]
+    """The details of its clustering stage."""
+    terms: str
+    publication: Publication | None = None
+
+    def dropped(self, *, has_title: bool, has_terms: bool, takes_terms: bool = True) -> list[LikelyMistake]:
+        """Return warnings if this earlier version has a title or terms that the new version lacks.
+
+        If `takes_terms` is set, the warning about the terms suggests `--terms`.
+        """
+        found, title = [], safe_title(title_in(self.details) or "")
+        if title and not has_title:
+            warning = f'the earlier version has the title "{title}", but this one has none'
+            found.append(LikelyMistake(warning=warning, options=(("--title", title),)))
+        if self.terms and not has_terms:
+            warning = f'the earlier version has the terms "{self.terms}", but this one has none'
+            options = (("--terms", self.terms),) if takes_terms else ()
+            found.append(LikelyMistake(warning=warning, options=options))
+        return found
+
+
+async def likely_mistakes(
+    client: NodeApi, outbox: Outbox, folder: BatchFolder, request: SubmitRequest
+) -> list[LikelyMistake]:
+    """Return the likely mistakes of a batch that is about to be signed. One that is signed already has none."""
+    # Both look at the folder as it was read, because the draft adds stages.
+    takes_terms, found = not has_fixed_terms(folder), _known_origin(folder)
+    folder, draft = await in_thread(draft_batch, folder, request)
+    erased: list[str] = []
+    with suppress(ClientError):
+        erased = await erased_pixel_warnings(client, outbox, folder, draft)
+    disclosures = [*_published_positions(folder, draft), *_unreliable_filter(folder)]
+    needs_all_checks = bool(erased or folder.image_groups or draft.replaces)
+    if not (needs_all_checks or disclosures):
+        return []
+    saved = await in_thread(_signed_batches, outbox, draft)
+    same = [earlier for _, earlier in saved if _is_same(draft, earlier)]
+    repeated = [earlier for earlier in same if _shows_as_much(earlier, draft)]
+    of_files = [*(LikelyMistake(warning=warning) for warning in erased), *disclosures]
+    if repeated:  # another key does sign anew
+        return [] if any(earlier.author == draft.author for earlier in repeated) else of_files
+    if not needs_all_checks:
+        return disclosures
+    found += of_files
+    if draft.replaces is not None:
+        found += await _privacy_mistakes(
+            client, outbox, draft.replaces, draft.publication, is_uploaded=draft.with_objects
+        )
+    elif (
+        folder.image_groups and (before := await in_thread(_most_public_of_folder, folder, saved)) is not None
+    ):
+        found += _more_public(None, before, draft.publication, is_uploaded=draft.with_objects)
+    if same:
+        return found
+    with suppress(ClientError):
+        if draft.replaces is not None:
+            found += await _dropped_from_predecessor(
+                client, outbox, folder, draft, request.node_options, takes_terms=takes_terms
+            )
+        elif link := await _earlier_link(client, folder, draft, saved):
+            warning = (
+                f"this folder was published before, as {link}. Without --replaces, that link will not point "
+                "readers to this batch, and withdrawing the earlier batch will withdraw the images they "
+                "share from both"
+            )
+            found.append(LikelyMistake(warning=warning, options=(("--replaces", link),)))
+    is_advised = any(name == "--attach" for mistake in found for name, _ in mistake.options)
+    if is_advised or len(folder.image_groups) <= 1:
+        return found
+    if request.attach or request.register:
+        return [*await in_thread(_names_found_elsewhere, folder, request.register), *found]
+    return [await in_thread(_unlike_groups, folder), *found]
+
+
+async def planned_version_mistakes(
+    client: NodeApi,
+    outbox: Outbox,
+    replaces: bytes,
+    *,
+    has_title: bool,
+    has_terms: bool,
+    is_public: bool = False,
+) -> list[LikelyMistake]:
+    """Warn if a planned version would lose its predecessor's title, terms or privacy.
+
+    Use this before the images are generated. `likely_mistakes` gives the same warnings afterwards.
+    """
+    planned = Publication.PUBLISHED if is_public else Publication.PRIVATE
+    found = await _privacy_mistakes(client, outbox, replaces, planned, is_uploaded=False)
+    with suppress(ClientError):
+        earlier = await _earlier_version(client, outbox, replaces)
+        found += earlier.dropped(has_title=has_title, has_terms=has_terms)
+    # `produce` has no option --unpublished.
+    return [replace(item, options=()) if ("--unpublished", None) in item.options else item for item in found]
+
+
+def with_warnings(folder: BatchFolder, mistakes: Sequence[LikelyMistake]) -> BatchFolder:
+    """Return the batch with the warnings of these mistakes, to be shown in its plan and its receipt."""
+    return replace(folder, likely_mistakes=tuple(mistake.warning for mistake in mistakes))
+
+
+def _signed_batches(outbox: Outbox, draft: Draft) -> list[tuple[OutboxBatch, Draft]]:
+    """Return the outbox's signed batches for the draft's network, oldest first."""
+    found = []
+    for batch in outbox.batches():
+        with suppress(CheckFailedError, OSError):
+            if batch.is_signed and draft.network in {None, (earlier := batch.draft()).network}:
+                found.append((batch, earlier))
+    return found
+
+
+def _is_same(draft: Draft, earlier: Draft) -> bool:
+    """Return whether submitting the draft only repeats an earlier submission."""
+    if (draft.manifest_hash, draft.file_list) != (earlier.manifest_hash, earlier.file_list):
+        return False
+    return draft.replaces == earlier.replaces
+
+
+def _shows_as_much(earlier: Draft, draft: Draft) -> bool:
+    return (
+        earlier.publication.openness >= draft.publication.openness
+        and earlier.with_objects >= draft.with_objects
+    )
+
+
+def _described(groups: Sequence[ImageGroup]) -> str:
+    return describe_groups(counted_images(groups), GROUPS_ASKED_ABOUT_MAX)
+
+
+def _unlike_groups(folder: BatchFolder) -> LikelyMistake:
+    """Return the warning that a folder has dissimilar groups of images. Only its author knows which are faces."""
+    step = "To register only some of the images and attach the others, use --register PATTERN"
+    if folder.file_list is None:
+        step = "If some images are not AI-generated, leave them out of the batch"
+    return LikelyMistake(
+        warning="the folder contains dissimilar groups of images, all of which are registered as AI-generated: "
+        f"{_described(folder.image_groups)}. {step}"
+    )
+
+
+def _published_positions(folder: BatchFolder, draft: Draft) -> list[LikelyMistake]:
+    """Return a warning if nodes would publish files with a GPS position.
+
+    Prompts and workflows are not asked about, because their authors often publish them on purpose.
+    """
+    if not (folder.disclosures and draft.with_objects and draft.publication is Publication.PUBLISHED):
+        return []
+    from facechain.media.marks.facts.sensitive_metadata import POSITIONS
+
+    return [LikelyMistake(warning=warning) for warning in disclosure_warnings(folder, POSITIONS)]
+
+
+def _unreliable_filter(folder: BatchFolder) -> list[LikelyMistake]:
+    """Warn if the batch's release filter recorded that it could have missed copies of real faces."""
+    is_unreliable = any(
+        stage.label == folder.filter and (COMPARISON, UNRELIABLE) in stage.details for stage in folder.stages
+    )
+    return [LikelyMistake(warning=UNRELIABLE_COMPARISON)] if is_unreliable else []
+
+
+def _known_origin(folder: BatchFolder) -> list[LikelyMistake]:
+    """Return the warnings about images that facechain itself has written."""
+    found = []
+    if folder.crop_folders:
+        warning = (
+            f"{join_names(folder.crop_folders)} came from `facechain crop`, so those images show real people"
+        )
+        found.append(LikelyMistake(warning=warning, is_about_privacy=True))
+    has_portraits = any(
+        stage.label == folder.model and is_provable(stage.artifact) for stage in folder.stages
+    )
+    if has_portraits and folder.image_groups:
+        warning = (
+            "these portraits are registered without their seed. To be able to prove that they are "
+            "synthetic, make them with `facechain produce`"
+        )
+        found.append(LikelyMistake(warning=warning, is_asked_about=False))
+    return found
+
+
+def _more_public(
+    earlier: Publication | None, saved: Draft | None, planned: Publication, *, is_uploaded: bool
+) -> list[LikelyMistake]:
+    """Warn of a version that shows more than its predecessor, as the node describes that or the outbox has `saved` it."""
+    earlier = earlier if saved is None else saved.publication
+    if earlier is not None and planned.openness > earlier.openness:
+        is_encrypted = saved is not None and saved.is_encrypted
+        was, option = ("encrypted", "--encrypt") if is_encrypted else (earlier.value, f"--{earlier.value}")
+        warning = f"the earlier version is {was}, but this one is {planned.value}, which makes it more public"
+    elif saved is not None and not saved.with_objects and is_uploaded and planned is Publication.PUBLISHED:
+        option = "--no-objects"
+        warning = (
+            "the earlier version's files were kept off the node, but this version uploads them, which makes "
+            "it more public"
+        )
+    else:
+        return []
+    return [
+        LikelyMistake(
+            warning=f"{warning}. To prevent this, pass {option}",
+            options=((option, None),),
+            is_about_privacy=True,
+        )
+    ]
+
+
+def _is_from(folder: BatchFolder, draft: Draft) -> bool:
+    return draft.folder is not None and draft.folder.resolve() == folder.path.resolve()
+
+
+def _most_public_of_folder(folder: BatchFolder, saved: Sequence[tuple[OutboxBatch, Draft]]) -> Draft | None:
+    """Return the most public batch that was signed from this folder, and shares an image with it."""
+    drafts = []
+    for batch, earlier in saved:
+        with suppress(CheckFailedError, OSError):
+            is_here = _is_from(folder, earlier)
+            if is_here and not set(batch.records().pixel_hashes()).isdisjoint(folder.records.pixel_hashes()):
+                drafts.append(earlier)
+    return max(drafts, key=lambda draft: (draft.publication.openness, draft.with_objects), default=None)
+
+
+def _saved_draft(outbox: Outbox, batch: bytes) -> Draft | None:
+    """Return the draft from which this author submitted a batch, given the id of the batch or of a part."""
+    for saved in with_archived(outbox):
+        with suppress(CheckFailedError, OSError):
+            if batch.hex() in {saved.batch_id(), *(saved.receipt() or {}).get("batches", ())}:
+                return saved.draft()
+    return None
+
+
+async def _privacy_mistakes(
+    client: NodeApi, outbox: Outbox, replaces: bytes, planned: Publication, *, is_uploaded: bool
+) -> list[LikelyMistake]:
+    saved, earlier = await in_thread(_saved_draft, outbox, replaces), None
+    if saved is None:
+        with suppress(ClientError):
+            earlier = (await _earlier_version(client, outbox, replaces)).publication
+    return _more_public(earlier, saved, planned, is_uploaded=is_uploaded)
+
+
+def _names_found_elsewhere(folder: BatchFolder, register: Sequence[str]) -> list[LikelyMistake]:
+    """Warn of each `register` pattern without wildcards that also matches dissimilar images in subfolders.
+
+    For example, `faces` also matches `real/faces`.
+    """
+    found = []
+    for pattern in (pattern for pattern in register if glob.escape(pattern) == pattern):
+        paths = paths_matching(folder.names, pattern)
+        if all(PurePath(path).is_relative_to(pattern) for path in paths):
+            continue
+        groups = group_images(paths)
+        if len({group.words for group in groups}) > 1:
+            warning = (
+                f"--register {pattern!r} matches at any depth, so these dissimilar groups of images are all "
+                f"registered as AI-generated: {_described(groups)}. To keep some of the images from being registered, add "
+                "--attach PATTERN"
+            )
+            found.append(LikelyMistake(warning=warning))
+    return found
+
+
+def _attach_options(folder: BatchFolder, groups: Sequence[ImageGroup]) -> tuple[tuple[str, str], ...]:
+    """Return the `--attach` options that match exactly the images of these groups.
+
+    The result is empty if no set of at most `PATTERNS_MAX` patterns is found.
+    """
+    wanted = {path for group in groups for path in group.paths}
+    for patterns in (
+        [group.pattern for group in groups],
+        [pattern for pattern, _ in counted_patterns(groups)],
+    ):
+        if len(patterns) <= PATTERNS_MAX and matching_names(folder.path, folder.names, patterns) == wanted:
+            return tuple(("--attach", pattern) for pattern in patterns)
+    return ()
+
+
+async def _dropped_from_predecessor(
+    client: NodeApi,
+    outbox: Outbox,
+    folder: BatchFolder,
+    draft: Draft,
+    node_options: Sequence[str],
+    *,
+    takes_terms: bool,
+) -> list[LikelyMistake]:
+    """Return what the earlier version had and this one lacks: its title, its terms, and its choice of attachments."""
+    earlier = await _earlier_version(client, outbox, draft.replaces or b"")
+    first, has_terms = earlier.first_part, draft.terms is not None or draft.has_earlier_model
+    found = earlier.dropped(has_title=draft.title is not None, has_terms=has_terms, takes_terms=takes_terms)
+    if (recorded := RecordedFile.in_stage(earlier.details, AttachmentKind.FILE_LIST)) is not None:
+        with suppress(ClientError, FileRejected):  # the list may be erased
+            files = FileList.of(await download_list(client, first, recorded))
+            found += await in_thread(_formerly_attached, folder, files)
+    if folder.file_list is not None:
+        with suppress(ClientError, FileRejected):  # the node may have pruned the earlier version
+            if warning := await still_claimed(client, first, folder, draft, node_options):
+                found.append(LikelyMistake(warning=warning, is_asked_about=False))
+    return found
+
+
+async def _earlier_version(client: NodeApi, outbox: Outbox, batch: bytes) -> _EarlierVersion:
+    first = (await find_predecessor(client, outbox, batch)).first_part
+    header = (await client.statement(first)).content.get("batch") or {}
+    model = await stage_details(client, header, "model")
+    return _EarlierVersion(
+        first_part=first,
+        details=await stage_details(client, header, "clustering"),
+        terms=dict(model).get(TERMS, ""),
+        publication=Publication.of(public=bool(header.get("public")), model_details=model)
+        if header
+        else None,
+    )
+
+
+def _formerly_attached(folder: BatchFolder, earlier: FileList) -> list[LikelyMistake]:
+    """Name the images that the earlier version attached, under the same path or with the same bytes."""
+    paths, hashes = set[str](), set[bytes]()
+    for file in earlier.attachments():
+        paths.add(file.path)
+        hashes.add(file.digest)
+    registered = {file.digest for file in earlier.lines() if file.is_image}
+    hashes -= registered
+    named = list(zip(folder.names, folder.records.file_hashes(), strict=True))
+    if folder.file_list is not None and (before := {file.digest for file in earlier.shards()}):
+        same = {file.path for file in FileList.of(folder.file_list).shards() if file.digest in before}
+        paths.update(name for name, digest in named if digest not in registered and shard_holding(name, same))
+    certain = {name for name, digest in named if name in paths or digest in hashes}
+    possible = set(_perhaps_repacked(folder, earlier, registered)) - certain
+    return [
+        LikelyMistake(
+            warning=f"the earlier version {did}, but this one registers them as AI-generated: {_described(groups)}",
+            options=_attach_options(folder, groups) if folder.file_list else (),
+        )
+        for did, names in (
+            ("attached these images", certain),
+            ("may have attached these images in its shards", possible),
+        )
+        if (groups := group_images(sorted(names)))
+    ]
+
+
+def _perhaps_repacked(folder: BatchFolder, earlier: FileList, registered: set[bytes]) -> Iterator[str]:
+    """Yield the images that may have been attached inside shards that were packed again, or unpacked, since.
+
+    A file list does not name such images. So these are the folders and columns of which no image was `registered`,
+    if the replaced shards had room for them.
+    """
+    if folder.file_list is None or registered.isdisjoint(folder.records.file_hashes()):
+        return
+    files = FileList.of(folder.file_list)
+    shards = {file.path: file.digest for file in files.shards()}
+    unchanged = set(shards.values())
+    replaced = {file.path: file.size_bytes for file in earlier.shards() if file.digest not in unchanged}
+    if not replaced:
+        return
+    used_bytes = sum(file.size_bytes for file in earlier.lines() if shard_holding(file.path, replaced))
+    room_bytes = sum(replaced.values()) - used_bytes
+    images = {file.path: file for file in files.lines() if file.is_image}
+    for group in folder.image_groups:
+        by_folder = defaultdict[str, list[ListedFile]](list)
+        for path in group.paths:
+            inner = posixpath.dirname(path.removeprefix(shard_holding(path, shards) or ""))
+            by_folder[re.sub("[0-9]+", "", inner)].append(images[path])
+        for inside in by_folder.values():
+            is_new = registered.isdisjoint(file.digest for file in inside)
+            if is_new and sum(file.size_bytes for file in inside) <= REPACKED_GROWTH_MAX * room_bytes:
+                yield from (file.path for file in inside)
+
+
+async def _earlier_link(
+    client: NodeApi, folder: BatchFolder, draft: Draft, saved: Sequence[tuple[OutboxBatch, Draft]]
+) -> str | None:
+    """Return the link of the newest version that the author has published of this folder, if there is one."""
+    if not folder.image_groups:  # it was produced, and never changes
+        return None
+    part = await in_thread(_saved_from_same_folder, folder, draft, saved)
+    if part is None and draft.file_list is not None and draft.author and not folder.crop_folders:
+        part = await _registered_with_same_images(client, folder, draft)
+    if part is None:
+        return None
+    await client.statement(part)  # a batch that the node has lost cannot be replaced
+    newest = await newer_version(client, part)
+    return str(await batch_link(client, part)) if newest is None else newest.link
+
+
+def _saved_from_same_folder(
+    folder: BatchFolder, draft: Draft, saved: Sequence[tuple[OutboxBatch, Draft]]
+) -> bytes | None:
+    """Return the id of the first part of the last batch that was submitted from this folder.
+
+    A batch that had the same path but shares no image with the folder is ignored.
+    """
+    for batch, earlier in reversed(saved):
+        if not _is_from(folder, earlier) or earlier.publication is not draft.publication:
+            continue
+        if batch.batch_id() is None or is_wholly_withdrawn(batch):
+            continue
+        if not set(batch.records().file_hashes()).isdisjoint(folder.records.file_hashes()):
+            return bytes.fromhex((batch.receipt() or {})["batches"][0])
+    return None
+
+
+async def _registered_with_same_images(client: NodeApi, folder: BatchFolder, draft: Draft) -> bytes | None:
+    """Look up a sample of the images, and find a batch of the same author that registers most of them.
+
+    Return the id of its first part. Return None if there is no such batch, or if it is the batch being
+    submitted.
+    """
+    hashes = folder.records.file_hashes()
+    sample, counts = hashes[:: -(-len(hashes) // IMAGES_LOOKED_UP)], Counter[bytes]()
+    for digest in sample:
+        claims = await client.file_registrations(digest)
+        own = {claim.batch for claim in claims if claim.author == draft.author and not claim.is_retracted}
+        counts.update({(await all_parts(client, part) or (part,))[0] for part in own if part is not None})
+    shared = [part for part, count in counts.items() if 2 * count > len(sample)]
+    for part in shared:
+        details = await stage_details(
+            client, (await client.statement(part)).content.get("batch") or {}, "clustering"
+        )
+        if RecordedFile.in_stage(details, AttachmentKind.FILE_LIST) == draft.file_list:
+            return None
+    return next(iter(shared), None)

@@ -1,0 +1,109 @@
+"""Keeps a client from signing two statements with one sequence number, which nodes report as equivocation.
+
+This could happen by accident in three ways. A node up to release 0.8.0 may offer a number that is already
+used. Two programs may ask for a number at the same moment. And a saved statement may be sent after another
+one has taken its number.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import ExitStack, asynccontextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from facechain.client.base.errors import NotFoundError
+from facechain.client.base.responses import Receipt
+from facechain.media.files.locks import file_lock
+
+from .store import shared_outbox
+
+if TYPE_CHECKING:
+    from facechain.client.base.low_level_client import NodeApi
+    from facechain.client.base.responses import StatementStatus
+    from facechain.consensus.statement import Statement
+
+SIGNINGS_MAX: Final = 8
+"""Maximum number of attempts to get one statement accepted.
+
+A new attempt, with a new signature, is needed when another statement of the same key takes its sequence
+number.
+"""
+
+SEQUENCE_REFUSALS: Final = frozenset({"bad-sequence", "sequence-taken", "sequence-gap"})
+"""A node's error codes for a statement with the wrong sequence number, which is then signed again."""
+LOCK_POLL_SECONDS: Final = 0.02
+LOCK_POLLS_MAX: Final = 500
+"""The number of attempts to take the lock, about ten seconds in all, before signing without it.
+
+Without this limit, a suspended process that holds the lock could delay a revocation.
+"""
+
+
+async def next_sequence(client: NodeApi, author: bytes) -> int:
+    """Return the sequence number for the author's next statement.
+
+    A node of an old release overlooks statements that are mined while it answers, but includes them in its
+    next answer. The node is therefore asked twice, unless its first answer directly follows the last
+    statement that this client sent.
+    """
+    offered = (await client.account(author)).next_sequence
+    if (last := client.last_accepted.get(author)) is not None:
+        sequence, statement_id = last
+        if offered == sequence + 1:
+            return offered
+        if offered <= sequence and await status_if_held(client, statement_id):
+            offered = sequence + 1
+    return max(offered, (await client.account(author)).next_sequence)
+
+
+async def is_superseded(client: NodeApi, statement: Statement) -> bool:
+    """Return whether another statement has taken the number of a saved one, which must then not be sent."""
+    if await next_sequence(client, statement.author) <= statement.sequence:
+        return False
+    return await status_if_held(client, statement.id) is None
+
+
+async def status_if_held(client: NodeApi, statement_id: bytes) -> StatementStatus | None:
+    """Return the status of a submitted statement, or None if the node lacks the statement or has dropped it."""
+    try:
+        status = await client.statement(statement_id)
+    except NotFoundError:
+        return None
+    return None if status.receipt is Receipt.REFUSED else status
+
+
+@asynccontextmanager
+async def signing_lock(outbox: Path | None, author: bytes) -> AsyncIterator[None]:
+    """Hold a lock that makes programs with the same outbox and key sign one at a time.
+
+    Hold it from choosing a sequence number until the node has the statement.
+    """
+    with ExitStack() as stack:
+        for _ in range(LOCK_POLLS_MAX):
+            if outbox is None or _try_lock(stack, _lock_path(outbox, author)):
+                break
+            await asyncio.sleep(LOCK_POLL_SECONDS)
+        yield
+
+
+def _lock_path(outbox: Path, author: bytes) -> Path:
+    """Return the path of a key's lock file.
+
+    The file is beside the outbox and not in it, because restoring a backup skips an outbox that already
+    exists.
+    """
+    return shared_outbox(outbox).with_name(f"signing-{author.hex()[:16]}.lock")
+
+
+def _try_lock(stack: ExitStack, path: Path) -> bool:
+    """Try to take the lock, and return False if another program holds it.
+
+    If the data directory is missing or read-only, no lock is taken and the result is True.
+    """
+    try:
+        stack.enter_context(file_lock(path))
+    except OSError as error:
+        return not isinstance(error, BlockingIOError)
+    return True

@@ -1,0 +1,73 @@
+"""Finds out how much of a batch is public, and warns if that is more than its author wants to publish."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from facechain.client.base.errors import NotFoundError, RefusedError
+from facechain.client.submitting.batch_parts import stage_details
+from facechain.consensus.withhold_or_erase_requests import FileState, Publication
+from facechain.media.files.image_finder import join_names
+
+if TYPE_CHECKING:
+    from facechain.client.base.low_level_client import NodeApi
+    from facechain.client.base.responses import NodeStatus
+    from facechain.client.batch.batch_reader import BatchFolder
+
+ALREADY_PUBLIC: Final = {
+    Publication.PUBLISHED: (
+        "these images are already public, and this submission does not change that: {names}. `facechain "
+        "erase` deletes the files from all nodes, but their perceptual hashes stay on the chain"
+    ),
+    Publication.UNPUBLISHED: "the perceptual hashes are already public, and this submission does not change that: {names}",
+}
+OLD_NODE_PUBLISHES: Final = (
+    "the node runs a release that does not support unpublished batches. No files are sent to the node, but until "
+    "it is upgraded it will accept and serve these files if someone with an API token uploads them"
+)
+
+
+def predates_erasure(status: NodeStatus) -> bool:
+    """Return whether a node runs a release (0.2.0 or earlier) that ignores unpublished batches and erasures."""
+    return "uploads" not in status.content
+
+
+async def already_public_warnings(client: NodeApi, folder: BatchFolder, chosen: Publication) -> list[str]:
+    """Return warnings about images of which more is already public than the author now wants to publish.
+
+    `chosen` says how much the author wants to publish. An earlier registration may have published an image's
+    file or its perceptual hash, and a new one cannot undo that.
+    """
+    try:
+        found = await client.find(list(folder.records.pixel_hashes()))
+        files = await client.find(list(folder.records.file_hashes()))
+    except (NotFoundError, RefusedError):  # release 0.1.0 has no bulk lookup
+        return []
+    shown = {
+        FileState.PUBLISHED: Publication.PUBLISHED,
+        FileState.UNPUBLISHED: Publication.UNPUBLISHED,
+    }
+    names: dict[Publication, list[str]] = {}
+    for name, item in zip(folder.names, found, strict=False):
+        earlier = None if item.file_state is None else shown.get(item.file_state)
+        if earlier is not None and earlier.openness > chosen.openness:
+            names.setdefault(earlier, []).append(folder.describe(name))
+    warnings = [ALREADY_PUBLIC[earlier].format(names=join_names(some)) for earlier, some in names.items()]
+    if attached := [
+        folder.describe(name) for name, item in zip(folder.names, files, strict=False) if item.attached_by
+    ]:
+        warnings.append(
+            f"these files are already public as attachments of a published folder: {join_names(attached)}"
+        )
+    return warnings
+
+
+async def publication_of(client: NodeApi, batch: dict[str, Any]) -> Publication:
+    """Return how much of a batch its author made public. `batch` is the batch's header, in the node's JSON.
+
+    `PUBLISHED` means the image files and all their hashes. `UNPUBLISHED` means all hashes but no files.
+    `PRIVATE` means only the exact hashes, without the perceptual ones.
+    """
+    is_public = bool(batch.get("public"))
+    details = await stage_details(client, batch, "model") if is_public else ()
+    return Publication.of(public=is_public, model_details=details)

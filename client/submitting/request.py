@@ -1,0 +1,48 @@
+"""Defines `SubmitRequest`, which carries an author's choices from a command or a program to the outbox."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from facechain.client.batch.batch_reader import BatchFolder
+    from facechain.media.marks.generator_model import Model
+    from facechain.node.settings.data_dir import DataDir
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SubmitRequest:
+    """Which images to register, and how. `AsyncNodeClient.submit` explains the fields that have its arguments' names."""
+
+    images: Path | bytes | Iterable[Path | bytes] | BatchFolder = ()
+    skip_damaged: bool = False
+    publish_folder: bool = False
+    attach: Sequence[str] = ()
+    register: Sequence[str] = ()
+    model: Model | str | None = None
+    title: str | None = None
+    terms: str | None = None
+    replaces: bytes | None = None
+    private: bool = False
+    encrypt: bool = False
+    unpublished: bool = False
+    upload: bool = True
+    wait: int = 0
+    author: bytes = b""
+    """The public key that will sign. A dry run may leave it empty."""
+    key_name: str = ""
+    """The name or path of that key, with which `submit --resume` can load it again."""
+    network: bytes | None = None
+    """The id of the only network that may get the batch. None means that of the first node that answers."""
+    data_dir: DataDir | None = None
+    """The data directory, of whose secrets a published folder must have no copy."""
+    node_options: Sequence[str] = ()
+    """The arguments that a suggested command needs to use the same node and keys."""
+
+    @property
+    def is_private(self) -> bool:
+        """Whether only exact hashes become public. An encrypted batch is private too."""
+        return self.private or self.encrypt

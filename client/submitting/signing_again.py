@@ -1,0 +1,101 @@
+"""Decides whether a node's word is enough to sign something in place of a statement that it lacks.
+
+A node that is behind lacks statements that may be final elsewhere. Sending the saved statement again is harmless, but
+a new signature has a new sequence number, and would register the batch twice once the node has caught up.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from facechain.client.base.errors import RefusedError
+from facechain.client.base.responses import Fields
+from facechain.client.submitting.outbox.sequence_numbers import next_sequence, status_if_held
+from facechain.client.submitting.outbox.store import drop_command
+from facechain.consensus.base.steps import Plan, Step, StepKind
+from facechain.consensus.enums_and_permissions import Kind
+
+if TYPE_CHECKING:
+    from facechain.client.base.low_level_client import NodeApi
+    from facechain.client.base.responses import NodeStatus
+    from facechain.consensus.statement import Statement
+
+    from .prepared_batch import PreparedBatch
+
+POLL_SECONDS: Final = 1.0
+
+
+class NodeMayBeBehind(RefusedError):
+    """A batch is not signed again, because the node that lacks it may only be behind the others."""
+
+
+async def check_really_lost(
+    client: NodeApi, batch: PreparedBatch, slot: str, pause_in_time: Callable[[float], Awaitable[bool]]
+) -> bool:
+    """Raise NodeMayBeBehind if the statement that `slot` had earlier may be on the chain of other nodes.
+
+    A node that does not mine shows that a statement is lost only by a block in which another has its number. If that
+    other statement is still in the mempool of a node with peers, this waits for the block.
+
+    Return whether such a block was found for a stage. The batch's later statements depend on that stage, so they need no
+    check. One lost part says nothing about the other parts.
+    """
+    if slot not in batch.earlier_ids or await status_if_held(client, batch.earlier_ids[slot]):
+        return False
+    earlier = batch.saved.statement(slot)
+    while True:
+        status = await client.status()
+        is_follower = not status.content.get("mining") and not status.syncing
+        if (
+            earlier is not None
+            and is_follower
+            and await _next_mined_number(client, earlier) > earlier.sequence
+        ):
+            return earlier.id == batch.earlier_ids[slot] and earlier.kind is Kind.STAGE
+        await check_in_step(client, batch, status)
+        if earlier is None or not is_follower or batch.given_link is None:
+            return False
+        if await next_sequence(client, earlier.author) <= earlier.sequence:
+            return False
+        if not status.content.get("peers") or not await pause_in_time(POLL_SECONDS):
+            raise _refusal(client, batch, "needs another block to be sure that the first submission is lost")
+
+
+async def check_in_step(client: NodeApi, batch: PreparedBatch, status: NodeStatus) -> None:
+    """Raise NodeMayBeBehind if the node is catching up, or is cut off from the nodes whose blocks it needs."""
+    content = status.content
+    if status.syncing or content.get("mining_waits"):
+        raise _refusal(client, batch, "is still catching up")
+    if content.get("peers") or content.get("sole_producer"):
+        return
+    if content.get("recent_peers") or await _has_named_peers(client):
+        raise _refusal(client, batch, "is cut off from its peers")
+
+
+async def _next_mined_number(client: NodeApi, statement: Statement) -> int:
+    """Return the author's next sequence number according to the blocks alone."""
+    account = await client.get(f"/v1/accounts/{statement.author.hex()}")
+    return Fields.of("account", account).number("next_sequence")
+
+
+async def _has_named_peers(client: NodeApi) -> bool:
+    with suppress(RefusedError):  # the node may show its peers only to its operator
+        return bool(Fields.of("peers", await client.get("/v1/peers")).content.get("named"))
+    return False
+
+
+def _refusal(client: NodeApi, batch: PreparedBatch, reason: str) -> NodeMayBeBehind:
+    drop = drop_command(batch.saved.path.name, batch.outbox.data_dir)
+    return NodeMayBeBehind(
+        f"the batch from {batch.draft.source} was not signed again, because other nodes may still have it: "
+        f"the node at {client.api} {reason}",
+        advice=Plan(
+            Step(
+                "repeat the command once that node is up to date, or choose another with --api",
+                kind=StepKind.REPEATS,
+            ),
+            Step("as a last resort, and only if no node has the batch, run ", drop, ", and submit it again"),
+        ),
+    )

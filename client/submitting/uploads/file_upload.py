@@ -1,0 +1,350 @@
+"""Uploads a batch's image files ("objects") to a node.
+
+Plain files are shown in the node's explorer. Encrypted files are for the keys that are granted access to
+them.
+
+Only files that the node lacks are sent, so an upload can be repeated. A file that the node refuses, or that has
+changed, does not stop the others; a failure of the node does. Either is reported in the result and not raised.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+from facechain.client.base.asyncio_bridge import in_thread
+from facechain.client.base.errors import ClientError, NotFoundError, RefusedError
+from facechain.client.base.failures import Failure, FileChanged, failure_of, is_line_failure
+from facechain.client.base.low_level_client import LOOK_UPS_PER_REQUEST
+from facechain.client.base.node_requests import NodeRefused
+from facechain.consensus.base.steps import Command, Step, StepKind
+from facechain.consensus.withhold_or_erase_requests import FileState
+from facechain.node.wire.limits import MAX_FILE_BYTES
+
+from .attachment_upload import changed_files
+from .pieces import image_in_pieces, send_in_requests
+from .upload_result import UploadResult, UploadState
+
+if TYPE_CHECKING:
+    from facechain.client.base.low_level_client import NodeApi
+    from facechain.client.batch.batch_reader import BatchFolder
+    from facechain.client.submitting.outbox.store import Draft
+    from facechain.consensus.image_records import Records
+
+    from .attachment_upload import PublishedFiles
+
+UPLOADS_AT_ONCE: Final = 8
+"""How many images are uploaded in parallel to a node of an older release, which takes one image per request."""
+
+GROUPS_AT_ONCE: Final = 4
+"""The number of parallel bulk uploads. They keep the connection busy while the node stores files."""
+GROUP_IMAGES: Final = 4_096
+GROUP_BYTES: Final = 4 * 2**20
+"""The maximum total size of the image files that are read at once.
+
+On a slow connection, they are sent in several requests.
+"""
+
+SMALLEST_LIMIT_BYTES: Final = 2**20
+"""Every node accepts image files up to this size. A node is asked for its own limit only if a file is larger."""
+
+REFUSED_NAMED_MAX: Final = 3
+"""Maximum number of refused files that an upload's result lists by name."""
+
+
+Progress = Callable[[str, int, int], None]
+_File: TypeAlias = tuple[bytes, str, bytes]
+"""An image file as its file hash, its name and its bytes."""
+
+
+async def send_objects(
+    client: NodeApi,
+    draft: Draft,
+    records: Records,
+    folder: BatchFolder | None,
+    on_progress: Progress,
+    *,
+    content_key: bytes | None = None,
+    erased: frozenset[bytes] = frozenset(),
+    is_repeat: bool = False,
+    known_removed: frozenset[bytes] = frozenset(),
+    listed: PublishedFiles | None = None,
+) -> dict[str, Any]:
+    """Upload the batch's image files that the node lacks, and return an `UploadResult` as JSON.
+
+    The files are encrypted if `content_key` is given. Files whose hashes are in `erased` are skipped. If the
+    batch was registered before (`is_repeat`), files that were erased or withdrawn since are skipped too. If
+    `listed` is given, the files are found through its file list, and are not decoded again.
+    """
+    unique = [digest for digest in dict.fromkeys(records.file_hashes()) if digest not in erased]
+    upload = ImageUpload(client, unique, on_progress)
+    try:
+        missing = await client.missing_objects(unique) if unique else frozenset()
+        if missing and is_repeat:
+            removed = await removed_files(client, filter(missing.__contains__, unique), on_progress)
+            removed |= known_removed & missing  # a lookup does not find the files of a batch in the mempool
+            upload = ImageUpload(client, [digest for digest in unique if digest not in removed], on_progress)
+        if missing is not None:
+            upload.count([digest for digest in unique if digest not in missing])
+        if not (wanted := frozenset(upload.unsent)):
+            return (await upload.result()).to_json()
+        run = partial(upload.run, takes_groups=missing is not None)
+        if listed is not None:
+            await run(listed.images(wanted), ((file.digest, file.path) for file in listed.files))
+        elif folder is not None or content_key is not None or draft.is_list:
+            folder = folder or await read_again(draft)
+            files = _read_folder(draft, folder, content_key, wanted)
+            hashes = (folder.records if content_key is None else records).file_hashes()
+            names = dict(zip(hashes, folder.names, strict=True))
+            await run(((digest, names[digest], data) for digest, data in files), names.items())
+        else:
+            await _send_by_hash(upload, Path(draft.path), takes_groups=missing is not None)
+    except ClientError as error:
+        if failure_of(error) is Failure.NOT_TAKEN and content_key is None:  # retrying cannot help
+            return UploadResult(skipped=error.diagnostics()).to_json()
+        upload.stop(error)
+    return (await upload.result()).to_json()
+
+
+async def _send_by_hash(upload: ImageUpload, path: Path, *, takes_groups: bool) -> None:
+    """Resume the upload for a batch that was signed earlier.
+
+    The files are found by their hashes, so the images need not be decoded again.
+    """
+    from facechain.client.batch.hashed_copy import open_copy
+
+    if not await in_thread(path.exists):
+        raise FileChanged(
+            f"{path} no longer exists",
+            advice=Step(
+                "restore it, or run ",
+                Command("facechain submit --batch COPY --upload-only"),
+                kind=StepKind.REPEATS,
+            ),
+        )
+    with ExitStack() as stack:
+        copy = await in_thread(stack.enter_context, open_copy(path, lambda *_: None))
+        await upload.run(copy.read_images(list(upload.unsent)), (), takes_groups=takes_groups)
+
+
+def _read_folder(
+    draft: Draft, folder: BatchFolder, content_key: bytes | None, wanted: frozenset[bytes]
+) -> Iterator[tuple[bytes, bytes]]:
+    """Return the hash and bytes of each wanted file as it is uploaded, leaving out those that have changed."""
+    from facechain.client.batch.batch_reader import read_image_files
+
+    if content_key is None:
+        return read_image_files(folder, wanted, skip_changed=True)
+    from facechain.client.batch.encryption import read_encrypted_files
+
+    if folder.manifest_hash != draft.manifest_hash:
+        raise FileChanged(f"{draft.path} now contains a different batch", advice="restore its files")
+    return read_encrypted_files(content_key, folder, wanted)
+
+
+async def removed_files(
+    client: NodeApi, digests: Iterable[bytes], on_progress: Progress = lambda *_: None
+) -> frozenset[bytes]:
+    """Return those of the files that were erased or withdrawn on the chain, and so must not be sent to a node."""
+    return frozenset(await files_in_states(client, digests, on_progress))
+
+
+async def files_in_states(
+    client: NodeApi,
+    digests: Iterable[bytes],
+    on_progress: Progress = lambda *_: None,
+    states: Sequence[FileState] = (FileState.ERASED, FileState.WITHDRAWN),
+) -> dict[bytes, FileState]:
+    """Ask the node about files, and return the state of each file that is in one of `states`.
+
+    The node answers fastest if the hashes are in the order of their records. Only one answer is kept in
+    memory at a time.
+    """
+    asked, removed = list(digests), dict[bytes, FileState]()
+    for start in range(0, len(asked), LOOK_UPS_PER_REQUEST):
+        try:
+            found = await client.find(asked[start : start + LOOK_UPS_PER_REQUEST])
+        except (NotFoundError, RefusedError) as error:  # release 0.1.0 has no bulk lookup
+            if isinstance(error, NodeRefused) and error.retry_after_seconds is not None:
+                raise
+            break
+        removed |= {item.hash: state for item in found for state in states if item.file_state == state}
+        on_progress("compare", start + len(found), len(asked))
+    return removed
+
+
+async def files_at_node(client: NodeApi, digests: Sequence[bytes]) -> UploadState | None:
+    """Ask a node whether it has all these files now, apart from erased ones.
+
+    Return None for a node of release 0.1.0, which cannot be asked. Raises ClientError.
+    """
+    try:
+        missing = await client.missing_objects(digests)
+    except NotFoundError:  # the node stores no images
+        return UploadState.NOT_TAKEN
+    if missing is None:
+        return None
+    removals = await files_in_states(client, filter(missing.__contains__, digests)) if missing else {}
+    if missing - removals.keys():
+        return UploadState.FAILED
+    if FileState.WITHDRAWN in removals.values():
+        return UploadState.WITHDRAWN
+    return UploadState.HELD
+
+
+async def read_again(draft: Draft) -> BatchFolder:
+    """Read a batch's images from disk again, to resume an interrupted upload. Raise ClientError if that is impossible."""
+    from facechain.client.batch.batch_reader import read_batch
+
+    if draft.is_list:
+        raise FileChanged(
+            "a program passed these images as a list, and the outbox keeps only their hashes",
+            advice="to upload the images, have the program submit the same list again",
+        )
+    return await in_thread(read_batch, Path(draft.path), skip_damaged=True)
+
+
+async def max_file_bytes(client: NodeApi) -> int:
+    """Ask a node for the size in bytes of the largest image file that it accepts.
+
+    If the node states no limit, return the size of the largest file that nodes pass to each other.
+    """
+    uploads = (await client.status()).content.get("uploads")
+    limit = uploads.get("max_file_bytes") if isinstance(uploads, dict) else None
+    return limit if isinstance(limit, int) else MAX_FILE_BYTES
+
+
+class ImageUpload:
+    """Uploads image files in parallel requests, and notes which were sent, refused or not found."""
+
+    def __init__(self, client: NodeApi, hashes: Sequence[bytes], on_progress: Progress) -> None:
+        """Prepare the upload. `hashes` lists the files that the node should have, without duplicates."""
+        self._client, self._hashes, self._on_progress = client, hashes, on_progress
+        self.unsent = dict.fromkeys(hashes)
+        """The files that the node has neither taken nor refused so far, in order."""
+        self._sent = self._not_shared = 0
+        self._refused: list[str] = []
+        self._failure: ClientError | None = None
+        self._takes_pieces = True
+        self._max_bytes: int | None = None
+
+    async def run(
+        self, files: Iterator[_File], names: Iterable[tuple[bytes, str]], *, takes_groups: bool = True
+    ) -> None:
+        """Upload `files`, an iterator that may block. Errors from reading it are raised to the caller.
+
+        An expected file that the iterator does not yield is reported as changed, under its name in `names`.
+        """
+        groups, reading = _groups(files) if takes_groups else ([file] for file in files), asyncio.Lock()
+        at_once = GROUPS_AT_ONCE if takes_groups else UPLOADS_AT_ONCE
+        workers = [asyncio.create_task(self._work(groups, reading)) for _ in range(at_once)]
+        try:
+            await asyncio.gather(*workers)
+        finally:
+            for worker in workers:
+                worker.cancel()
+            await asyncio.gather(*workers, return_exceptions=True)
+        if self.unsent and self._failure is None:
+            known = await in_thread(lambda: {digest: name for digest, name in names if digest in self.unsent})
+            self.stop(changed_files([known.get(digest, f"image {digest.hex()}") for digest in self.unsent]))
+
+    def count(self, hashes: Sequence[bytes]) -> None:
+        """Note that the node has these files, and report the progress."""
+        for digest in hashes:
+            del self.unsent[digest]
+        self._sent += len(hashes)
+        self._on_progress("images", self._sent, len(self._hashes))
+
+    def stop(self, error: ClientError) -> None:
+        """Abort the upload, and keep the first error as the reason."""
+        self._failure = self._failure or error
+
+    async def result(self) -> UploadResult:
+        """Return the summary of the upload.
+
+        After a failure, the node is asked which files it has, since it may have stored part of the last
+        request.
+        """
+        total = len(self._hashes)
+        if self._failure is not None and not is_line_failure(self._failure):
+            with suppress(ClientError):
+                if (missing := await self._client.missing_objects(self._hashes)) is not None:
+                    self._sent = total - len(missing)
+        result = UploadResult(sent=self._sent, not_shared=self._not_shared)
+        reasons = [self._failure.diagnostics()] if self._failure else []
+        reasons += self._refused[:REFUSED_NAMED_MAX]
+        if len(self._refused) > REFUSED_NAMED_MAX:
+            reasons.append(f"{len(self._refused) - REFUSED_NAMED_MAX} more were refused")
+        if reasons and self._sent < total:
+            return replace(result, failed=total - self._sent, skipped="; ".join(reasons)).after(self._failure)
+        return result
+
+    async def _work(self, groups: Iterator[list[_File]], reading: asyncio.Lock) -> None:
+        while self._failure is None:
+            async with reading:
+                group: list[_File] = await in_thread(next, groups, [])
+            if not group:
+                return
+            try:
+                await send_in_requests(
+                    self._client,
+                    [file for file in group if await self._fits(file)],
+                    size_of=lambda file: len(file[2]),
+                    put=self._put,
+                    put_in_pieces=self._put_in_pieces,
+                    on_refusal=lambda file, error: self._note_refusal(file, f": {error.diagnostics()}"),
+                )
+            except ClientError as error:
+                self.stop(error)
+
+    async def _fits(self, file: _File) -> bool:
+        """Return whether a file is within the node's size limit, since a larger one may make it drop the connection."""
+        if (size_bytes := len(file[2])) <= SMALLEST_LIMIT_BYTES:
+            return True
+        if self._max_bytes is None:
+            self._max_bytes = await max_file_bytes(self._client)
+        if size_bytes > self._max_bytes:
+            limit = f"the node accepts at most {self._max_bytes:,} (its max_image_mib setting)"
+            self._note_refusal(file, f" has {size_bytes:,} bytes, and {limit}")
+        return size_bytes <= self._max_bytes
+
+    async def _put(self, files: Sequence[_File]) -> None:
+        if len(files) == 1:
+            await self._client.put_object(files[0][0], files[0][2])
+        else:
+            await self._client.put_objects([data for _, _, data in files])
+        self._note_sent(files)
+
+    async def _put_in_pieces(self, file: _File) -> bool:
+        if self._takes_pieces and await image_in_pieces(self._client, file[0], file[2]):
+            self._note_sent([file])
+            return True
+        self._takes_pieces = False
+        return False
+
+    def _note_sent(self, files: Sequence[_File]) -> None:
+        self._not_shared += sum(len(data) > MAX_FILE_BYTES for _, _, data in files)
+        self.count([digest for digest, _, _ in files])
+
+    def _note_refusal(self, file: _File, reason: str) -> None:
+        del self.unsent[file[0]]
+        self._refused.append(file[1] + reason)
+
+
+def _groups(files: Iterator[_File]) -> Iterator[list[_File]]:
+    """Split image files into groups, within the limits on file count and total bytes."""
+    group: list[_File] = []
+    size = 0
+    for file in files:
+        if group and (size + len(file[2]) > GROUP_BYTES or len(group) == GROUP_IMAGES):
+            yield group
+            group, size = [], 0
+        group.append(file)
+        size += len(file[2])
+    if group:
+        yield group
