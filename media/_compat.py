@@ -32,12 +32,12 @@ if TYPE_CHECKING:
     from PIL.Image import Image
     from PIL.ImageFile import ImageFile
 
-    from facechain.media.anonymization.alignment import Array
-    from facechain.media.anonymization.detection import Face
-    from facechain.media.anonymization.new_face_checks import Network
     from facechain.media.anonymization.painter import FacePainter
     from facechain.media.anonymization.replacement import CoveredFace
     from facechain.media.anonymization.stand_ins.portraits import StandIns
+    from facechain.media.faces.alignment import Array
+    from facechain.media.faces.detection import Face
+    from facechain.media.faces.new_face_checks import Network
     from facechain.media.pixels.pixel_hashing import Pixels
     from facechain.media.verdict.results import SignalResult
     from facechain.media.watermark.interface import Watermarks

@@ -28,9 +28,9 @@ if TYPE_CHECKING:
     from facechain.cli.common.certificate_options import MarkSigner
     from facechain.gan.data.datasets import FaceSet
     from facechain.media.anonymization.conversion.output_options import OutputOptions
-    from facechain.media.anonymization.detection import Detector
     from facechain.media.anonymization.painter import FacePainter
     from facechain.media.anonymization.stand_ins.portraits import StandIns
+    from facechain.media.faces.detection import Detector
     from facechain.media.marks.marker import Marker
     from facechain.node.settings.data_dir import DataDir
 

@@ -14,8 +14,8 @@ from facechain.cli.common.path_types import PathType
 from facechain.cli.errors import UsageError
 
 if TYPE_CHECKING:
-    from facechain.media.anonymization.detection import Detector
     from facechain.media.anonymization.face_covers import Cover
+    from facechain.media.faces.detection import Detector
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,7 +44,7 @@ class FaceOptions:
     def open_detector(self) -> Detector:
         """Load the face detector that the options choose."""
         from facechain.media.anonymization import ALIGNED, open_detector
-        from facechain.media.anonymization.detection import Sensitivity
+        from facechain.media.faces.detection import Sensitivity
 
         if self.aligned:
             return ALIGNED

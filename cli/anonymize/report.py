@@ -127,7 +127,7 @@ def _file_json(file: AnonymizedFile) -> dict[str, Any]:
 
 
 def _outcome(file: AnonymizedFile, undecided: int) -> str:
-    from facechain.media.anonymization.cover_reasons import explain_fills
+    from facechain.media.faces.cover_reasons import explain_fills
 
     replaced = sum(face.is_replaced for face in file.faces)
     phrases = [f"{counted(replaced, 'face')} replaced"] if replaced else []

@@ -13,7 +13,7 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
-from facechain.media.anonymization.crop_geometry_and_attributes import BINARY
+from facechain.media.faces.crop_geometry_and_attributes import BINARY
 
 from .latent_prior import CodePrior, fitting_steps
 from .latent_spread import LatentSpread

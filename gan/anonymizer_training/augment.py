@@ -11,7 +11,7 @@ import cv2
 import numpy as np
 
 from facechain.gan.data.datasets import Pixels
-from facechain.media.anonymization.crop_geometry_and_attributes import MARGIN, TEMPLATE
+from facechain.media.faces.crop_geometry_and_attributes import MARGIN, TEMPLATE
 
 _CENTRE = (TEMPLATE.mean(axis=0) + MARGIN).tolist()
 

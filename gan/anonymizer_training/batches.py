@@ -16,7 +16,8 @@ from numpy.typing import NDArray
 from torch import Tensor
 
 from facechain.media.anonymization.background_fill import BRIGHTEST, FADE, SKIN_OFFSET, continued, filler
-from facechain.media.anonymization.crop_geometry_and_attributes import (
+from facechain.media.anonymization.skin_tone import measure_tone, skin_likelihood
+from facechain.media.faces.crop_geometry_and_attributes import (
     AGE,
     ATTRIBUTES,
     CONTEXT,
@@ -31,7 +32,6 @@ from facechain.media.anonymization.crop_geometry_and_attributes import (
     scaled,
     to_planes,
 )
-from facechain.media.anonymization.skin_tone import measure_tone, skin_likelihood
 
 from .augment import degrade, vary
 from .networks import face_box

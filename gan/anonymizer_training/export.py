@@ -12,8 +12,8 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
-from facechain.media.anonymization.crop_geometry_and_attributes import VALUES
 from facechain.media.anonymization.model_v2 import CODE, FORMAT, FORMAT_FILE
+from facechain.media.faces.crop_geometry_and_attributes import VALUES
 from facechain.media.files.atomic_write import write_file
 from facechain.media.onnx_network import PAINTER_FILE, PROBE_FILE
 

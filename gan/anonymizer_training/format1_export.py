@@ -25,7 +25,8 @@ from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.load_generator import open_generator
 from facechain.gan.model.checkpoints import state_tensors
 from facechain.media.anonymization import model_v1
-from facechain.media.anonymization.crop_geometry_and_attributes import (
+from facechain.media.anonymization.painter import FacePainter
+from facechain.media.faces.crop_geometry_and_attributes import (
     ATTRIBUTES,
     SIDE,
     TONE,
@@ -35,7 +36,6 @@ from facechain.media.anonymization.crop_geometry_and_attributes import (
     enlarged,
     to_planes,
 )
-from facechain.media.anonymization.painter import FacePainter
 from facechain.media.files.atomic_write import write_file
 from facechain.media.onnx_network import PAINTER_FILE, PROBE_FILE
 

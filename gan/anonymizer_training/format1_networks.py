@@ -13,8 +13,8 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
-from facechain.media.anonymization.crop_geometry_and_attributes import VALUES
 from facechain.media.anonymization.model_v1 import CODE, MASK, WINDOW
+from facechain.media.faces.crop_geometry_and_attributes import VALUES
 
 _STYLE: Final = 256
 _CONDITIONS: Final = 128 + len(VALUES)

@@ -19,8 +19,8 @@ from torch import Tensor, nn
 from torch.nn import functional
 
 from facechain.gan.model.face_embedding import FaceEmbedding
-from facechain.media.anonymization.crop_geometry_and_attributes import DETAIL
 from facechain.media.anonymization.model_v2 import CODE
+from facechain.media.faces.crop_geometry_and_attributes import DETAIL
 
 from .batches import draw_faces, prior_chances
 from .latent_prior import CodePrior, random_codes

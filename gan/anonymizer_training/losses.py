@@ -16,7 +16,7 @@ from torch.nn import functional
 from facechain.gan.model.face_embedding import SIDE, FaceEmbedding
 from facechain.gan.model.losses import feature_distances
 from facechain.media.anonymization.background_fill import DEPTH, FADE, SKIN_OFFSET
-from facechain.media.anonymization.crop_geometry_and_attributes import BINARY, Floats, scaled
+from facechain.media.faces.crop_geometry_and_attributes import BINARY, Floats, scaled
 
 from .networks import OUTSIDE
 

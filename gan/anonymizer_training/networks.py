@@ -23,14 +23,14 @@ from torch.nn import functional
 
 from facechain.gan.model.layers import activated, halvings, same_size, zeroed
 from facechain.media.anonymization.background_fill import FADE
-from facechain.media.anonymization.crop_geometry_and_attributes import (
+from facechain.media.anonymization.model_v2 import CODE
+from facechain.media.faces.crop_geometry_and_attributes import (
     CONTEXT,
     DETAIL,
     FACE,
     PADDED_MASK,
     VALUES,
 )
-from facechain.media.anonymization.model_v2 import CODE
 
 CONDITIONS: Final = len(VALUES) + 1
 """The number of inputs that describe the face to paint.

@@ -16,7 +16,7 @@ import numpy as np
 from sklearn.kernel_ridge import KernelRidge
 
 from facechain.gan.errors import DatasetError
-from facechain.media.anonymization.crop_geometry_and_attributes import Crops, Floats
+from facechain.media.faces.crop_geometry_and_attributes import Crops, Floats
 
 SEED_FILE: Final = Path(__file__).with_name("fairface_seed_labels.json")
 REGIONS: Final = {"smile": (slice(41, 57), slice(18, 46)), "glasses": (slice(26, 44), slice(16, 48))}

@@ -31,7 +31,7 @@ from facechain.gan.model.checkpoints import (
     state_tensors,
 )
 from facechain.gan.training.stopping import Stopping, never_stopping
-from facechain.media.anonymization.crop_geometry_and_attributes import (
+from facechain.media.faces.crop_geometry_and_attributes import (
     AGE,
     FACE,
     MALE,

@@ -33,8 +33,9 @@ from facechain.gan.data.label_path_matching import FILE_COLUMNS, TableValues, ma
 from facechain.gan.data.list_files import list_files
 from facechain.gan.data.reading_rules import LATEST_RULES, ReadingRules
 from facechain.gan.errors import DatasetError
-from facechain.media.anonymization.alignment import LANDMARKS, Array, Placement
-from facechain.media.anonymization.crop_geometry_and_attributes import (
+from facechain.media.anonymization.skin_tone import measure_tone
+from facechain.media.faces.alignment import LANDMARKS, Array, Placement
+from facechain.media.faces.crop_geometry_and_attributes import (
     AGE,
     ATTRIBUTES,
     CROP,
@@ -54,7 +55,6 @@ from facechain.media.anonymization.crop_geometry_and_attributes import (
     Crops,
     Floats,
 )
-from facechain.media.anonymization.skin_tone import measure_tone
 
 from .smile_and_glasses_labels import CHUNK, spread_labels
 

@@ -34,7 +34,7 @@ from facechain.gan.model.losses import (
 from facechain.gan.model.perceptual_discriminator import FeatureCritic
 from facechain.gan.training.muon_optimizer import GAN_MOMENTUM, MuonAndAdam
 from facechain.media.anonymization.background_fill import DETAILED_FADE
-from facechain.media.anonymization.crop_geometry_and_attributes import (
+from facechain.media.faces.crop_geometry_and_attributes import (
     AGE,
     DETAIL,
     MALE,

@@ -12,7 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from facechain.gan.model.portrait_code import YAW_UNIT
-from facechain.media.anonymization.crop_geometry_and_attributes import AGE_GROUPS
+from facechain.media.faces.crop_geometry_and_attributes import AGE_GROUPS
 
 from .clustering import WITHHELD, Clustering
 from .face_attributes import AGE, MALE, YAW

@@ -14,8 +14,9 @@ import numpy as np
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.data.face_framing import FaceFraming, fixed_placement
 from facechain.gan.recognition.main_face import find_main_face
-from facechain.media.anonymization.alignment import Placement
-from facechain.media.anonymization.crop_geometry_and_attributes import (
+from facechain.media.anonymization.painter import SHIPPED_MODEL
+from facechain.media.faces.alignment import Placement
+from facechain.media.faces.crop_geometry_and_attributes import (
     FACE,
     MARGIN,
     PADDED_SIDE,
@@ -24,8 +25,7 @@ from facechain.media.anonymization.crop_geometry_and_attributes import (
     scaled,
     to_planes,
 )
-from facechain.media.anonymization.detection.yunet import open_detector
-from facechain.media.anonymization.painter import SHIPPED_MODEL
+from facechain.media.faces.detection.yunet import open_detector
 from facechain.media.onnx_network import PROBE_FILE, OnnxNetwork, read_model_file
 
 from .feature_space import Floats

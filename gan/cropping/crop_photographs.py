@@ -36,9 +36,9 @@ from facechain.gan.data.reading_rules import LATEST_RULES
 from facechain.gan.errors import DatasetError
 from facechain.media.anonymization.anonymization_json import SHEET_FILE
 from facechain.media.anonymization.anonymize_folder import RefusedFile
-from facechain.media.anonymization.detection import FaceSearch
 from facechain.media.anonymization.strip_metadata import read_bare
 from facechain.media.errors import ExplainedError, TargetExistsError
+from facechain.media.faces.detection import FaceSearch
 from facechain.media.files.image_finder import FoundImage
 from facechain.media.pixels.limits import ImageRejected
 

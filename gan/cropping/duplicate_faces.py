@@ -13,8 +13,8 @@ from typing import Final, Generic, TypeVar
 
 import numpy as np
 
-from facechain.media.anonymization.alignment import LANDMARKS, Array, Placement
-from facechain.media.anonymization.new_face_checks import FACE_WIDTH
+from facechain.media.faces.alignment import LANDMARKS, Array, Placement
+from facechain.media.faces.new_face_checks import FACE_WIDTH
 from facechain.media.pixels.perceptual_hashing import HASH_BYTES, hamming, perceptual_hashes
 
 from .face_crops import INNER_FACE, standard_crop

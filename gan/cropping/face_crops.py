@@ -14,14 +14,14 @@ import cv2
 import numpy as np
 
 from facechain.gan.data.datasets import Pixels
-from facechain.media.anonymization.alignment import LANDMARKS, Array, Box, Placement
-from facechain.media.anonymization.cover_reasons import FillReason
-from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
-from facechain.media.anonymization.detection import Face, FaceSearch, Sensitivity
-from facechain.media.anonymization.detection.candidates import COVER_CONFIDENCE, NO_RECHECK_CONFIDENCE
-from facechain.media.anonymization.detection.search import FILL_MARGIN
-from facechain.media.anonymization.detection.second_look import confidences_again
-from facechain.media.anonymization.new_face_checks import CONFIDENCE_MIN, FACE_WIDTH
+from facechain.media.faces.alignment import LANDMARKS, Array, Box, Placement
+from facechain.media.faces.cover_reasons import FillReason
+from facechain.media.faces.crop_geometry_and_attributes import SIDE
+from facechain.media.faces.detection import Face, FaceSearch, Sensitivity
+from facechain.media.faces.detection.candidates import COVER_CONFIDENCE, NO_RECHECK_CONFIDENCE
+from facechain.media.faces.detection.search import FILL_MARGIN
+from facechain.media.faces.detection.second_look import confidences_again
+from facechain.media.faces.new_face_checks import CONFIDENCE_MIN, FACE_WIDTH
 
 ZOOM: Final = 1.04
 """Factor by which to zoom in on an aligned face, so that it is framed as in the CelebA data set.

@@ -12,9 +12,9 @@ from typing import Final
 
 from PIL import Image
 
-from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
-from facechain.media.anonymization.detection.crop_alignment_check import fits_framing
-from facechain.media.anonymization.detection.whole_image_as_face import CELEBA_SIZE, aligned_placement
+from facechain.media.faces.crop_geometry_and_attributes import SIDE
+from facechain.media.faces.detection.crop_alignment_check import fits_framing
+from facechain.media.faces.detection.whole_image_as_face import CELEBA_SIZE, aligned_placement
 
 from .datasets import FaceSet, Pixels, open_dataset
 from .decode_image import fit

@@ -16,10 +16,10 @@ import cv2
 from PIL import Image
 
 from facechain.gan.errors import DatasetError
-from facechain.media.anonymization.alignment import Placement
-from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
-from facechain.media.anonymization.detection.crop_alignment_check import fits_framing
-from facechain.media.anonymization.detection.whole_image_as_face import (
+from facechain.media.faces.alignment import Placement
+from facechain.media.faces.crop_geometry_and_attributes import SIDE
+from facechain.media.faces.detection.crop_alignment_check import fits_framing
+from facechain.media.faces.detection.whole_image_as_face import (
     CELEBA_CROP,
     CELEBA_SIZE,
     aligned_placement,

@@ -17,7 +17,7 @@ import numpy as np
 from numpy.lib.stride_tricks import sliding_window_view
 from PIL import Image
 
-from facechain.media.anonymization.alignment import Array
+from facechain.media.faces.alignment import Array
 
 from .decode_image import Pixels
 

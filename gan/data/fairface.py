@@ -18,8 +18,8 @@ import cv2
 import numpy as np
 
 from facechain.gan.errors import DatasetError
-from facechain.media.anonymization.alignment import Array, Placement
-from facechain.media.anonymization.crop_geometry_and_attributes import AGE_GROUPS
+from facechain.media.faces.alignment import Array, Placement
+from facechain.media.faces.crop_geometry_and_attributes import AGE_GROUPS
 
 from .csv_tables import CsvRow, read_table
 from .decode_image import Pixels, decode_image

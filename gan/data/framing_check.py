@@ -17,7 +17,7 @@ from typing import Final, TypeAlias
 
 import numpy as np
 
-from facechain.media.anonymization.alignment import Array, Placement
+from facechain.media.faces.alignment import Array, Placement
 
 from .decode_image import Pixels
 from .face_template import face_scores, places

@@ -25,7 +25,7 @@ from facechain.gan.faces.training_framing import portrait_views
 from facechain.gan.recognition.face_reader import FaceReader, sample_images
 from facechain.gan.recognition.onnx_recognizer import PORTRAIT_WINDOW, OnnxRecognizer
 from facechain.gan.recognition.real_people import Progress
-from facechain.media.anonymization.detection import yunet
+from facechain.media.faces.detection import yunet
 
 from .recognizer_filter import RecognizerFilter
 from .reference_size import advising_on_size

@@ -22,7 +22,7 @@ from numpy.typing import NDArray
 
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.model.portrait_code import ATTRIBUTES, PERSON, REQUESTED, SCENE
-from facechain.media.anonymization.crop_geometry_and_attributes import Floats
+from facechain.media.faces.crop_geometry_and_attributes import Floats
 
 Matrix = NDArray[np.float64]
 

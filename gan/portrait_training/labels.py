@@ -31,9 +31,9 @@ from facechain.gan.faces.training_framing import LABELS_FILE as LABELS_FILE  # n
 from facechain.gan.faces.training_framing import crop_of_labels
 from facechain.gan.model.face_embedding import FaceEmbedding
 from facechain.gan.model.portrait_code import SIDE, YAW_UNIT
-from facechain.media.anonymization.alignment import Placement
-from facechain.media.anonymization.crop_geometry_and_attributes import AGE, GLASSES, MALE, SMILE, YAW, Floats
-from facechain.media.anonymization.crop_geometry_and_attributes import SIDE as CROP_SIDE
+from facechain.media.faces.alignment import Placement
+from facechain.media.faces.crop_geometry_and_attributes import AGE, GLASSES, MALE, SMILE, YAW, Floats
+from facechain.media.faces.crop_geometry_and_attributes import SIDE as CROP_SIDE
 from facechain.media.files.atomic_write import write_file
 from facechain.media.files.synced import make_folders
 

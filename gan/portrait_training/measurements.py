@@ -16,8 +16,10 @@ from numpy.typing import NDArray
 
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.data.fairface import Network, fills_image, find_landmarks
-from facechain.media.anonymization.alignment import Placement
-from facechain.media.anonymization.crop_geometry_and_attributes import (
+from facechain.media.anonymization.painter import SHIPPED_MODEL
+from facechain.media.anonymization.skin_tone import measure_tone
+from facechain.media.faces.alignment import Placement
+from facechain.media.faces.crop_geometry_and_attributes import (
     CROP,
     FACE,
     MARGIN,
@@ -31,8 +33,6 @@ from facechain.media.anonymization.crop_geometry_and_attributes import (
     read_estimates,
     to_planes,
 )
-from facechain.media.anonymization.painter import SHIPPED_MODEL
-from facechain.media.anonymization.skin_tone import measure_tone
 from facechain.media.onnx_network import PROBE_FILE, OnnxNetwork, read_model_file
 
 SKIN_LIGHTNESS: Final = (31.0, 10.0)

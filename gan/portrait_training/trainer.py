@@ -43,7 +43,7 @@ from facechain.gan.training.frechet_loss import COVARIANCE_IMAGES
 from facechain.gan.training.muon_optimizer import MuonAndAdam
 from facechain.gan.training.starting_weights import StartingWeights
 from facechain.gan.training.step import Trainer, derive
-from facechain.media.anonymization.crop_geometry_and_attributes import Floats
+from facechain.media.faces.crop_geometry_and_attributes import Floats
 
 from .codes import FaceCodes, random_codes
 from .losses import FOCUS, colour_loss, focused, fringe_loss, pixel_loss, shared_error, without_outliers

@@ -20,8 +20,8 @@ from facechain.gan.portrait_training.measurements import SKIN_LIGHTNESS, skin_li
 from facechain.gan.recognition.face_reader import FaceReader
 from facechain.gan.recognition.real_people import Share
 from facechain.gan.recognition.similarity import Embeddings, Numbers, OnRows, count_pairs, matching_pairs
-from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
 from facechain.media.anonymization.skin_tone import measure_tone
+from facechain.media.faces.crop_geometry_and_attributes import SIDE
 from facechain.media.portraits.options import ATTRIBUTES
 
 TONES: Final = tuple(ATTRIBUTES["skin"])

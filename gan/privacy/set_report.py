@@ -30,9 +30,9 @@ from facechain.gan.recognition.onnx_recognizer import Face
 from facechain.gan.recognition.other_faces import other_faces
 from facechain.gan.recognition.real_people import VERIFICATION_RATE, Progress, Share
 from facechain.gan.recognition.similarity import Embeddings
-from facechain.media.anonymization.alignment import Placement
-from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
 from facechain.media.dataset.layout import IMAGES, METADATA_FILE, batch_at
+from facechain.media.faces.alignment import Placement
+from facechain.media.faces.crop_geometry_and_attributes import SIDE
 
 from .pair_sheet import PAIRS, write_pair_sheet
 from .set_people import Separation, labelled_tones, measured_tone, separate

@@ -18,8 +18,8 @@ from facechain.gan.data.decode_image import decode_image
 from facechain.gan.data.ingest_statistics import IngestStatistics
 from facechain.gan.data.list_files import File, list_files, rules_that_list
 from facechain.gan.errors import DatasetError
-from facechain.media.anonymization.detection.candidates import FaceCandidate
-from facechain.media.anonymization.new_face_checks import Network
+from facechain.media.faces.detection.candidates import FaceCandidate
+from facechain.media.faces.new_face_checks import Network
 from facechain.media.system.resources import usable_cores
 
 from .main_face import SEARCH_SIDES, find_main_face, precise_landmarks

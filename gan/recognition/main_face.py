@@ -8,9 +8,9 @@ from typing import Final
 import numpy as np
 
 from facechain.gan.data.datasets import Pixels
-from facechain.media.anonymization.alignment import LANDMARKS, Array, Placement
-from facechain.media.anonymization.detection.candidates import FaceCandidate
-from facechain.media.anonymization.new_face_checks import Network
+from facechain.media.faces.alignment import LANDMARKS, Array, Placement
+from facechain.media.faces.detection.candidates import FaceCandidate
+from facechain.media.faces.new_face_checks import Network
 
 SEARCH_SIDES: Final = (96, 320)
 """The sizes at which the detector sees an image. The second, for small faces, is tried if the first shows none."""

@@ -18,8 +18,8 @@ import numpy as np
 
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.errors import ConfigError
-from facechain.media.anonymization.alignment import Array, Placement
-from facechain.media.anonymization.crop_geometry_and_attributes import Floats
+from facechain.media.faces.alignment import Array, Placement
+from facechain.media.faces.crop_geometry_and_attributes import Floats
 from facechain.media.formats.onnx_file import OnnxRefused, weight_files
 from facechain.media.onnx_network import OnnxNetwork
 

@@ -16,7 +16,7 @@ from typing import Final
 import numpy as np
 
 from facechain.gan.data.decode_image import decode_image
-from facechain.media.anonymization.detection.candidates import FaceCandidate
+from facechain.media.faces.detection.candidates import FaceCandidate
 from facechain.media.system.resources import usable_cores
 
 from .face_reader import IMAGE_SIDE_MAX, SMALL_FACE_SIDE, FaceReader, named_files, shrunk

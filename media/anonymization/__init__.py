@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from facechain.media.errors import ConfigError, MissingPackageError, TargetExistsError
+    from facechain.media.faces.detection import ALIGNED
+    from facechain.media.faces.detection.yunet import open_detector
     from facechain.media.pixels.limits import ImageRejected
 
     from .anonymize_folder import anonymize_files
     from .anonymize_one_image import anonymize_image
-    from .detection import ALIGNED
-    from .detection.yunet import open_detector
     from .k_anonymous import release_k_anonymous
     from .painter import FacePainter
     from .stand_ins.portraits import open_stand_ins
@@ -34,7 +34,7 @@ __all__ = (
 )
 
 _MODULES: Final = {
-    "ALIGNED": "detection",
+    "ALIGNED": ".faces.detection",
     "ConfigError": ".errors",
     "FacePainter": "painter",
     "ImageRejected": ".pixels.limits",
@@ -42,7 +42,7 @@ _MODULES: Final = {
     "TargetExistsError": ".errors",
     "anonymize_files": "anonymize_folder",
     "anonymize_image": "anonymize_one_image",
-    "open_detector": "detection.yunet",
+    "open_detector": ".faces.detection.yunet",
     "open_stand_ins": "stand_ins.portraits",
     "release_k_anonymous": "k_anonymous",
 }

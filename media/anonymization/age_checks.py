@@ -11,8 +11,9 @@ from typing import Final
 
 import cv2
 
-from .alignment import Array
-from .crop_geometry_and_attributes import AGE, AGE_GROUPS, CROP, PADDED_SIDE
+from facechain.media.faces.alignment import Array
+from facechain.media.faces.crop_geometry_and_attributes import AGE, AGE_GROUPS, CROP, PADDED_SIDE
+
 from .painter import PaintingModel
 
 SURE_CHILD_BELOW: Final = -0.9

@@ -19,13 +19,13 @@ from typing import TYPE_CHECKING
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.base.short_repr import short_repr
 from facechain.media.errors import ConfigError, ExplainedError, OutOfMemoryError
+from facechain.media.faces.alignment import Box
 from facechain.media.files.file_names import NAS_FOLDER_NAMES
 from facechain.media.files.image_finder import FoundImage, LeftOut, open_images
 from facechain.media.files.s3_folders import S3Path, location_of
 from facechain.media.pixels.limits import ImageRejected
 from facechain.media.workers.worker_pool import WorkerDiedError
 
-from .alignment import Box
 from .anonymization_json import SHEET_FILE, ResultEntry
 from .anonymize_review_and_mark import Anonymizer, FinishedPhotograph, PhotographJob, mark_photograph
 from .conversion.output_options import OutputOptions, without_suffix
@@ -41,9 +41,9 @@ from .review.folder_check import FolderCheck, RealFacesError
 from .review.review_folder import ReviewFolder
 
 if TYPE_CHECKING:
+    from facechain.media.faces.detection import Detector
     from facechain.media.marks.marker import Marker
 
-    from .detection import Detector
     from .painter import FacePainter
     from .stand_ins.portraits import StandIns
 

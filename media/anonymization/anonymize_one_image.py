@@ -12,14 +12,14 @@ import numpy as np
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.base.short_repr import short_repr
 from facechain.media.errors import ConfigError
+from facechain.media.faces.alignment import Array, Box, clipped
+from facechain.media.faces.credit_and_panorama_metadata import Projection
+from facechain.media.faces.detection import AlignedCrop, Detector, Face, FaceSearch, Findings
+from facechain.media.faces.detection.panorama import find_sphere, search_panorama
 from facechain.media.formats.identification import GIF
 from facechain.media.pixels.full_depth_frame import OPAQUE, flatten
 
-from .alignment import Array, Box, clipped
 from .conversion.output_options import OutputOptions, Size, scaled_findings
-from .credit_and_panorama_metadata import Projection
-from .detection import AlignedCrop, Detector, Face, FaceSearch, Findings
-from .detection.panorama import find_sphere, search_panorama
 from .face_covers import Cover
 from .painter import FacePainter, shipped_painter
 from .replacement import Action, CoveredFace, Treatment, apply_treatments

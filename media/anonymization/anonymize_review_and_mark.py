@@ -17,18 +17,18 @@ import numpy as np
 
 from facechain.consensus.base.hashing import sha256
 from facechain.media.errors import TargetExistsError
+from facechain.media.faces.alignment import Array, Box
+from facechain.media.faces.cover_reasons import FillReason
+from facechain.media.faces.detection import Detector, FaceSearch, Findings
 from facechain.media.formats.identification import JPEG
 from facechain.media.marks.manifest_parser import find_store
 from facechain.media.metadata.exif import has_position
 from facechain.media.pixels.embedded_images import embedded_images
 from facechain.media.pixels.frames import decoding, open_checked
 
-from .alignment import Array, Box
 from .anonymization_json import AnonymizationMethod, ResultEntry
 from .anonymize_one_image import anonymize_image, face_in_box, find_faces
 from .conversion.output_options import OutputOptions, Size, converted, scaled_box
-from .cover_reasons import FillReason
-from .detection import Detector, FaceSearch, Findings
 from .face_covers import Cover
 from .match_result_to_original import (
     has_recorded_pixels,

@@ -14,7 +14,16 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from .crop_geometry_and_attributes import CROP, DETAIL, FACE, MARGIN, PADDED_MASK, Crops, Floats, padded
+from facechain.media.faces.crop_geometry_and_attributes import (
+    CROP,
+    DETAIL,
+    FACE,
+    MARGIN,
+    PADDED_MASK,
+    Crops,
+    Floats,
+    padded,
+)
 
 SKIN_OFFSET: Final = 12.0
 """A constant added to RGB values before they are converted to multiples of the face's skin colour.

@@ -14,8 +14,9 @@ from itertools import compress
 from typing import Final
 from urllib.parse import quote
 
+from facechain.media.faces.cover_reasons import explain_fills
+
 from .anonymization_json import ResultEntry
-from .cover_reasons import explain_fills
 from .review.folder_check import FolderCheck
 
 LIMITS: Final = "Hair, ears, body, clothes, text and the location stay recognisable, and so do file names."

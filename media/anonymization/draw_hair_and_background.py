@@ -11,7 +11,7 @@ from typing import Final
 import cv2
 import numpy as np
 
-from .crop_geometry_and_attributes import AGE, MALE, SIDE, SKIN, YAW, Crops, Floats
+from facechain.media.faces.crop_geometry_and_attributes import AGE, MALE, SIDE, SKIN, YAW, Crops, Floats
 
 HAIR_COLOURS: Final = np.array([(24, 21, 21), (44, 32, 27), (72, 51, 38), (112, 84, 58)])
 """RGB hair colours from black to light brown. The lighter the skin, the more of the lighter ones may be chosen."""

@@ -14,7 +14,7 @@ from typing import Final
 import cv2
 import numpy as np
 
-from .alignment import Array, Box, clipped, within
+from facechain.media.faces.alignment import Array, Box, clipped, within
 
 FILL: Final = 96
 """The grey level (0 to 255) that hides a face when there are no surrounding pixels to take a colour from."""

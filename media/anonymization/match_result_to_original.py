@@ -17,11 +17,11 @@ import numpy as np
 from PIL import Image
 
 from facechain.consensus.base.hashing import sha256
+from facechain.media.faces.alignment import Array, Box, clipped, within
 from facechain.media.formats.identification import GIF
 from facechain.media.pixels.full_depth_frame import flatten
 from facechain.media.pixels.limits import ImageRejected
 
-from .alignment import Array, Box, clipped, within
 from .anonymization_json import ResultEntry
 from .conversion.output_options import converted
 from .face_covers import OVAL_SIZE, Cover, CoverArea

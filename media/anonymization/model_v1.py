@@ -15,9 +15,7 @@ from typing import Final
 import cv2
 import numpy as np
 
-from facechain.media.onnx_network import PAINTER_FILE, PROBE_FILE, OnnxNetwork
-
-from .crop_geometry_and_attributes import (
+from facechain.media.faces.crop_geometry_and_attributes import (
     AGE,
     ATTRIBUTES,
     CROP,
@@ -36,6 +34,7 @@ from .crop_geometry_and_attributes import (
     to_pixels,
     to_planes,
 )
+from facechain.media.onnx_network import PAINTER_FILE, PROBE_FILE, OnnxNetwork
 
 BACKDROPS_FILE: Final = "backdrops.npz"
 WINDOW: Final = (slice(16, 64), slice(8, 56))

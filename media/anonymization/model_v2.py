@@ -13,10 +13,7 @@ import cv2
 import numpy as np
 
 from facechain.consensus.base.bounded_json import parse_json
-from facechain.media.onnx_network import PAINTER_FILE, PROBE_FILE, OnnxNetwork
-
-from .background_fill import BRIGHTEST, DEPTH, DETAILED_FADE, SKIN_OFFSET, continued, padded_without_face
-from .crop_geometry_and_attributes import (
+from facechain.media.faces.crop_geometry_and_attributes import (
     AGE,
     CONTEXT,
     DETAIL,
@@ -38,6 +35,9 @@ from .crop_geometry_and_attributes import (
     scaled,
     to_planes,
 )
+from facechain.media.onnx_network import PAINTER_FILE, PROBE_FILE, OnnxNetwork
+
+from .background_fill import BRIGHTEST, DEPTH, DETAILED_FADE, SKIN_OFFSET, continued, padded_without_face
 from .draw_hair_and_background import draw_backdrop
 from .skin_tone import measure_tone
 

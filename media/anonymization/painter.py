@@ -19,10 +19,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from facechain.media.errors import ConfigError
+from facechain.media.faces.crop_geometry_and_attributes import CROP, PADDED_SIDE, SIDE, VALUES, Crops, Floats
 from facechain.media.onnx_network import MODEL_ADVICE, read_model_file
 
 from .background_fill import padded_without_face
-from .crop_geometry_and_attributes import CROP, PADDED_SIDE, SIDE, VALUES, Crops, Floats
 from .model_v1 import BACKDROPS_FILE, ModelV1
 from .model_v2 import FORMAT_FILE, ModelV2
 

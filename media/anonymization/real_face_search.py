@@ -17,13 +17,13 @@ import numpy as np
 
 from facechain.consensus.base.hashing import sha256
 from facechain.media.errors import FileRejected
+from facechain.media.faces.alignment import Array
 from facechain.media.files.image_finder import FoundImage
 from facechain.media.formats.identification import JPEG, format_of
 from facechain.media.pixels.embedded_images import embedded_images
 from facechain.media.pixels.frames import decoding, open_checked
 from facechain.media.pixels.limits import ImageRejected
 
-from .alignment import Array
 from .anonymize_review_and_mark import FinishedPhotograph, PhotographJob
 from .conversion.output_options import without_suffix
 from .match_result_to_original import has_recorded_pixels

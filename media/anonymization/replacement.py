@@ -22,11 +22,9 @@ from typing import TYPE_CHECKING, Final
 import cv2
 import numpy as np
 
-from .age_checks import AGE_RAISES, asks_for_child, is_age_in_doubt, looks_like_child
-from .alignment import Array, Box, Placement, clipped, union, within
-from .background_fill import filler
-from .cover_reasons import FillReason
-from .crop_geometry_and_attributes import (
+from facechain.media.faces.alignment import Array, Box, Placement, clipped, union, within
+from facechain.media.faces.cover_reasons import FillReason
+from facechain.media.faces.crop_geometry_and_attributes import (
     AGE,
     AGE_GROUPS,
     CROP,
@@ -39,11 +37,14 @@ from .crop_geometry_and_attributes import (
     enlarged,
     padded,
 )
-from .detection import Face
-from .detection.candidates import CONFIRMED
+from facechain.media.faces.detection import Face
+from facechain.media.faces.detection.candidates import CONFIRMED
+from facechain.media.faces.new_face_checks import Network, find_flaw, looks_blurred
+
+from .age_checks import AGE_RAISES, asks_for_child, is_age_in_doubt, looks_like_child
+from .background_fill import filler
 from .face_covers import DOUBTFUL_OVAL_SIZE, FITTED_OVAL_SIZE, OVAL_SIZE, Cover, CoverArea, oval_size_around
 from .face_covers import FILL as FILL  # noqa: PLC0414 - released under this path
-from .new_face_checks import Network, find_flaw, looks_blurred
 from .painter import FacePainter
 
 if TYPE_CHECKING:

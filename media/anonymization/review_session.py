@@ -15,12 +15,12 @@ from PIL import Image
 
 from facechain.consensus.base.hashing import sha256
 from facechain.media.errors import ExplainedError, FileRejected
+from facechain.media.faces.cover_reasons import FillReason, explain_fill
 from facechain.media.formats.identification import JPEG, PNG, format_of
 from facechain.media.reencoding.edit_helpers import encoded
 
 from .anonymize_review_and_mark import finish_photograph
 from .conversion.output_options import Size, converted
-from .cover_reasons import FillReason, explain_fill
 from .replacement import Action
 from .review.apply_decisions import Area, AreaKind
 from .review.decisions import PhotographDecisions

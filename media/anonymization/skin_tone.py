@@ -10,7 +10,7 @@ from typing import Final
 
 import numpy as np
 
-from .crop_geometry_and_attributes import Crops, Floats
+from facechain.media.faces.crop_geometry_and_attributes import Crops, Floats
 
 _REGIONS: Final = ((24, 29, 26, 38), (29, 38, 30, 34), (37, 46, 22, 42))
 """The boxes (top, bottom, left, right) of a frontal face crop in which skin colour is sampled.

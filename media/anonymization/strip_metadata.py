@@ -13,6 +13,13 @@ from typing import Any, Final
 import numpy as np
 from PIL import Image, ImageCms
 
+from facechain.media.faces.alignment import Array
+from facechain.media.faces.credit_and_panorama_metadata import (
+    Credit,
+    Projection,
+    read_kept_metadata,
+    xmp_packet,
+)
 from facechain.media.formats.identification import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, Format
 from facechain.media.marks.xmp_writer import PACKET_INSERTERS, put_packet
 from facechain.media.pixels.coded_colours import ColourCodes, read_colour_codes
@@ -23,9 +30,6 @@ from facechain.media.pixels.limits import ImageRejected, check_container
 from facechain.media.pixels.open_image import GREY_16, turn_upright
 from facechain.media.pixels.pixel_hashing import is_lossy
 from facechain.media.reencoding.edit_helpers import encoded
-
-from .alignment import Array
-from .credit_and_panorama_metadata import Credit, Projection, read_kept_metadata, xmp_packet
 
 QUALITY: Final = 92
 GREY_MODES: Final = ("1", "L", "LA")

@@ -27,7 +27,7 @@ from facechain.gan.existing_images.image_folder import open_image_folder
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.load_generator import open_any_generator
 from facechain.gan.filtering.filter_framing import check_framing
-from facechain.media.anonymization.detection import yunet
+from facechain.media.faces.detection import yunet
 
 PLANTED, OTHERS, SMALL_BATCHES = 100, 100, 25
 NOISE_LEVELS = 10

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 from playwright.async_api import expect
 
-from facechain.media.anonymization.detection import FaceSearch
+from facechain.media.faces.detection import FaceSearch
 from support.browser import browse
 from support.photographs import drawn_faces, file_of, opened, scene
 from support.review import reviewing

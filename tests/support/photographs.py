@@ -9,8 +9,8 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from facechain.media.anonymization.crop_geometry_and_attributes import TEMPLATE
-from facechain.media.anonymization.detection import FaceSearch
+from facechain.media.faces.crop_geometry_and_attributes import TEMPLATE
+from facechain.media.faces.detection import FaceSearch
 from support.portrait import make_portrait, picture_of
 
 YUNET = os.environ.get("FACECHAIN_TEST_YUNET", "")

@@ -6,7 +6,7 @@ import numpy as np
 
 from facechain.gan.model.presets import PORTRAITS
 from facechain.gan.portrait_training.labels import TIGHT_FRAMING
-from facechain.media.anonymization.alignment import LANDMARKS
+from facechain.media.faces.alignment import LANDMARKS
 from support.faces import made_faces
 
 SMALL_OPTIONS = ("generator.widths=[32,24,24,8,8]", "discriminator.widths=[4,4,24,24,8]", "batch=4")

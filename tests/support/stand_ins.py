@@ -9,9 +9,9 @@ import cv2
 import numpy as np
 
 from facechain.media.anonymization import ALIGNED, FacePainter, open_stand_ins
-from facechain.media.anonymization.crop_geometry_and_attributes import VALUES
 from facechain.media.anonymization.painter import shipped_painter
 from facechain.media.anonymization.stand_ins import portraits
+from facechain.media.faces.crop_geometry_and_attributes import VALUES
 from support.photographs import file_of
 
 TYPICAL = dict.fromkeys(VALUES, 0) | {"red": 200, "green": 150, "blue": 120}

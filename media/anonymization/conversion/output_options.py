@@ -13,15 +13,15 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 from PIL import Image
 
-from facechain.media.anonymization.alignment import Box, Placement
-from facechain.media.anonymization.detection.candidates import SCALE_MIN
 from facechain.media.errors import ConfigError
+from facechain.media.faces.alignment import Box, Placement
+from facechain.media.faces.detection.candidates import SCALE_MIN
 from facechain.media.formats.identification import AVIF, IMAGE_SUFFIXES, JPEG, PNG, WEBP, Format
 from facechain.media.pixels.full_depth_frame import OPAQUE, flatten
 
 if TYPE_CHECKING:
-    from facechain.media.anonymization.detection import Face, Findings
     from facechain.media.anonymization.strip_metadata import BareImage
+    from facechain.media.faces.detection import Face, Findings
     from facechain.media.files.image_finder import FoundImage
 
 Size = tuple[int, int]

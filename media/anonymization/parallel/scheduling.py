@@ -22,8 +22,8 @@ from facechain.media.anonymization.anonymize_review_and_mark import (
     PhotographJob,
     draw_photograph,
 )
-from facechain.media.anonymization.detection import FaceSearch
 from facechain.media.errors import ConfigError, ExplainedError
+from facechain.media.faces.detection import FaceSearch
 from facechain.media.files.image_finder import FoundImage
 from facechain.media.pixels.frames import decoding, open_checked
 from facechain.media.pixels.limits import ImageRejected, check_container

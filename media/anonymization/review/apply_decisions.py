@@ -14,14 +14,14 @@ from typing import Final
 
 import numpy as np
 
-from facechain.media.anonymization.alignment import Array, Box
 from facechain.media.anonymization.anonymization_json import ResultEntry
 from facechain.media.anonymization.anonymize_one_image import SEEDS, AnonymizedImage
 from facechain.media.anonymization.conversion.output_options import Size
-from facechain.media.anonymization.detection import Face, Findings
 from facechain.media.anonymization.face_covers import Cover
 from facechain.media.anonymization.replacement import Action, CoveredFace, Treatment
 from facechain.media.errors import ConfigError
+from facechain.media.faces.alignment import Array, Box
+from facechain.media.faces.detection import Face, Findings
 
 from .decisions import DROP, Decision, PhotographDecisions
 

@@ -13,11 +13,11 @@ from typing import Final
 import cv2
 import numpy as np
 
-from facechain.media.anonymization.alignment import Array, Box, clipped, within
 from facechain.media.anonymization.anonymization_json import ResultEntry
 from facechain.media.anonymization.conversion.output_options import Size, converted, scaled_box
 from facechain.media.anonymization.match_result_to_original import shows_original
 from facechain.media.anonymization.strip_metadata import BareImage
+from facechain.media.faces.alignment import Array, Box, clipped, within
 from facechain.media.formats.identification import JPEG
 
 TURNS: Final = 8

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from facechain.media.anonymization.alignment import Box
 from facechain.media.anonymization.anonymization_json import ResultEntry
 from facechain.media.anonymization.conversion.output_options import Size, scaled_box
 from facechain.media.anonymization.replacement import Action
+from facechain.media.faces.alignment import Box
 
 from .apply_decisions import Area, AreaKind, decided_areas, has_middle_in, matching_areas
 from .decisions import Decision, PhotographDecisions

@@ -16,11 +16,11 @@ from typing import Any, Final
 import cv2
 import numpy as np
 
-from facechain.media.anonymization.alignment import Array, Box, clipped, within
 from facechain.media.anonymization.face_covers import SOFT_RIM
 from facechain.media.anonymization.match_result_to_original import FACE_MARGIN
 from facechain.media.anonymization.replacement import CoveredFace, Treatment
 from facechain.media.anonymization.strip_metadata import BareImage
+from facechain.media.faces.alignment import Array, Box, clipped, within
 from facechain.media.pixels.full_depth_frame import OPAQUE
 
 from .apply_decisions import Area

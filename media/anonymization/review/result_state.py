@@ -9,12 +9,12 @@ from __future__ import annotations
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from facechain.media.anonymization.alignment import Placement
 from facechain.media.anonymization.anonymization_json import ResultEntry
-from facechain.media.anonymization.cover_reasons import FillReason
-from facechain.media.anonymization.detection import Face
 from facechain.media.anonymization.face_covers import Cover
 from facechain.media.anonymization.replacement import Action, CoveredFace
+from facechain.media.faces.alignment import Placement
+from facechain.media.faces.cover_reasons import FillReason
+from facechain.media.faces.detection import Face
 
 from .apply_decisions import Area, AreaKind, entry_with
 from .decisions import Decision, PhotographDecisions

@@ -13,10 +13,10 @@ from typing import Final
 
 import numpy as np
 
-from facechain.media.anonymization.alignment import Box
 from facechain.media.anonymization.anonymization_json import ResultEntry
 from facechain.media.anonymization.conversion.output_options import scaled_box, without_suffix
 from facechain.media.anonymization.replacement import Action
+from facechain.media.faces.alignment import Box
 
 from .apply_decisions import has_middle_in
 

@@ -12,8 +12,8 @@ from typing import Final
 import cv2
 import numpy as np
 
-from facechain.media.anonymization.alignment import Array
-from facechain.media.anonymization.crop_geometry_and_attributes import PADDED_SIDE, POSE, SKIN, TONE, YAW
+from facechain.media.faces.alignment import Array
+from facechain.media.faces.crop_geometry_and_attributes import PADDED_SIDE, POSE, SKIN, TONE, YAW
 
 from .outline import ANGLES, CENTRE, DARK_OFFSET, depth_in, points_of, sample, skin_zone, smoothed
 

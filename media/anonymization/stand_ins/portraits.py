@@ -18,9 +18,12 @@ import cv2
 import numpy as np
 
 from facechain.consensus.base.hashing import sha256
-from facechain.media.anonymization.alignment import Array, Placement
 from facechain.media.anonymization.anonymization_json import STAND_INS_MAX, stand_ins_digest
-from facechain.media.anonymization.crop_geometry_and_attributes import (
+from facechain.media.anonymization.painter import shipped_painter
+from facechain.media.anonymization.strip_metadata import read_bare
+from facechain.media.errors import ConfigError, ExplainedError
+from facechain.media.faces.alignment import Array, Placement
+from facechain.media.faces.crop_geometry_and_attributes import (
     AGE,
     AGE_GROUPS,
     CONTEXT,
@@ -33,9 +36,6 @@ from facechain.media.anonymization.crop_geometry_and_attributes import (
     YAW,
     mirrored,
 )
-from facechain.media.anonymization.painter import shipped_painter
-from facechain.media.anonymization.strip_metadata import read_bare
-from facechain.media.errors import ConfigError, ExplainedError
 from facechain.media.files.image_finder import open_images
 from facechain.media.pixels.limits import ImageRejected
 
@@ -43,8 +43,8 @@ from .fitting import fit_face
 from .outline import ANGLES, DARK_OFFSET, find_outline
 
 if TYPE_CHECKING:
-    from facechain.media.anonymization.detection import Detector
     from facechain.media.anonymization.painter import FacePainter
+    from facechain.media.faces.detection import Detector
 
 DIFFERENT_FACES_MIN: Final = 20
 STORED_DETAIL: Final = 10

@@ -12,8 +12,8 @@ import numpy as np
 
 from facechain.media.anonymization import replacement
 from facechain.media.anonymization.age_checks import asks_for_child, is_age_in_doubt, looks_like_child
-from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
-from facechain.media.anonymization.new_face_checks import FACE_WIDTH
+from facechain.media.faces.crop_geometry_and_attributes import SIDE
+from facechain.media.faces.new_face_checks import FACE_WIDTH
 
 from .cache import cached
 from .fairface import open_judges

@@ -13,8 +13,8 @@ import numpy as np
 
 from facechain.gan.anonymizer_training.training_data import open_split, read_attributes
 from facechain.gan.faces.contact_sheets import sample_grid
-from facechain.media.anonymization.alignment import LANDMARKS
-from facechain.media.anonymization.crop_geometry_and_attributes import MASK, SIDE
+from facechain.media.faces.alignment import LANDMARKS
+from facechain.media.faces.crop_geometry_and_attributes import MASK, SIDE
 
 from .cache import cached
 from .figures import show

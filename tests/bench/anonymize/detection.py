@@ -19,7 +19,7 @@ from itertools import pairwise
 import numpy as np
 
 from facechain.media.anonymization import open_detector
-from facechain.media.anonymization.detection.search import FILL_MARGIN
+from facechain.media.faces.detection.search import FILL_MARGIN
 
 from .cache import cached
 from .figures import show

@@ -14,8 +14,8 @@ import torch
 
 from facechain.gan.metrics.dinov2 import open_dinov2
 from facechain.gan.metrics.frechet import frechet_distance
-from facechain.media.anonymization.crop_geometry_and_attributes import AGE, AGE_GROUPS, MALE
 from facechain.media.anonymization.painter import FacePainter
+from facechain.media.faces.crop_geometry_and_attributes import AGE, AGE_GROUPS, MALE
 
 from .cache import cached
 from .fairface_faces import CHILD_YEARS, from_plain, labels, to_plain, training_faces, unseen_faces

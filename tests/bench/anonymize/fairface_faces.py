@@ -12,10 +12,10 @@ from facechain.gan.data.fairface import (
     find_landmarks,
     read_fairface,
 )
-from facechain.media.anonymization.alignment import Placement
-from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
-from facechain.media.anonymization.detection import Face
 from facechain.media.anonymization.replacement import Action, Treatment, apply_treatments
+from facechain.media.faces.alignment import Placement
+from facechain.media.faces.crop_geometry_and_attributes import SIDE
+from facechain.media.faces.detection import Face
 
 from .photographs import decode, open_detector
 

@@ -8,7 +8,7 @@ import numpy as np
 import torch
 from sklearn.svm import SVC
 
-from facechain.media.anonymization.crop_geometry_and_attributes import ATTRIBUTES, MASK, VALUES
+from facechain.media.faces.crop_geometry_and_attributes import ATTRIBUTES, MASK, VALUES
 
 from .figures import balanced_accuracy, percent
 

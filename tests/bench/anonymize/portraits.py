@@ -8,8 +8,8 @@ import sys
 
 import numpy as np
 
-from facechain.media.anonymization.alignment import Placement
-from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
+from facechain.media.faces.alignment import Placement
+from facechain.media.faces.crop_geometry_and_attributes import SIDE
 
 from .cache import cached
 from .figures import show

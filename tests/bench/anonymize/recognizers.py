@@ -6,8 +6,8 @@ from scipy.stats import binomtest
 
 from facechain.gan.model.face_embedding import CELEBA_CROP, FaceEmbedding
 from facechain.gan.recognition.onnx_recognizer import OnnxRecognizer
-from facechain.media.anonymization.alignment import Placement
-from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
+from facechain.media.faces.alignment import Placement
+from facechain.media.faces.crop_geometry_and_attributes import SIDE
 
 from .figures import percent
 

@@ -26,7 +26,7 @@ from facechain.gan.portrait_training.measurements import measure_faces
 from facechain.gan.portrait_training.run import open_labels
 from facechain.gan.training.train_generator import DEFAULT_HOLDOUT_SHARE
 from facechain.media.anonymization import open_detector
-from facechain.media.anonymization.alignment import LANDMARKS
+from facechain.media.faces.alignment import LANDMARKS
 
 SEED = hashlib.sha256(b"facechain/bench-portraits").digest()
 

@@ -17,8 +17,8 @@ from facechain.gan.metrics.frechet import frechet_distance
 from facechain.gan.model.face_embedding import FaceEmbedding
 from facechain.gan.model.portrait_code import ATTRIBUTES, COLUMNS
 from facechain.gan.recognition.onnx_recognizer import OnnxRecognizer
-from facechain.media.anonymization.alignment import Placement
-from facechain.media.anonymization.crop_geometry_and_attributes import SIDE, to_pixels
+from facechain.media.faces.alignment import Placement
+from facechain.media.faces.crop_geometry_and_attributes import SIDE, to_pixels
 
 PER_PERSON = 4
 

@@ -10,7 +10,7 @@ from PIL import ExifTags, Image
 from facechain.cli.errors import ExitCode
 from facechain.cli.main import run
 from facechain.media import anonymization
-from facechain.media.anonymization.detection import FaceSearch
+from facechain.media.faces.detection import FaceSearch
 from support.commands import output
 from support.photographs import drawn_faces, scene
 

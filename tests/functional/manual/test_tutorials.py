@@ -10,7 +10,7 @@ import pytest
 from huggingface_hub import try_to_load_from_cache
 from PIL import Image
 
-from facechain.media.anonymization.detection import yunet
+from facechain.media.faces.detection import yunet
 from support.manual import (
     OWN_HOST,
     ROOT,

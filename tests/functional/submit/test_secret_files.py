@@ -24,10 +24,10 @@ from facechain.gan.model.presets import TINY
 from facechain.gan.portrait_training import labels
 from facechain.gan.privacy.pair_sheet import write_pair_sheet
 from facechain.gan.training.train_generator import TrainingRun
-from facechain.media.anonymization.crop_geometry_and_attributes import MARGIN, SIDE
 from facechain.media.anonymization.painter import FacePainter
 from facechain.media.anonymization.review.decisions import encode_decisions
 from facechain.media.dataset.seed_store import SeedStore
+from facechain.media.faces.crop_geometry_and_attributes import MARGIN, SIDE
 from facechain.node.api.auth.token_file import load_or_create_token
 from facechain.node.settings.data_dir import DataDir
 from support.commands import failure

@@ -36,7 +36,9 @@ from facechain.gan.anonymizer_training.training_data import (
 from facechain.gan.errors import ConfigError, DatasetError, MissingPackageError
 from facechain.gan.model.checkpoints import newest_state
 from facechain.gan.training.muon_optimizer import Muon
-from facechain.media.anonymization.crop_geometry_and_attributes import (
+from facechain.media.anonymization.model_v2 import CODE
+from facechain.media.anonymization.painter import FacePainter
+from facechain.media.faces.crop_geometry_and_attributes import (
     AGE,
     MARGIN,
     POSE,
@@ -48,8 +50,6 @@ from facechain.media.anonymization.crop_geometry_and_attributes import (
     padded,
     rounded,
 )
-from facechain.media.anonymization.model_v2 import CODE
-from facechain.media.anonymization.painter import FacePainter
 from facechain.media.onnx_network import PAINTER_FILE, OnnxNetwork
 from support.commands import failure, output
 from support.photographs import YUNET, needs_yunet

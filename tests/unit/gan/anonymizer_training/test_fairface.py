@@ -11,7 +11,7 @@ from facechain.gan.anonymizer_training.smile_and_glasses_labels import SEED_FILE
 from facechain.gan.anonymizer_training.training_data import open_training_data
 from facechain.gan.data.fairface import read_fairface
 from facechain.gan.errors import DatasetError
-from facechain.media.anonymization.crop_geometry_and_attributes import AGE, CROP, MALE, SMILE, TEMPLATE
+from facechain.media.faces.crop_geometry_and_attributes import AGE, CROP, MALE, SMILE, TEMPLATE
 
 AGES = {"0-2": -1.5, "3-9": -1, "10-19": -0.5, "20-29": 0, "40-49": 0.5, "60-69": 1, "more than 70": 1.5}
 SMILING = json.loads(SEED_FILE.read_text())["smile"]["yes"]

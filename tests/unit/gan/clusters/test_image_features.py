@@ -22,8 +22,8 @@ from facechain.gan.data.face_framing import FaceFraming
 from facechain.gan.errors import ConfigError, DatasetError
 from facechain.gan.faces.portrait_options import SAMPLING
 from facechain.gan.provenance_records import make_record, write_stages
-from facechain.media.anonymization.crop_geometry_and_attributes import AGE, MALE, YAW
 from facechain.media.anonymization.painter import shipped_painter
+from facechain.media.faces.crop_geometry_and_attributes import AGE, MALE, YAW
 from support.commands import failure, output
 from support.faces import made_faces, png
 from support.photographs import DETECTOR, YUNET, needs_yunet, scene

@@ -15,8 +15,8 @@ from facechain.gan.cropping.crop_photographs import crop_photographs
 from facechain.gan.cropping.face_crops import ZOOM, CropOptions, crop_faces
 from facechain.gan.data.datasets import open_dataset
 from facechain.gan.errors import DatasetError
-from facechain.media.anonymization.detection import Face, FaceSearch, Findings, yunet
 from facechain.media.errors import TargetExistsError
+from facechain.media.faces.detection import Face, FaceSearch, Findings, yunet
 from support.commands import output
 from support.photographs import BOX, DETECTOR, drawn_faces, file_of, scene
 from support.sync_log import SyncLog

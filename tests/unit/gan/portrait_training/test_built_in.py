@@ -13,7 +13,7 @@ from facechain.gan.faces.load_generator import open_any_generator
 from facechain.gan.faces.portrait_options import PortraitOptions, portrait_codes
 from facechain.gan.provenance_records import terms_of, training_record
 from facechain.gan.training.starting_weights import open_start
-from facechain.media.anonymization.crop_geometry_and_attributes import to_pixels
+from facechain.media.faces.crop_geometry_and_attributes import to_pixels
 
 SEED = bytes(range(32))
 PIXELS = ["a2a7aca670d7f5d3", "3756dd4530d91068", "05eeb0bcf853b52b", "c8beaf961543c136"]

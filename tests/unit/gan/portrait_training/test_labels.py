@@ -23,8 +23,8 @@ from facechain.gan.portrait_training.labels import (
 )
 from facechain.gan.portrait_training.measurements import Measurements
 from facechain.gan.portrait_training.run import open_labels
-from facechain.media.anonymization.alignment import Placement
-from facechain.media.anonymization.crop_geometry_and_attributes import AGE, SKIN, YAW
+from facechain.media.faces.alignment import Placement
+from facechain.media.faces.crop_geometry_and_attributes import AGE, SKIN, YAW
 from support.faces import made_faces, write_folder
 from support.onnx_generators import write_portraits
 from support.portrait_training import detector_for, skin_coloured_faces

@@ -15,7 +15,7 @@ from facechain.gan.errors import ConfigError, FilterError
 from facechain.gan.existing_images.image_folder import open_image_folder
 from facechain.gan.filtering.build_release_filter import ReferenceFaces
 from facechain.gan.privacy.set_report import open_comparison, open_set, report_on_set
-from facechain.media.anonymization.detection import yunet
+from facechain.media.faces.detection import yunet
 from support.photographs import DETECTOR
 from support.recognizers import faceless, photograph, write_images, write_real_people, write_recognizer
 

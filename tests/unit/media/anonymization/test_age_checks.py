@@ -7,10 +7,10 @@ import numpy as np
 import pytest
 
 from facechain.media.anonymization import ALIGNED, age_checks, anonymize_image
-from facechain.media.anonymization.crop_geometry_and_attributes import AGE, MASK, padded
 from facechain.media.anonymization.painter import FacePainter, shipped_painter
 from facechain.media.anonymization.replacement import AGES, Action, Treatment, apply_treatments
 from facechain.media.anonymization.stand_ins.portraits import StandIn
+from facechain.media.faces.crop_geometry_and_attributes import AGE, MASK, padded
 from support.photographs import file_of, scene
 from support.review import reviewing
 from support.stand_ins import TYPICAL, Frontal, made_stand_ins

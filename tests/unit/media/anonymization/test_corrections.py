@@ -18,12 +18,12 @@ from facechain.media.anonymization.anonymize_review_and_mark import (
     Anonymizer,
     finish_photograph,
 )
-from facechain.media.anonymization.crop_geometry_and_attributes import AGE, MALE
-from facechain.media.anonymization.detection import FaceSearch
 from facechain.media.anonymization.painter import shipped_painter
 from facechain.media.anonymization.review.decisions import FORMAT, decode_decisions
 from facechain.media.anonymization.review.review_folder import ReviewFolder
 from facechain.media.errors import ConfigError, FileRejected
+from facechain.media.faces.crop_geometry_and_attributes import AGE, MALE
+from facechain.media.faces.detection import FaceSearch
 from facechain.media.marks.c2pa_reader import open_context, read_store
 from support import marking
 from support.output_folder import add_caption, add_exif, exif_with_thumbnail

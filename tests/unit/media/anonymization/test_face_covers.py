@@ -9,10 +9,10 @@ import pytest
 
 from facechain.media.anonymization import anonymize_image
 from facechain.media.anonymization.anonymize_one_image import face_in_box, find_faces, treat_image
-from facechain.media.anonymization.detection import Face, FaceSearch
 from facechain.media.anonymization.face_covers import FILL, Cover, CoverArea
 from facechain.media.anonymization.replacement import Action, Treatment
 from facechain.media.anonymization.strip_metadata import read_bare
+from facechain.media.faces.detection import Face, FaceSearch
 from support.photographs import DETECTOR, drawn_faces, file_of, opened, scene
 
 FACE = Face(box=(94, 52, 166, 148), placement=None)

@@ -10,7 +10,6 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from facechain.media.anonymization.crop_geometry_and_attributes import CROP, SKIN, VALUES, rounded
 from facechain.media.anonymization.painter import (
     SHIPPED_MODEL,
     FacePainter,
@@ -18,6 +17,7 @@ from facechain.media.anonymization.painter import (
 )
 from facechain.media.anonymization.skin_tone import measure_tone
 from facechain.media.errors import ConfigError
+from facechain.media.faces.crop_geometry_and_attributes import CROP, SKIN, VALUES, rounded
 
 MASK = shipped_painter().model.mask[CROP]
 OLD_MODEL = Path(__file__).parents[3] / "released" / "4f1e3ac" / "anonymizer"

@@ -4,11 +4,11 @@ import numpy as np
 import pytest
 
 from facechain.media.anonymization import replacement
-from facechain.media.anonymization.alignment import LANDMARKS, Placement
-from facechain.media.anonymization.crop_geometry_and_attributes import CROP
-from facechain.media.anonymization.detection import Face
 from facechain.media.anonymization.painter import FacePainter, shipped_painter
 from facechain.media.anonymization.replacement import Action, Treatment, apply_treatments
+from facechain.media.faces.alignment import LANDMARKS, Placement
+from facechain.media.faces.crop_geometry_and_attributes import CROP
+from facechain.media.faces.detection import Face
 from support.photographs import scene
 from support.stand_ins import Frontal, made_stand_ins
 

@@ -4,9 +4,9 @@ import numpy as np
 import pytest
 
 from facechain.media.anonymization import anonymize_files, anonymize_image
-from facechain.media.anonymization.credit_and_panorama_metadata import Credit, Projection, xmp_packet
 from facechain.media.anonymization.strip_metadata import read_bare
 from facechain.media.errors import ConfigError
+from facechain.media.faces.credit_and_panorama_metadata import Credit, Projection, xmp_packet
 from support.photographs import DETECTOR, file_of, opened, scene
 
 PHOTO = scene(400, 300, (40, 50, 120), (300, 200, 16))

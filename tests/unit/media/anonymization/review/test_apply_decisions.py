@@ -6,7 +6,6 @@ import pytest
 
 from facechain.media.anonymization.anonymization_json import ResultEntry
 from facechain.media.anonymization.anonymize_one_image import AnonymizedImage
-from facechain.media.anonymization.detection import Face, Findings
 from facechain.media.anonymization.face_covers import Cover
 from facechain.media.anonymization.replacement import Action, CoveredFace, Treatment
 from facechain.media.anonymization.review.apply_decisions import (
@@ -21,6 +20,7 @@ from facechain.media.anonymization.review.apply_decisions import (
 )
 from facechain.media.anonymization.review.decisions import Decision, PhotographDecisions
 from facechain.media.errors import ConfigError
+from facechain.media.faces.detection import Face, Findings
 
 SIZE = (200, 100)
 BOXES = tuple((left, 20, left + 10, 40) for left in range(10, 190, 20))

@@ -5,12 +5,12 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from facechain.media.anonymization.alignment import within
-from facechain.media.anonymization.detection import Face
 from facechain.media.anonymization.replacement import Action, CoveredFace
 from facechain.media.anonymization.review.apply_decisions import Area, AreaKind
 from facechain.media.anonymization.review.redraw import redraw
 from facechain.media.anonymization.strip_metadata import BareImage
+from facechain.media.faces.alignment import within
+from facechain.media.faces.detection import Face
 from facechain.media.formats.identification import PNG
 
 FIRST, NEIGHBOUR, FAR = ((left, 10, left + 20, 30) for left in (10, 31, 100))

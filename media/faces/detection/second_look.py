@@ -12,8 +12,8 @@ from typing import Final
 import cv2
 import numpy as np
 
-from facechain.media.anonymization.alignment import Array, Placement
-from facechain.media.anonymization.new_face_checks import Network
+from facechain.media.faces.alignment import Array, Placement
+from facechain.media.faces.new_face_checks import Network
 
 from .candidates import FaceCandidate, is_same_place
 

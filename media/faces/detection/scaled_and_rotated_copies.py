@@ -9,8 +9,8 @@ from typing import Final
 
 import cv2
 
-from facechain.media.anonymization.alignment import Array, Placement, enclosing
-from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
+from facechain.media.faces.alignment import Array, Placement, enclosing
+from facechain.media.faces.crop_geometry_and_attributes import SIDE
 
 SMALLEST_SIDE: Final = 200
 """To find large faces, the image is shrunk repeatedly until its shorter side has at most this many pixels.

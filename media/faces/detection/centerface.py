@@ -9,8 +9,8 @@ from typing import Final
 import cv2
 import numpy as np
 
-from facechain.media.anonymization.alignment import Array
 from facechain.media.errors import ConfigError
+from facechain.media.faces.alignment import Array
 
 from .candidates import COVER_CONFIDENCE, NO_RECHECK_CONFIDENCE
 

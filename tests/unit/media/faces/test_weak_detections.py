@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from facechain.media.anonymization.crop_geometry_and_attributes import TEMPLATE
-from facechain.media.anonymization.detection import FaceSearch
+from facechain.media.faces.crop_geometry_and_attributes import TEMPLATE
+from facechain.media.faces.detection import FaceSearch
 from support.photographs import BOX
 
 SIZE, HEIGHT = (560, 220), 120

@@ -19,10 +19,10 @@ from typing import Final
 
 import cv2
 
-from facechain.media.anonymization.alignment import LANDMARKS, Array, Box, Placement, enclosing
-from facechain.media.anonymization.cover_reasons import FillReason
-from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
-from facechain.media.anonymization.new_face_checks import Network
+from facechain.media.faces.alignment import LANDMARKS, Array, Box, Placement, enclosing
+from facechain.media.faces.cover_reasons import FillReason
+from facechain.media.faces.crop_geometry_and_attributes import SIDE
+from facechain.media.faces.new_face_checks import Network
 
 from .animal_check import is_person, underrated_by
 from .candidates import (

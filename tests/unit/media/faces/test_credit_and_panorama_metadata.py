@@ -7,8 +7,8 @@ import pytest
 from PIL import ExifTags, Image
 
 from facechain.media.anonymization import anonymize_image
-from facechain.media.anonymization.credit_and_panorama_metadata import Credit, Projection
 from facechain.media.anonymization.strip_metadata import read_bare
+from facechain.media.faces.credit_and_panorama_metadata import Credit, Projection
 from facechain.media.formats.chunks import jpeg_segment
 from facechain.media.marks.xmp_writer import put_packet
 from facechain.media.metadata.blocks import find_packets

@@ -14,10 +14,10 @@ from typing import Final
 import cv2
 import numpy as np
 
-from facechain.media.anonymization.alignment import Array, Box, enclosing, union
-from facechain.media.anonymization.cover_reasons import FillReason
-from facechain.media.anonymization.credit_and_panorama_metadata import PANORAMA_SIZES, Projection
-from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
+from facechain.media.faces.alignment import Array, Box, enclosing, union
+from facechain.media.faces.cover_reasons import FillReason
+from facechain.media.faces.credit_and_panorama_metadata import PANORAMA_SIZES, Projection
+from facechain.media.faces.crop_geometry_and_attributes import SIDE
 
 from .detector_interface import Face, Findings
 from .search import FaceSearch

@@ -8,8 +8,8 @@ from typing import Protocol
 
 import numpy as np
 
-from facechain.media.anonymization.alignment import Array, Box, Placement
-from facechain.media.anonymization.cover_reasons import FillReason
+from facechain.media.faces.alignment import Array, Box, Placement
+from facechain.media.faces.cover_reasons import FillReason
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from facechain.media.anonymization.alignment import Array, Placement
-from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
+from facechain.media.faces.alignment import Array, Placement
+from facechain.media.faces.crop_geometry_and_attributes import SIDE
 from facechain.media.pixels.limits import ImageRejected
 
 from .crop_alignment_check import fits_framing

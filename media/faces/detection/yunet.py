@@ -14,8 +14,8 @@ import numpy as np
 import platformdirs
 
 from facechain.consensus.base.steps import Step
-from facechain.media.anonymization.alignment import Array
 from facechain.media.errors import ConfigError, MissingPackageError
+from facechain.media.faces.alignment import Array
 from facechain.media.files.atomic_write import write_file
 from facechain.media.files.hub_download import download_once
 from facechain.media.onnx_network import OnnxNetwork

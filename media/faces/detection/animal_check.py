@@ -13,8 +13,8 @@ from typing import Final
 import cv2
 import numpy as np
 
-from facechain.media.anonymization.alignment import Array
-from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
+from facechain.media.faces.alignment import Array
+from facechain.media.faces.crop_geometry_and_attributes import SIDE
 
 from .candidates import CERTAIN_CONFIDENCE, FaceCandidate
 

@@ -10,12 +10,12 @@ import pytest
 from facechain.cli.main import run
 from facechain.media import anonymization
 from facechain.media.anonymization import ALIGNED, anonymize_image
-from facechain.media.anonymization.alignment import Placement
-from facechain.media.anonymization.crop_geometry_and_attributes import MARGIN, PADDED_MASK, TEMPLATE
-from facechain.media.anonymization.detection import Face, FaceSearch
-from facechain.media.anonymization.new_face_checks import find_flaw
 from facechain.media.anonymization.painter import FacePainter
 from facechain.media.anonymization.replacement import DRAWS, Action, Treatment, apply_treatments
+from facechain.media.faces.alignment import Placement
+from facechain.media.faces.crop_geometry_and_attributes import MARGIN, PADDED_MASK, TEMPLATE
+from facechain.media.faces.detection import Face, FaceSearch
+from facechain.media.faces.new_face_checks import find_flaw
 from support.commands import output
 from support.photographs import DETECTOR, drawn_faces, file_of, scene
 

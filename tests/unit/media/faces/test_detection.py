@@ -8,11 +8,11 @@ import pytest
 from PIL import Image
 
 from facechain.media.anonymization import anonymize_image
-from facechain.media.anonymization.alignment import LANDMARKS, Placement
-from facechain.media.anonymization.crop_geometry_and_attributes import TEMPLATE
-from facechain.media.anonymization.detection import ALIGNED, FaceSearch
-from facechain.media.anonymization.detection.candidates import FaceCandidate
-from facechain.media.anonymization.detection.scaled_and_rotated_copies import TILE
+from facechain.media.faces.alignment import LANDMARKS, Placement
+from facechain.media.faces.crop_geometry_and_attributes import TEMPLATE
+from facechain.media.faces.detection import ALIGNED, FaceSearch
+from facechain.media.faces.detection.candidates import FaceCandidate
+from facechain.media.faces.detection.scaled_and_rotated_copies import TILE
 from facechain.media.pixels.limits import ImageRejected
 from support.photographs import BOX, DETECTOR, drawn_faces, file_of, scene
 

@@ -5,8 +5,8 @@ import numpy as np
 import pytest
 
 from facechain.media.anonymization import anonymize_image
-from facechain.media.anonymization.credit_and_panorama_metadata import Credit, Projection, xmp_packet
-from facechain.media.anonymization.detection.panorama import Sphere, find_sphere
+from facechain.media.faces.credit_and_panorama_metadata import Credit, Projection, xmp_packet
+from facechain.media.faces.detection.panorama import Sphere, find_sphere
 from facechain.media.marks.xmp_writer import put_packet
 from support.photographs import DETECTOR, HAIR, SKIN, file_of, opened
 

@@ -12,7 +12,7 @@ from typing import Final
 
 import numpy as np
 
-from facechain.media.anonymization.alignment import Array, Placement
+from facechain.media.faces.alignment import Array, Placement
 
 CERTAIN_CONFIDENCE: Final = 0.9
 """From this confidence on, a detected face is certain and upright. The detector never rates rotated faces so high."""
